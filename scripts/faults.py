@@ -66,7 +66,7 @@ db-pool-exhausted:
 | `recovery` | Signatures that close the finding. Their named groups must equal the finding's. |
 | `confirmation` | Signatures of independent evidence from the same component within an hour. |
 | `check` | Read-only commands. The first whose variables are known is shown. |
-| `advice` | `do`, `why`, `never`, `commands`. `destructive` and `destructive-commands` need a confirmation. |
+| `advice` | `do`, `why`, `never`, `commands`; `destructive`, `destructive-commands` and `confirmed-by` (see below). |
 
 Commands may use `{node}`, `{address}`, `{pod}`, `{namespace}`, `{host}`, `{port}` and named groups. A value with shell
 metacharacters counts as unknown.
@@ -86,6 +86,22 @@ metacharacters counts as unknown.
 Patterns match the original line, including JSON escapes, in linear time. Each line counts for one fault, and your
 rules take precedence. Errors name the file and line. The limits are 500 signatures and 1,000 RE2 instructions per
 pattern; very slow patterns are refused. A saved incident opens without its rule files.
+
+## Advice that can lose data
+
+Steps such as a rollback, member removal, reset, wipe, restore or resync belong under `destructive`. Log lines never
+suffice for them. Triage gives one only if the fault is not resolved, a `confirmation` line was logged (where the rule
+has any), and the status at capture shows the state that `confirmed-by` names. Otherwise it gives a read-only command
+that shows this state.
+
+| `confirmed-by` | Required state |
+|---|---|
+| `subject-failing` (default) | The node or pod fails its status check. |
+| `etcd-member-down` | The member or its machine fails, and most of the checked members are healthy. |
+| `vault-server-down` | The server fails, and most of the checked servers are healthy. |
+| `dead-voter` | A current member list has the voter, and no check shows it running. |
+| `any-node-down` | Some node is not Ready. |
+| `operator` | No status suffices; the operator must state the fault. |
 
 ## Injecting faults
 
@@ -176,7 +192,7 @@ def _render_fault(fault: FaultDefinition) -> Iterator[str]:
     inject_commands = ", then ".join(f"`{' '.join(step)}`" for step in steps)
     items = {
         "Action": advice.do,
-        "Destructive, only if confirmed": advice.destructive,
+        f"Destructive, only if confirmed by `{advice.confirmed_by}`": advice.destructive,
         "Caution": advice.never,
         "Check": f"`{fault.check[0]}`",
         "Can cause": ", ".join(fault.leads_to),

@@ -34,9 +34,10 @@ missed-fork:
   leads-to: [chain-stands, bad-block, timeout, unhealthy, crash]
   check: kubectl get pods -A -o wide
   advice:
-    do: upgrade the {component} node; if it followed the wrong chain, resync it from a checkpoint
+    do: upgrade the {component} node
     why: it rejects every block that uses the new rules
     never: 'do not wipe its database before upgrading: it would reject the same block'
+    destructive: if it followed the wrong chain, resync it from a checkpoint
   scenario: 'fail: ethereum, for: 2h'
   injection:
     effect: kill ethereum --machine worker-2
@@ -65,9 +66,10 @@ missed-upgrade:
       ignores: 'reason: TOO_MANY_PEERS'
   check: kubectl get pods -A -o wide
   advice:
-    do: upgrade the {component} node; if it followed the wrong chain, resync it from a checkpoint
+    do: upgrade the {component} node
     why: it rejects every block that uses the new rules
     never: 'do not wipe its database before upgrading: it would reject the same block'
+    destructive: if it followed the wrong chain, resync it from a checkpoint
   scenario: 'fail: ethereum, for: 2h'
   injection:
     effect: kill ethereum --machine worker-2
@@ -119,9 +121,10 @@ damaged-chain:
     - kubectl -n {namespace} logs {pod}
     - kubectl get pods -A -o wide
   advice:
-    do: check the disk and how the node last stopped, and restore a snapshot into a new directory
+    do: check the disk and how the node last stopped
     why: the chain can be recovered from other nodes
     never: do not delete its keys with its database
+    destructive: restore a snapshot into a new directory
   injection:
     symptoms: inject-log damaged-chain worker-3
     log:

@@ -92,6 +92,7 @@ corrupt:
     why: a member can get an intact copy from the others
     never: do not restore a snapshot while the others have quorum
     destructive: remove {component} from etcd, wipe its EPHEMERAL partition and let it rejoin
+    confirmed-by: etcd-member-down
   scenario: 'fail: etcd, machine: master-2'
   injection:
     effect: member spoil master-2
@@ -112,6 +113,7 @@ lost-log:
     why: the others rely on entries that it acknowledged and no longer has
     never: do not restart it with its old identity, or restore a snapshot while the others have quorum
     destructive: remove {component} from etcd, wipe its EPHEMERAL partition and let it join as a new member
+    confirmed-by: etcd-member-down
   scenario: 'fail: etcd, machine: master-2'
   injection:
     effect: member forget master-2
@@ -142,6 +144,7 @@ misjoined:
     why: etcd bootstraps a member only once, and only if both lists agree
     never: 'do not start it with --force-new-cluster: that creates a second cluster'
     destructive: remove its old member entry, wipe its data and let it rejoin
+    confirmed-by: etcd-member-down
   injection:
     effect: member misjoin master-2
 
@@ -162,6 +165,7 @@ removed-alive:
     never: 'do not bootstrap it or restore a snapshot: the other members have the data'
     destructive: wipe EPHEMERAL on {component} only, with talosctl reset --system-labels-to-wipe=EPHEMERAL, so that it rejoins
     destructive-commands: talosctl -n {address} reset --system-labels-to-wipe=EPHEMERAL --graceful=false --reboot
+    confirmed-by: etcd-member-down
   scenario: 'remove: etcd, machine: master-2'
   names-scenario: true
   injection:
@@ -176,9 +180,11 @@ zombie-voters:
   leads-to: [peer-lost, membership, election, no-leader, lease, unhealthy]
   check: talosctl -n {address} etcd members
   advice:
-    do: roll {component} back to its previous etcd version, upgrade all members to 3.5.26 first, then remove the stale members
+    do: compare the member list with the running control plane nodes
     why: etcd 3.6 reads membership from the v3 store, where older versions left removed members
     never: 'do not upgrade a second member: the stale voters count towards quorum'
+    destructive: roll {component} back to its previous etcd version, upgrade all members to 3.5.26 first, then remove the stale members
+    confirmed-by: dead-voter
   scenario: 'add-voter: etcd'
   injection:
     effect: member ghost master-1
@@ -194,8 +200,10 @@ members-differ:
   explained-by: [zombie-voters]
   check: talosctl etcd members
   advice:
-    do: remove members that no longer exist, one at a time, before adding any
+    do: compare the member list with the running control plane nodes before adding a member
     why: every dead voter counts towards quorum
+    destructive: remove members that no longer exist, one at a time
+    confirmed-by: dead-voter
   scenario: 'add-voter: etcd'
   names-scenario: true
   injection:
@@ -215,9 +223,11 @@ too-few-started:
       ignores: 'etcdserver: member not found'
   check: talosctl etcd members
   advice:
-    do: start or remove the listed members that are not running; upgrade a single-member cluster in place
+    do: start the listed members that are not running; upgrade a single-member cluster in place
     why: etcd rejects a change that would lose quorum
     never: do not wipe a node that holds the only copy
+    destructive: remove the members whose machines no longer exist
+    confirmed-by: operator
   injection:
     symptoms: inject-log too-few-started master-1
     log:
@@ -240,6 +250,7 @@ second-cluster:
     why: a second bootstrap or a restore creates a new cluster id
     never: do not bootstrap again
     destructive: wipe EPHEMERAL on the nodes of the other cluster and let them rejoin
+    confirmed-by: operator
   injection:
     effect: member bootstrap master-2
 
@@ -254,9 +265,11 @@ learner-stuck:
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Running): Health check successful'
   check: talosctl etcd members
   advice:
-    do: promote {component}, or remove it and let it join again, before adding another member
+    do: find out why {component} has not caught up, and promote it before adding another member
     why: etcd allows one learner at a time, and a learner has no vote
     never: do not bootstrap {component}
+    destructive: if it cannot catch up, remove it and let it join again
+    confirmed-by: etcd-member-down
   scenario: 'remove: etcd, machine: master-2'
   injection:
     effect: member learner master-2
@@ -269,9 +282,11 @@ diskless:
   leads-to: [peer-lost, membership, sealed, election, no-leader, lease, unhealthy]
   check: talosctl -n {address} etcd status
   advice:
-    do: remove the old member {component} from etcd and Vault first, then let it rejoin
+    do: check that the other members have quorum, and whether the old member {component} is still listed
     why: it has no data, and its old member still counts towards quorum
     never: do not bootstrap it
+    destructive: remove the old member {component} from etcd and Vault first, then let it rejoin
+    confirmed-by: etcd-member-down
   scenario: 'lose-disk: master-2'
   injection:
     effect: member wipe master-2
@@ -283,7 +298,7 @@ members-ended:
   severity: critical
   persistent: true
   leads-to: [crash, peer-lost, election, no-leader, lease, unhealthy]
-  explained-by: [oom-kill, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade, certificate, not-yet-valid, certificate-name, certificate-authority, certificate-shown]
+  explained-by: [oom-kill, container-oom, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade, certificate, not-yet-valid, certificate-name, certificate-authority, certificate-shown]
   check: talosctl -n {address} logs etcd
   advice:
     do: read the last log lines of one member, and revert the latest change made to all of them
@@ -301,7 +316,7 @@ etcd-mute:
   during-boot: true
   leads-to: [election, no-leader, lease, unhealthy, timeout]
   signatures:
-    - not-program: [etcd]
+    - not-program: [etcd, omni]  # Omni stores its state in an etcd of its own
       error: 'etcdserver: (?:request timed out|unhealthy cluster|no leader)'
       component: etcd
       min-count: 2
@@ -370,7 +385,8 @@ etcd-request-too-large:
   leads-to: [pending]
   source: etcd, api/v3rpc/rpctypes/error.go
   signatures:
-    - error: 'etcdserver: request is too large'
+    - not-program: [omni]
+      error: 'etcdserver: request is too large'
       component: etcd
       matches: 'failed to update ConfigMap: etcdserver: request is too large'
       ignores: 'etcdserver: too many requests'
@@ -407,9 +423,11 @@ etcd-version:
       matches: 'ready to serve client requests'
   check: talosctl etcd status
   advice:
-    do: run the previous etcd version on {component}, and change one minor version at a time
+    do: compare the etcd version on {component} with that of the other members, and change one minor version at a time
     why: etcd refuses to start on data from a newer minor version
     never: do not delete its data directory
+    destructive: roll {component} back to the etcd version that last ran on its data
+    confirmed-by: etcd-member-down
   scenario: 'fail: etcd, machine: master-2'
   injection:
     effect: kill etcd --machine master-2
@@ -436,9 +454,11 @@ etcd-stale-member:
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Running): Health check successful'
   check: talosctl etcd members
   advice:
-    do: check that the listed member with this URL is no longer running, then remove it
+    do: check whether the listed member with this URL is still running
     why: a reinstalled node keeps its address, and etcd rejects duplicate peer URLs
     never: do not bootstrap it
+    destructive: if it is not, remove it
+    confirmed-by: etcd-member-down
   injection:
     effect: kill etcd --machine master-2
     symptoms: inject-log etcd-stale-member master-2

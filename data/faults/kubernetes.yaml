@@ -166,7 +166,7 @@ api-away:
   severity: critical
   during-boot: true
   leads-to: [lease, unhealthy]
-  explained-by: [oom-kill, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade]
+  explained-by: [oom-kill, container-oom, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade]
   signatures:
     - event: [lease]
       error: 'dial tcp \S+ (?:connect: )?(?:connection refused|i/o timeout|no route to host|network is unreachable)'
@@ -362,9 +362,11 @@ volume-held:
       matches: 'AttachVolume.Attach succeeded for volume "pvc-1"'
   check: kubectl get volumeattachments
   advice:
-    do: make sure that the old node is off, then taint it node.kubernetes.io/out-of-service or wait six minutes
+    do: make sure that the old node is off, or wait six minutes for the volume to be detached
     why: a volume is detached from an unresponsive node only when it can no longer write
     never: 'do not force-detach it while the old node may be running: two writers corrupt the data'
+    destructive: if it is off, taint it node.kubernetes.io/out-of-service to force the detach
+    confirmed-by: any-node-down
   injection:
     symptoms: inject-log volume-held worker-3
     log:
@@ -832,7 +834,7 @@ encryption-key:
       ignores: no matching key in ConfigMap
   check: kubectl get --raw '/readyz?verbose'
   advice:
-    do: restore the previous encryption key (secretboxEncryptionSecret or aescbcEncryptionSecret on Talos)
+    do: add the previous encryption key back (secretboxEncryptionSecret or aescbcEncryptionSecret on Talos), and keep a copy of the current one
     why: objects in etcd can be read only with the key that wrote them
     never: do not delete the unreadable secrets
   injection:

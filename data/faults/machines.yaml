@@ -203,7 +203,7 @@ ended:
   role: symptom
   severity: major
   leads-to: [unhealthy, peer-lost, sealed, chain-stands, election, no-leader]
-  explained-by: [oom-kill, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade, certificate, not-yet-valid, certificate-name, certificate-authority, certificate-shown, misjoined, second-cluster, keeper-away, other-keys]
+  explained-by: [oom-kill, container-oom, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade, certificate, not-yet-valid, certificate-name, certificate-authority, certificate-shown, misjoined, second-cluster, keeper-away, other-keys]
   signatures:
     - not-program: [kernel]
       event: [crash]
@@ -244,7 +244,7 @@ process-lost:
   severity: major
   persistent: true
   leads-to: [chain-stands, unhealthy]
-  explained-by: [oom-kill, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade, pod-security, no-place, addresses-used-up, network-plugin, image, volume, volume-held, unclean-shutdown, bad-snapshot, duplicate-identity]
+  explained-by: [oom-kill, container-oom, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade, pod-security, no-place, addresses-used-up, network-plugin, image, volume, volume-held, unclean-shutdown, bad-snapshot, duplicate-identity]
   check: kubectl get pods -A -o wide
   advice:
     do: read its last log lines
@@ -449,7 +449,7 @@ oom-kill:
   leads-to: [crash, unclean-shutdown, chain-stands, sealed, peer-lost, election, no-leader, lease, unhealthy]
   check: talosctl -n {address} dmesg
   advice:
-    do: find out what grew before the kill, then raise its memory limit or reduce its usage
+    do: find out what grew before the kill, then limit it, move it or add memory
     why: the process will be killed again under the same load
   scenario: 'restart: vault, machine: master-2'
   injection:
@@ -460,6 +460,29 @@ oom-kill:
       source: "Linux, mm/oom_kill.c, __oom_kill_process [S]"
       lines: |
         Out of memory: Killed process 4211 (vault) total-vm:7340032kB, anon-rss:6291456kB, file-rss:0kB, shmem-rss:0kB, UID:100 pgtables:12800kB oom_score_adj:999
+
+container-oom:
+  title: '{program} on {component} was killed at its memory limit'
+  kind: oom-kill
+  role: cause
+  severity: major
+  subject: pod
+  leads-to: [crash, unclean-shutdown, chain-stands, sealed, peer-lost, election, no-leader, lease, unhealthy]
+  check:
+    - kubectl -n {namespace} describe pod {pod}
+    - kubectl top pods -A --containers --sort-by=memory
+  advice:
+    do: raise the container's memory limit, or reduce its usage
+    why: a limit applies however much memory the node has free
+  scenario: 'restart: vault, machine: master-2'
+  injection:
+    effect: restart vault --machine master-2
+    symptoms: inject-log container-oom master-2
+    log:
+      by: kernel
+      source: "Linux, mm/oom_kill.c, __oom_kill_process [S]"
+      lines: |
+        Memory cgroup out of memory: Killed process 4211 (vault) total-vm:1340032kB, anon-rss:521456kB, file-rss:0kB, shmem-rss:0kB, UID:100 pgtables:1280kB oom_score_adj:999
 
 crash:
   title: '{program} on {component} keeps restarting'
@@ -641,9 +664,10 @@ instance-impaired:
   leads-to: [peer-lost, sealed, instance, diskless, disruptive-rejoin, unclean-shutdown, mesh-down, election, no-leader, lease, unhealthy]
   check: aws ec2 describe-instance-status --include-all-instances
   advice:
-    do: drain {component}, then stop and start it to move it to another host (instance store volumes are lost)
+    do: check the status checks of {component}, and drain it
     why: a reboot keeps the instance on the same host
     never: do not wait for the scheduled event if it is an etcd or Vault member
+    destructive: stop and start it to move it to another host, which erases its instance store volumes
   scenario: 'pause: master-2'
   injection:
     effect: pause master-2
@@ -657,9 +681,11 @@ terminated-by-asg:
   leads-to: [peer-lost, sealed, instance, diskless, disruptive-rejoin, unclean-shutdown, mesh-down, election, no-leader, lease, unhealthy]
   check: aws autoscaling describe-scaling-activities
   advice:
-    do: remove {component} from etcd's members before a new one is added; suspend AZRebalance, ReplaceUnhealthy and Terminate
+    do: suspend AZRebalance, ReplaceUnhealthy and Terminate, and check whether {component} is still an etcd member
     why: the group treats members as interchangeable, but a new instance is not a member until it joins
     never: do not terminate another instance in the meantime
+    destructive: remove {component} from etcd's members before a new one is added
+    confirmed-by: etcd-member-down
   scenario:
     - 'fail: master-2, for: 5m'
     - 'lose-disk: master-2'
@@ -675,8 +701,10 @@ terminated-by-person:
   leads-to: [peer-lost, sealed, instance, diskless, disruptive-rejoin, unclean-shutdown, mesh-down, election, no-leader, lease, unhealthy]
   check: aws cloudtrail lookup-events
   advice:
-    do: start {component} if it was stopped; if it was terminated, remove it from etcd's members before a new one is added
+    do: start {component} if it was stopped
     why: its vote still counts towards quorum
+    destructive: if it was terminated, remove it from etcd's members before a new one is added
+    confirmed-by: etcd-member-down
   scenario: 'fail: master-2'
   injection:
     effect: stop master-2
@@ -689,8 +717,10 @@ terminated-by-aws:
   leads-to: [peer-lost, sealed, instance, diskless, disruptive-rejoin, unclean-shutdown, mesh-down, election, no-leader, lease, unhealthy]
   check: aws ec2 describe-instance-status --include-all-instances
   advice:
-    do: start {component} if it was stopped; if it was terminated, remove it from etcd's members before a new one is added
+    do: start {component} if it was stopped
     why: its vote still counts towards quorum
+    destructive: if it was terminated, remove it from etcd's members before a new one is added
+    confirmed-by: etcd-member-down
   scenario:
     - 'fail: master-2, for: 5m'
     - 'lose-disk: master-2'

@@ -55,6 +55,42 @@ omni-link:
   injection:
     effect: unlink worker-1
 
+omni-etcd-full:
+  title: Omni's own etcd exceeded its database quota
+  kind: limit
+  role: cause
+  severity: major
+  state: none
+  persistent: true
+  leads-to: [provider-away]
+  source: siderolabs/omni#499
+  signatures:
+    - operation: failed to run Omni
+      error: database space exceeded
+      component: omni
+      matches: 'Error: failed to run Omni: failed to open state: etcdserver: mvcc: database space exceeded'
+      ignores: 'E0502 03:04:05.000000 7 status.go:71] etcdserver: mvcc: database space exceeded'
+    - program: [omni]
+      error: database space exceeded|(?-i:NOSPACE)|exceeded backend quota
+      # Omni also relays the errors of a cluster's API server and etcd.
+      unless: kubernetes|manifest|EtcdAudit|EtcdMachine
+      component: omni
+      matches: '{"level":"warn","ts":1777691045.1,"caller":"etcdserver/server.go:1","msg":"alarm raised","alarm":"NOSPACE","component":"embedded_etcd"}'
+      ignores: '{"level":"error","ts":1777691045.1,"caller":"omni/sync.go:1","msg":"manifest sync failed","error":"etcdserver: mvcc: database space exceeded","component":"omni_runtime"}'
+  check: omnictl get sysversion
+  advice:
+    do: back up the etcd in which Omni stores its state, then compact and defragment it and disarm its alarm
+    why: Omni cannot save changes; the clusters that it manages have their own etcd and keep running
+    never: do not change the etcd of a managed cluster
+  injection:
+    symptoms: inject-log omni-etcd-full master-1
+    limitation: the line goes to an API server's log, not to Omni's
+    log:
+      by: kube-apiserver
+      source: "siderolabs/omni#499 [S]"
+      lines: |
+        Error: failed to run Omni: etcdserver: mvcc: database space exceeded
+
 kubelet-serving-certificate:
   title: the kubelet on {component} has no serving certificate
   kind: certificate

@@ -27,6 +27,7 @@ removed-by-autopilot:
     do: raise dead_server_last_contact_threshold above the time a snapshot transfer takes
     why: a server sends no heartbeats while it installs a snapshot, so autopilot considers it dead
     destructive: wipe the raft data of {component} and let it join again
+    confirmed-by: vault-server-down
   scenario: 'remove: vault, machine: master-2'
   injection:
     symptoms: inject-log removed-by-autopilot master-2
@@ -51,6 +52,7 @@ vault-removed:
     why: a removed server has no vote and does not rejoin by itself
     never: do not restart another server until it votes again
     destructive: if it was not, wipe the raft data of {component}, let it join again and unseal it
+    confirmed-by: vault-server-down
   scenario: 'remove: vault, machine: master-2'
   injection:
     effect: remove-peer master-2
@@ -154,6 +156,7 @@ other-keys:
     why: the server was initialized separately, has another cluster's storage, or was given a wrong share
     never: do not initialize again, or wipe a server while no other is unsealed
     destructive: if another server is unsealed and has the data, wipe the raft data of {component} only and let it rejoin
+    confirmed-by: vault-server-down
   injection:
     symptoms: inject-log other-keys master-2
     log:
@@ -254,13 +257,14 @@ vaults-ended:
   subject: vault
   persistent: true
   leads-to: [unhealthy, election, no-leader]
-  explained-by: [oom-kill, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade]
+  explained-by: [oom-kill, container-oom, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade]
   check: kubectl get pods -A -o wide -l 'app.kubernetes.io/name in (vault,openbao)'
   advice:
     do: restart and unseal them
     why: the remaining servers cannot elect a leader without a majority
     never: 'do not wipe or restart a running server: it may have the newest data'
     destructive: only if their data is lost, restore it with meshlab apply --recover vault
+    confirmed-by: operator
   scenario: 'fail: vault'
   injection:
     effect: kill vault

@@ -22,7 +22,8 @@ server:
   - [membership, notice, 'added member (?P<whom>[0-9a-f]+) \[(?P<urls>[^\]]*)\] to cluster',
      '|(?:removed|promote) member (?P<whom_>[0-9a-f]+) (?:from|in) cluster']
   - [membership, notice, '^(?:added|removed|promote|updated) member']
-  - [membership, warning, 'Detected member only in v3store|Removing zombie member']
+  - [membership, '', 'Detected member only in v3store']
+  - [membership, warning, 'Removing zombie member']
   - [membership, warning, 'stream from peer (?P<whom>[0-9a-f]+) since it was removed']
   - [membership, warning, '^rejected .* (?:because it was removed|from removed member)']
   - [membership, error, 'cluster ID mismatch(?:: (?:peer|remote)\[(?P<peer>[0-9a-f]+)\]=(?P<theirs>[0-9a-f]+)',

@@ -12,7 +12,7 @@ kernel:
   - [overload, error, '^(?P<process>.+) invoked oom-killer: ']
   - [overload, error,
      '^oom-kill:constraint=(?P<constraint>\w+),.*task_memcg=(?P<cgroup>[^,]+),task=(?P<process>.*),pid=(?P<pid>\d+)']
-  - [overload, error, '[Oo]ut of memory: Kill process (?P<pid>\d+) \((?P<process>.*?)\) score']
+  - [overload, error, '(?:(?P<limit>cgroup) )?[Oo]ut of memory: Kill process (?P<pid>\d+) \((?P<process>.*?)\) score']
   # Kernel and process crashes
   - [crash, critical, 'Kernel panic - not syncing: (?P<reason>.*)']
   - [crash, critical, 'BUG: (?:unable to handle|kernel NULL pointer)|Oops: |general protection fault, ']

@@ -3,7 +3,8 @@
     make field          # prints a table; docs/accuracy.md summarizes it
 
 A case is a folder of logs with a ``case.json``. A required phrase is present if all its numbers, names and
-words occur in the findings, or in one classified log line. Advice is matched in the same way. A forbidden
+words occur in the findings, or in one classified log line. Advice is matched in the same way. A step that
+can lose data counts if the catalogue has it and triage gives the command that would confirm it. A forbidden
 phrase must not occur in any finding or cause name.
 """
 
@@ -126,10 +127,22 @@ def evaluate_case(case: Path, folder: Path) -> FieldCaseResult:
         ),
         _find_missing_advice(
             expected.get("advice") or "",
-            summary["ranking"]["advice"],
+            _include_withheld_steps(summary["ranking"]),
             _ADVICE_REPLACEMENTS.get(case.name[:2], {}),
         ),
     )
+
+
+def _include_withheld_steps(ranking: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """Return the advice, with the destructive step that its confirming command stands for."""
+    from meshlab.incident.catalogue.table import FAULTS
+
+    advice = [dict(entry) for entry in ranking["advice"]]
+    if advice and advice[0].get("confirm"):
+        cause = ranking["causes"][0]
+        step = FAULTS[cause["fault"]].advice.destructive
+        advice[0]["do"] += "; " + step.replace("{component}", cause["components"][0])
+    return advice
 
 
 def _find_missing_advice(

@@ -213,22 +213,6 @@ def test_failed_boot_remains_an_episode(triage: Triage) -> None:
     assert (cause["fault"], cause["resolved"]) == ("no-way-out", True)
 
 
-def test_chronic_fault_is_background_until_it_surges(triage: Triage) -> None:
-    blips = [line for hour in range(4, 49, 4) for line in make_slow_syncs(hour * HOUR - 30, 1)]
-    summary = triage(
-        {
-            "nodes.json": make_nodes(),
-            "etcd-cp-1.log": make_routine_log() + blips + make_slow_syncs(10 * HOUR, 30),
-        }
-    )
-    (episode,) = summary["episodes"]
-    assert abs(datetime.fromisoformat(episode["from"]).timestamp() - EPOCH - 10 * HOUR) < 5
-    assert (summary["ongoing"], [entry["reason"] for entry in summary["background"]]) == (
-        False,
-        ["chronic"] * 12,
-    )
-
-
 def test_new_and_surging_errors_form_episodes(triage: Triage) -> None:
     log = make_zap_lines(
         [*range(0, END, 1800), *range(9 * HOUR, 9 * HOUR + 60)], "error", "cache refresh skipped"

@@ -181,6 +181,8 @@ class _DiagnosisWriter:
         return {
             "from": format_rfc3339(episode.start),
             "to": format_rfc3339(max(end, episode.last)),
+            "occurrences": [list(map(format_rfc3339, period)) for period in episode.occurrences],
+            "count": episode.count,
             "resolved": status.resolved,
             "resolution": status.resolution,
             "title": causes[0]["name"] if causes else self._findings[min(indexes)].text,
@@ -240,7 +242,11 @@ class _DiagnosisWriter:
             "decide_by": [{"between": list(map(_describe_cause, hypotheses[:2])), "command": command}]
             if command
             else [],
-            "advice": [build_advice(top_hypothesis.lead.finding, self._evidence, resolved=cautious)],
+            "advice": [
+                build_advice(
+                    top_hypothesis.lead.finding, self._evidence, resolved=cautious, capture=self._capture
+                )
+            ],
         }
 
     def _serialize_cause(self, cause: Hypothesis, ranked: Sequence[Hypothesis]) -> Json:

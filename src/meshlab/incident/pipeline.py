@@ -53,7 +53,7 @@ from meshlab.incident.store.ingest import (
 from meshlab.incident.store.lines import read_original_lines
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW, EvidenceRow, sort_rows
 from meshlab.incident.store.snapshot import assemble
-from meshlab.incident.store.spans import estimate_capture_time, read_log_spans
+from meshlab.incident.store.spans import read_log_spans
 from meshlab.incident.store.templates import build_templates
 from meshlab.incident.store.topology import build_provisional_topology, derive_topology
 from meshlab.model import InputError, Timeline, Topology
@@ -323,9 +323,7 @@ def _analyse(
     all_evidence = Evidence(stored_rows, cluster, ingested.names, scan(folder, catalogue))
     status_rows = sort_in_log_order(row for row in all_evidence.rows if "capture" in row.keys)
     snapshot = assemble(ingested.objects, ingested.not_read, ingested.names, status_rows)
-    capture = capture_state(
-        snapshot, all_evidence, estimate_capture_time(folder) or math.nan, ingested.not_read
-    )
+    capture = capture_state(snapshot, all_evidence, ingested.captured_at, ingested.not_read)
     evidence = _limit_to_period(all_evidence, capture, within)
     log_findings = detect_findings(evidence)
     if not samples and not within[1] < capture.at:

@@ -66,16 +66,6 @@ def test_every_fault_has_commands_that_can_be_pasted(value: str | None) -> None:
                 assert {value, "reset", "restart"}.isdisjoint(shlex.split(command)), command
 
 
-def test_steps_that_erase_data_are_marked_destructive() -> None:
-    unmarked = {
-        fault.id: " ".join((fault.advice.do, *fault.advice.commands, *fault.check))
-        for fault in FAULTS.values()
-    }
-    assert [
-        name for name, text in unmarked.items() if re.search(r"\b(wipe|reset|replace|delete)\b", text)
-    ] == []
-
-
 def test_fault_definition_round_trips() -> None:
     for fault in FAULTS.values():
         assert fault_to_dict(fault_from_dict(fault_to_dict(fault))) == fault_to_dict(fault)

@@ -77,10 +77,10 @@ def test_a_service_start_in_three_logs_counts_once(starts: int, counts: list[int
 
 
 @pytest.mark.parametrize(
-    ("node", "second", "destructive"),
+    ("node", "second", "corroborated"),
     [("master-1", 5, True), ("master-2", 5, False), ("master-1", DAY, False)],
 )
-def test_hardware_replacement_requires_corroboration(node: str, second: int, destructive: bool) -> None:
+def test_nearby_line_of_same_node_corroborates(node: str, second: int, corroborated: bool) -> None:
     logs = {
         "dmesg-master-1.log": make_dmesg_line(0, "I/O error, dev sda, sector 64 op 0x1:(WRITE)"),
         f"etcd-{node}.log": make_etcd_line(
@@ -88,8 +88,8 @@ def test_hardware_replacement_requires_corroboration(node: str, second: int, des
         ),
     }
     (finding,) = run_detectors(make_detector("hardware"), logs)
-    assert build_advice(finding)["destructive"] is destructive
-    assert not build_advice(finding, resolved=True)["destructive"]
+    assert finding.corroborated is corroborated
+    assert not build_advice(finding)["destructive"]
     assert build_check_command(finding) == "talosctl -n master-1 dmesg"
 
 

@@ -173,6 +173,40 @@ def test_zombie_voters_count_towards_quorum() -> None:
     assert not run_detectors(members.detect_member_list_differences, files)  # the log explains the difference
 
 
+def make_stored_member_line(member: str) -> str:
+    return (
+        ZOMBIE_DETECTED.replace(MEMBER_3, member)
+        .replace("m-3", f"m-{member[0]}")
+        .replace(".3:", f".{member[0]}:")
+    )
+
+
+def test_restart_before_first_snapshot_lists_live_members() -> None:
+    log = "".join(map(make_stored_member_line, (MEMBER_1, MEMBER_2, MEMBER_3)))
+    assert not run_detectors(members.detect_zombie_voters, {"etcd-m-1.log": log})
+    log += "".join(
+        make_line(second, "lost TCP streaming connection with remote peer", remote_peer_id=MEMBER_3)
+        for second in (9, 400)
+    )
+    (finding,) = run_detectors(peers.detect_lost_peers, {"etcd-m-1.log": log})
+    assert finding.component == "m-3"
+
+
+def test_member_newer_than_snapshot_is_no_zombie_once_it_connects() -> None:
+    log = ZOMBIE_DETECTED + make_line(6, "peer became active", peer_id=MEMBER_3)
+    assert not run_detectors(members.detect_zombie_voters, {"etcd-m-1.log": log})
+
+
+@pytest.mark.parametrize(
+    ("message", "faults"), [("controller failed", ["omni-etcd-full"]), ("manifest sync failed", [])]
+)
+def test_omni_has_its_own_etcd(message: str, faults: list[str]) -> None:
+    error = "etcdserver: mvcc: database space exceeded"
+    log = make_line(1, message, level="error", component="omni_runtime", error=error)
+    findings = run_detectors(make_detector("omni-etcd-full", "nospace"), {"server.log": log})
+    assert [finding.fault for finding in findings] == faults
+
+
 def test_listed_member_is_not_assumed_to_be_a_machine(tmp_path: Path) -> None:
     def get_zombie_text(folder: str, **extra_files: str) -> str:
         (tmp_path / folder).mkdir()

@@ -7,7 +7,9 @@ import shlex
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from meshlab.incident.advise.confirmation import STATE_TESTS, is_confirmed
 from meshlab.incident.catalogue.interface import VARIABLE_PATTERN, FaultDefinition, fill_template
+from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, get_fault_definition
 from meshlab.incident.detect.subjects import identify
 from meshlab.model import Topology
@@ -18,33 +20,28 @@ _TALOSCTL_NODE_PREFIX = "talosctl -n {address} "
 
 
 def build_advice(
-    finding: IncidentFinding, evidence: Evidence | None = None, *, resolved: bool = False
+    finding: IncidentFinding,
+    evidence: Evidence | None = None,
+    *,
+    resolved: bool = False,
+    capture: Capture | None = None,
 ) -> dict[str, Any]:
-    """Return ``do``, ``why``, ``never``, ``destructive`` and ``commands`` for a finding of a fault.
+    """Return ``do``, ``why``, ``never``, ``destructive``, ``confirm`` and ``commands`` for a finding of a fault.
 
-    Destructive steps are included only if independent evidence corroborates the finding and it is not resolved.
+    A step that can lose data is included only if the finding is not resolved and the state in `capture` confirms it.
+    Otherwise ``confirm`` is the read-only command that shows this state.
     """
     fault = get_fault_definition(finding)
     if fault is None:
         raise ValueError(f"a finding of kind {finding.kind!r} is not a fault")
-    values = _collect_variables(finding, evidence)
-    name = values.get("pod", finding.component) if fault.subject == "vault" else finding.component
-    steps = fault.advice
-    variables = {"component": " and ".join(name.split("--"))}
-    destructive = finding.corroborated and not (resolved or finding.recovery) and bool(steps.destructive)
-    action = f"{steps.do}; then (destructive) {steps.destructive}" if destructive else steps.do
-    changes = (*steps.commands, *(steps.destructive_commands if destructive else ()))
-    return {
-        "do": fill_template(action, variables),
-        "why": fill_template(steps.why, variables),
-        "never": fill_template(steps.never, variables),
-        "destructive": destructive,
-        "commands": [
-            command
-            for command in (_select_check(fault, values), *_render_commands(changes, values))
-            if command
-        ],
-    }
+    confirmed = (
+        bool(fault.advice.destructive)
+        and not resolved
+        and evidence is not None
+        and capture is not None
+        and is_confirmed(fault, finding, evidence, capture)
+    )
+    return _render_advice(fault, finding.component, _collect_variables(finding, evidence), confirmed)
 
 
 def build_check_command(finding: IncidentFinding, evidence: Evidence | None = None) -> str:
@@ -57,13 +54,39 @@ def build_fault_advice(
     fault: FaultDefinition, component: str, topology: Topology | None = None, *, confirmed: bool = False
 ) -> dict[str, Any]:
     """Return `build_advice` for a simulated or user-stated fault. `confirmed` includes the destructive steps."""
-    finding = IncidentFinding(fault.kind, component, "", corroborated=confirmed, definition=fault)
-    return build_advice(finding, None if topology is None else Evidence((), topology))
+    values = {} if topology is None else identify(component, Evidence((), topology))
+    return _render_advice(fault, component, values, confirmed)
 
 
 def build_fault_check_command(fault: FaultDefinition, component: str, topology: Topology) -> str:
     """Return `build_check_command` for a simulated or user-stated fault."""
     return _select_check(fault, identify(component, Evidence((), topology)))
+
+
+def _render_advice(
+    fault: FaultDefinition, component: str, values: Mapping[str, str], confirmed: bool
+) -> dict[str, Any]:
+    steps = fault.advice
+    name = values.get("pod", component) if fault.subject == "vault" else component
+    variables = {"component": " and ".join(name.split("--"))}
+    check = _select_check(fault, values)
+    action = steps.do
+    commands = [check, *_render_commands(steps.commands, values)]
+    confirm = ""
+    destructive = confirmed and bool(steps.destructive)
+    if destructive:
+        action += f"; then (destructive) {steps.destructive}"
+        commands += _render_commands(steps.destructive_commands, values)
+    elif steps.destructive:
+        confirm = next(iter(_render_commands(STATE_TESTS[steps.confirmed_by].commands, values)), check)
+    return {
+        "do": fill_template(action, variables),
+        "why": fill_template(steps.why, variables),
+        "never": fill_template(steps.never, variables),
+        "destructive": destructive,
+        "confirm": confirm,
+        "commands": list(dict.fromkeys(filter(None, (*commands, confirm)))),
+    }
 
 
 def _collect_variables(finding: IncidentFinding, evidence: Evidence | None) -> dict[str, str]:

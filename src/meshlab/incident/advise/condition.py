@@ -90,7 +90,7 @@ class ClusterCondition:
     states: Mapping[str, str] = field(default_factory=dict, hash=False)
     extra_states: tuple[tuple[str, str], ...] = ()
     unconfirmed: frozenset[str] = field(default=frozenset(), compare=False)
-    """Components whose state rests on a single log. They get no destructive advice."""
+    """Components whose state was inferred from saved logs, not probed or stated. They get no destructive advice."""
 
     @classmethod
     def from_states(cls, down: Iterable[str], states: Iterable[tuple[str, str]]) -> ClusterCondition:
@@ -166,17 +166,7 @@ def infer_condition_from_findings(
     condition = ClusterCondition.from_states(
         down_components, (*((name, state) for (name, _), state in states.items()), *dead_voter_states)
     )
-    destructive_findings = (
-        finding
-        for finding in unresolved_findings
-        if (fault := get_fault_definition(finding)) and fault.advice.destructive
-    )
-    return replace(
-        condition,
-        unconfirmed=frozenset(
-            finding.component for finding in destructive_findings if not finding.corroborated
-        ),
-    )
+    return replace(condition, unconfirmed=frozenset(name for name, _ in condition.all_states))
 
 
 def list_finding_caveats(findings: Iterable[IncidentFinding], topology: Topology) -> Iterator[str]:

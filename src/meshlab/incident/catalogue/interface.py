@@ -13,6 +13,11 @@ PRIORS = {"cause": CAUSE_PRIOR, "intermediate": INTERMEDIATE_PRIOR, "symptom": S
 """The estimated probability, by role, that a fault is the root cause. It orders faults with equal evidence."""
 SEVERITIES = ("critical", "major", "minor")
 LEVELS = ("debug", "info", "notice", "warning", "error", "critical")
+CONFIRMING_STATES = (
+    *("subject-failing", "etcd-member-down", "vault-server-down"),
+    *("dead-voter", "any-node-down", "operator"),
+)
+"""The states that can confirm destructive advice. `advise.confirmation` has their tests."""
 BURST_GAP_S = 600.0
 """Silence that ends a burst: twice the longest back-off of the kubelet."""
 VARIABLE_PATTERN = re.compile(r"(?<![{%$])\{([a-z_][a-z_0-9]*)\}")
@@ -53,7 +58,11 @@ class Signature:
 
 @dataclass(frozen=True)
 class FaultAdvice:
-    """The recommended action, its reason and the actions to avoid. `destructive` erases data or retires hardware."""
+    """The recommended action, its reason and the actions to avoid.
+
+    `destructive` is a step that can lose data. It is given only if the state at capture passes the test that
+    `confirmed_by` names, one of `CONFIRMING_STATES`.
+    """
 
     do: str
     why: str = ""
@@ -61,6 +70,7 @@ class FaultAdvice:
     commands: tuple[str, ...] = ()
     destructive: str = ""
     destructive_commands: tuple[str, ...] = ()
+    confirmed_by: str = "subject-failing"
 
 
 @dataclass(frozen=True)

@@ -12,6 +12,7 @@ from typing import Any
 
 from meshlab.incident.catalogue import patterns
 from meshlab.incident.catalogue.interface import (
+    CONFIRMING_STATES,
     LEVELS,
     PRIORS,
     SEVERITIES,
@@ -33,6 +34,7 @@ _CHOICES = {
     "subject": ("node", "pod", "vault", "chain"),
     "state": ("degraded", "down", "unreachable", "sealed", "syncing", "none"),
     "level": LEVELS,
+    "confirmed-by": CONFIRMING_STATES,
 }
 _NESTED_TYPES = {"FaultAdvice": FaultAdvice, "Injection": Injection, "InjectedLog | None": InjectedLog}
 _SIGNATURE_LISTS = ("signatures", "recovery", "confirmation")

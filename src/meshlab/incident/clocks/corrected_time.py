@@ -66,12 +66,15 @@ class ClockCorrections:
     ----------
     contradictions
         Messages that describe conflicting log lines and how each conflict was resolved.
+    assumed_zones
+        The names of the stretches whose time zone is a guess.
     """
 
     shifts: Mapping[str, StretchCorrection] = field(repr=False)
     """The correction of each stretch, by name."""
     clocks: Sequence[ClockSummary] = ()
     contradictions: Sequence[str] = ()
+    assumed_zones: frozenset[str] = frozenset()
 
     def correct(self, stream: str, timestamp: float, resolution: float = 0.0) -> Interval:
         """Return the earliest and latest Unix time that a timestamp can represent.

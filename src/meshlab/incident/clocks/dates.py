@@ -90,8 +90,8 @@ class DateResolver:
         """Return the time base of each stream.
 
         In order of precedence, use the timestamp itself, other timestamps of the same line, the user's hints,
-        and the assumption that programs write UTC. The user's zone applies to timestamps added by a host or log
-        viewer. It applies to programs' own timestamps only if no such streams remain.
+        another log of the same host, and the assumption that programs write UTC. The user's zone applies to
+        timestamps added by a host or log viewer. It applies to programs' own timestamps only if no such streams remain.
         """
         for stream in sorted(self._streams, key=lambda stream: not stream.host_added):
             if not stream.lacks and not self._fix_mislabeled_utc(stream):
@@ -116,6 +116,9 @@ class DateResolver:
         if hints.zone is not None:
             for stream in host_streams or list(self._iter_unresolved()):
                 self._apply_zone(stream, hints.zone)
+        for stream in self._iter_unresolved():
+            if stream.host_added:
+                self._adopt_host_zone(stream)
         for stream in self._iter_unresolved():
             if not stream.host_added:
                 self._assume_zone(stream, "assumed to be UTC")
@@ -153,8 +156,26 @@ class DateResolver:
     def _register(self, stream: TimestampStream, time_base: TimeBase) -> None:
         self.time_bases[stream] = time_base
         if stream.lacks != "date":
-            format_key = self._get_clock_name(stream), stream.lacks, stream.resolution, stream.host_added
-            self._streams_by_format.setdefault(format_key, stream)
+            self._streams_by_format.setdefault(self._get_format_key(stream), stream)
+
+    def _get_format_key(self, stream: TimestampStream) -> object:
+        return self._get_clock_name(stream), stream.lacks, stream.resolution, stream.host_added
+
+    def _adopt_host_zone(self, stream: TimestampStream) -> None:
+        """Apply the known zone of a log that the same host wrote in the same format.
+
+        One of the two may have been exported in UTC, so the zone must bring their ends closer together.
+        """
+        similar = self._streams_by_format.get(self._get_format_key(stream))
+        if similar is None or not (stream.stretches and similar.stretches[-1].zone_s):
+            return
+        own, other = stream.stretches[-1], similar.stretches[-1]
+        zone_s = other.zone_s or 0.0
+        lead_s = own.high + own.shift - (other.high + other.shift)
+        if abs(lead_s - zone_s) < abs(lead_s):
+            reason = f"it has the time zone of {similar.source}"
+            self._set_zone(stream, zone_s, self.time_bases[similar]._replace(reason=reason))
+            self._propagate([stream])
 
     def _assume_zone(self, stream: TimestampStream, reason: str, unknown: str = "") -> None:
         """Assume the zone of a similar stream, or UTC in a new zone group, and propagate it."""
@@ -163,8 +184,7 @@ class DateResolver:
             day_shift_s = 0.0
             reason = "unknown date"
             unknown = "date"
-        format_key = self._get_clock_name(stream), stream.lacks, stream.resolution, stream.host_added
-        similar = self._streams_by_format.get(format_key)
+        similar = self._streams_by_format.get(self._get_format_key(stream))
         if unknown == "zone" and similar is not None:
             time_base = self.time_bases[similar]._replace(
                 reason=f"assumed to have the time zone of {similar.source}"

@@ -107,7 +107,14 @@ class ClockSolver:
             *describe_contradictions(placement, constraints, widened_cycles),
             *(reason for _, reason in possible_steps.values() if reason),
         )
-        return ClockCorrections(corrections, summaries, (*warnings, *assumption_warnings))
+        assumed_zones = frozenset(
+            stretch.name
+            for stream in self._streams
+            # Talos itself always logs in UTC.
+            if self._time_bases[stream].zone_group and (stream.host_added or stream.program != "talos")
+            for stretch in stream.stretches
+        )
+        return ClockCorrections(corrections, summaries, (*warnings, *assumption_warnings), assumed_zones)
 
     def _follows_uptime(self, stream: TimestampStream) -> bool:
         """Return whether a Talos log reports a clock step that its own timestamps do not show.

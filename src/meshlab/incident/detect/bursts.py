@@ -45,9 +45,9 @@ class RowBurst(list[EvidenceRow]):
 
     @property
     def seconds(self) -> float:
-        """The shortest possible time from its first dated row to its last."""
+        """The shortest possible time from its first dated row to the end of its last."""
         dated = [row for row in self if row.dated]
-        return measure_gap(dated[0], dated[-1])[0] if dated else 0.0
+        return max((measure_gap(dated[0], row)[0] + row.took for row in dated), default=0.0)
 
     @property
     def transient(self) -> bool:
@@ -80,20 +80,22 @@ def split_bursts(
     An undated row joins the latest burst, unless it follows that burst's recovery in the same file.
     """
     result: list[RowBurst] = []
+    latest_row = None
     for row in rows:
         recovery = result[-1].recovery if result else None
+        follows_pause = latest_row is None or measure_gap(latest_row, row)[0] - latest_row.took > max_gap_s
         if row.kind in until:
             if result and not recovery:
                 result[-1].recovery = row
-                result[-1].lapsed = measure_gap(result[-1][-1], row)[0] > max_gap_s
-        elif (
-            not result
-            or measure_gap(result[-1][-1], row)[0] > max_gap_s
-            or (recovery and (row.dated or row.source == recovery.source))
-        ):
+                result[-1].lapsed = follows_pause
+        elif follows_pause or (recovery and (row.dated or row.source == recovery.source)):
             result.append(RowBurst([row]))
+            latest_row = row
         else:
             result[-1].append(row)
+            # A row with a duration can outlast those that start after it.
+            if not (latest_row and latest_row.end_time > row.end_time):
+                latest_row = row
     for burst in result[:-1]:
         burst.lapsed |= burst.recovery is None
     return result

@@ -64,7 +64,7 @@ class IncidentFinding:
     recovery
         The ``file:line`` that shows recovery, if any.
     corroborated
-        Whether independent evidence confirms it. Destructive advice requires this.
+        Whether a second log line or program supports it.
     details
         Values for commands, such as ``node``, ``address``, ``pod`` and ``namespace``.
     definition
@@ -342,29 +342,26 @@ def measure_gap(earlier: EvidenceRow, later: EvidenceRow) -> TimeBounds:
     return later.t_lo - earlier.t_hi, later.t_hi - earlier.t_lo
 
 
+def get_end_bounds(row: EvidenceRow) -> TimeBounds:
+    """Return the time bounds of the end of a row's duration."""
+    return row.t_lo + row.took, row.t_hi + row.took
+
+
 def get_time_span(rows: Iterable[EvidenceRow]) -> tuple[TimeBounds, TimeBounds | None]:
-    """Return the time bounds of the first and last dated rows, or ``(UNKNOWN_TIME, None)`` if there are none."""
+    """Return the start and end of the period that rows cover, or ``(UNKNOWN_TIME, None)`` if none is dated."""
     dated_rows = [row for row in rows if row.dated]
     if not dated_rows:
         return UNKNOWN_TIME, None
     first_row = min(dated_rows, key=lambda row: row.time)
-    last_row = max(dated_rows, key=lambda row: row.time)
-    return (first_row.t_lo, first_row.t_hi), (last_row.t_lo, last_row.t_hi)
-
-
-def get_covered_period(rows: Iterable[EvidenceRow]) -> tuple[TimeBounds, TimeBounds]:
-    """Return the start and end of the period that dated rows cover, including each row's duration."""
-    rows = list(rows)
-    first_row = min(rows, key=lambda row: row.time)
-    last_row = max(rows, key=lambda row: row.time + row.took)
-    return (first_row.t_lo, first_row.t_hi), (last_row.t_lo + last_row.took, last_row.t_hi + last_row.took)
+    last_row = max(dated_rows, key=lambda row: row.end_time)
+    return get_time_bounds(first_row), get_end_bounds(last_row)
 
 
 def cite_rows(rows: Iterable[EvidenceRow], limit: int = 6) -> tuple[str, ...]:
     """Return the ``file:line`` of the first few rows. The latest row is always among them."""
     rows = list(rows)
     locations = tuple(dict.fromkeys(row.evidence for row in rows))[:limit]
-    latest = max((row for row in rows if row.dated), key=lambda row: row.time, default=None)
+    latest = max((row for row in rows if row.dated), key=lambda row: row.end_time, default=None)
     return locations if latest is None or latest.evidence in locations else (*locations[:-1], latest.evidence)
 
 

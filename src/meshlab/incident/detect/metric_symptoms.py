@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import build_finding, get_subject, group_by, group_overlapping
 from meshlab.incident.detect.formatting import join_names, summarize_names
-from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding, get_covered_period
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, get_time_span
 from meshlab.incident.store.rows import EvidenceRow, sort_rows
 from meshlab.model.states import State
 
@@ -35,7 +35,7 @@ def detect_metric_symptoms(evidence: Evidence) -> Iterator[IncidentFinding]:
         for rows in group_overlapping(dated, lambda row: (row.time, row.time + row.took + BURST_GAP_S)) or [
             group
         ]:
-            start, end = get_covered_period(rows) if dated else (UNKNOWN_TIME, None)
+            start, end = get_time_span(rows)
             fault = "full-disk" if kind == "nospace" else kind
             text = f"metrics show: {rows[0].text}"
             yield build_finding(

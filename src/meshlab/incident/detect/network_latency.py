@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from meshlab.incident.detect.bursts import group_overlapping
 from meshlab.incident.detect.formatting import summarize_names
-from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows, get_covered_period
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows, get_time_span
 from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
@@ -81,5 +81,5 @@ def _build_latency_finding(
     text = f"network latency between {path_names} is up to {humanize_duration(round(peak_s, 3))}"
     text += f", and normally at most {humanize_duration(round(usual_s, 3))}" if usual_s > 0 else ""
     return IncidentFinding(
-        "slow", component, text, *get_covered_period(rows), State.DEGRADED, cite_rows(rows), "slow-way"
+        "slow", component, text, *get_time_span(rows), State.DEGRADED, cite_rows(rows), "slow-way"
     )

@@ -146,14 +146,18 @@ class Baseline:
         dated = dated[np.argsort(template.times[dated], kind="stable")]
         times = template.times[dated]
         lines = template.lines[dated]
+        starts = times
+        if template.first_times:
+            starts = np.array(list(map(template.first_times.get, lines.tolist(), times.tolist())))
 
         def burst(run: np.ndarray, reason: str) -> Burst:
-            start = float(times[run[0]])
+            start = float(starts[run].min())
             last = float(times[run[-1]])
             return Burst(template, start, last, len(run), int(lines[run[0]]), reason)
 
         def runs(indexes: np.ndarray) -> list[np.ndarray]:
-            return np.split(indexes, np.flatnonzero(np.diff(times[indexes]) > GAP_S) + 1)
+            pauses_s = starts[indexes[1:]] - times[indexes[:-1]]
+            return np.split(indexes, np.flatnonzero(pauses_s > GAP_S) + 1)
 
         every = np.arange(len(times))
         parts = runs(every)

@@ -9,10 +9,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import pairwise
+from statistics import median_low
 
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding
-from meshlab.incident.episodes.baseline import GAP_S, Baseline, Burst
+from meshlab.incident.episodes.baseline import GAP_S, SURGE_FACTOR, SURGE_LINES, Baseline, Burst
 from meshlab.incident.episodes.consequences import Consequences
 from meshlab.incident.episodes.signals import RETRY_S, Signal
 
@@ -20,14 +21,20 @@ _SEVERITY = {"critical": 6.0, "major": 4.0, "minor": 1.5}
 _ROLE = {"cause": 1.0, "intermediate": 0.8, "symptom": 0.5}
 NOTABLE = 3.0
 """Episodes below this severity hold only minor faults, isolated symptoms or unclassified errors."""
+MIN_RECURRENCES = 3
+"""A fault that occurs this often is reported as one episode with a count."""
 
 
 @dataclass(frozen=True)
 class Episode:
-    """Signals that belong to one period of trouble. `context` holds related background and earlier signals."""
+    """The signals of one period of failures, or of all the periods in which one fault recurred.
+
+    `context` holds related background and earlier signals. `periods` is empty unless the fault recurred.
+    """
 
     signals: tuple[Signal, ...]
     context: tuple[Signal, ...] = ()
+    periods: tuple[tuple[float, float], ...] = ()
 
     @cached_property
     def _core(self) -> list[Signal]:
@@ -43,6 +50,28 @@ class Episode:
     def last(self) -> float:
         return max((one.last for one in self._core), default=math.nan)
 
+    @property
+    def occurrences(self) -> tuple[tuple[float, float], ...]:
+        """The start and end of each period, in Unix seconds."""
+        return self.periods or ((self.start, self.last),)
+
+    @cached_property
+    def worst(self) -> Signal:
+        """The most severe signal."""
+        return max(self.signals, key=_weight)
+
+    @property
+    def count(self) -> int:
+        """How often the fault occurred. It is 1 for a fault that lasted without long pauses."""
+        if self.periods:
+            return len(self.periods)
+        worst = self.worst
+        repeats = worst.finding.count if worst.finding else 0
+        is_lasting = self.status.confirmed or (worst.fault is not None and worst.fault.persistent)
+        # One Kubernetes Event can count occurrences that are hours apart.
+        is_intermittent = repeats > 1 and (worst.last - worst.start) / (repeats - 1) > GAP_S
+        return repeats if is_intermittent and not is_lasting else 1
+
     @cached_property
     def status(self) -> Signal:
         """The signal that decides whether the episode is resolved: the least resolved, then the most severe."""
@@ -52,10 +81,10 @@ class Episode:
     @cached_property
     def severity(self) -> float:
         """An ordinal score: the worst signal, plus terms for distinct faults, repetition and failing checks."""
-        worst = max(self.signals, key=_weight)
+        worst = self.worst
         faults = {one.fault.id for one in self.signals if one.fault}
         confirmed = any(one.confirmed for one in self.signals)
-        repeated = min(math.log10(worst.count), 1.0) / 2
+        repeated = min(math.log10(worst.count * len(self.occurrences)), 1.0) / 2
         return _weight(worst) + math.log(max(len(faults), 1)) + repeated + 2 * confirmed
 
 
@@ -133,7 +162,36 @@ def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
         )
         for group in groups.values()
     ]
-    return sorted(found, key=lambda one: one.start if math.isfinite(one.start) else math.inf)
+    return sorted(
+        _merge_recurrences(found), key=lambda one: one.start if math.isfinite(one.start) else math.inf
+    )
+
+
+def _merge_recurrences(found: Sequence[Episode]) -> Iterator[Episode]:
+    """Merge the episodes in which one fault recurs on one component. A much larger occurrence stays separate."""
+    for repeats in group_by(found, _get_recurrence_key).values():
+        typical_lines = median_low(episode.worst.count for episode in repeats)
+        surge_lines = max(SURGE_FACTOR * typical_lines, SURGE_LINES)
+        ordinary = [episode for episode in repeats if episode.worst.count < surge_lines]
+        if len(ordinary) < MIN_RECURRENCES:
+            yield from repeats
+            continue
+        yield from (episode for episode in repeats if episode.worst.count >= surge_lines)
+        yield Episode(
+            tuple(signal for episode in ordinary for signal in episode.signals),
+            tuple(dict.fromkeys(signal for episode in ordinary for signal in episode.context)),
+            tuple(sorted((episode.start, episode.last) for episode in ordinary)),
+        )
+
+
+def _get_recurrence_key(episode: Episode) -> object:
+    """Return a key that is equal for dated episodes with the same serious faults, or else the same worst signal."""
+    if not math.isfinite(episode.start):
+        return id(episode)
+    signals = [signal for signal in episode.signals if signal.fault and signal.serious] or [episode.worst]
+    return frozenset(
+        (signal.burst.template.id if signal.burst else signal.fault, signal.component) for signal in signals
+    )
 
 
 def _links(known: Sequence[Signal], evidence: Evidence) -> Iterator[tuple[Signal, Signal]]:

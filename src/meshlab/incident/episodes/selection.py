@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import Any
 
 from meshlab.incident.episodes.baseline import GAP_S
+from meshlab.incident.episodes.grouping import MIN_RECURRENCES
 from meshlab.incident.episodes.signals import RETRY_S
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.model import InputError
@@ -15,6 +16,8 @@ from meshlab.model.units import humanize_duration
 
 RANKING_KEYS = ("causes", "none_of_these", "nothing_failed", "decide_by", "advice", "quiet")
 MAX_ERRORS = 20
+MAX_BLIP_S = 60.0
+"""A resolved episode shorter than this ranks below a recurring fault."""
 Document = Mapping[str, Any]
 
 
@@ -27,7 +30,7 @@ def select(
 ) -> dict[str, Any]:
     """Return a copy of a diagnosis whose ranking, errors and headline describe one episode.
 
-    By default this is the ongoing episode, else the most severe one.
+    By default this is the ongoing episode, else the most severe one. A recurring fault outranks a blip.
 
     Parameters
     ----------
@@ -70,25 +73,66 @@ def _seconds(time: str | None) -> float:
     return datetime.fromisoformat(time).timestamp() if time else math.nan
 
 
+def _list_periods(episode: Document) -> list[tuple[float, float]]:
+    """Return the start and end of each occurrence. An episode stored by an older release has one."""
+    occurrences = episode.get("occurrences", ())
+    periods = occurrences if len(occurrences) > 1 else [(episode["from"], episode["to"])]
+    return [(_seconds(start), _seconds(end)) for start, end in periods]
+
+
 def _choose(episodes: Sequence[Document], at: float | None, within: tuple[float, float]) -> int | None:
-    spans = {number: (_seconds(one["from"]), _seconds(one["to"])) for number, one in enumerate(episodes)}
-    numbers = [number for number, (start, end) in spans.items() if not (end < within[0] or start > within[1])]
-    if episodes and not numbers:
+    periods = [
+        (index, start, end)
+        for index, episode in enumerate(episodes)
+        for start, end in _list_periods(episode)
+        if not (end < within[0] or start > within[1])
+    ]
+    if episodes and not periods:
         raise InputError.single("--since, --until", "no episode overlaps this period", "use a wider period")
-    dated = [number for number in numbers if math.isfinite(spans[number][0])]
-    if at is not None and dated:
-        distance = {number: max(spans[number][0] - at, at - spans[number][1], 0.0) for number in dated}
-        nearest = min(distance.values())
-        near = [number for number in dated if distance[number] <= nearest + RETRY_S]
-        # An episode that began around that time is a better match than one that had been running for hours.
-        return max(near, key=lambda n: episodes[n]["severity"] - math.log1p(abs(at - spans[n][0]) / GAP_S))
+    dated_periods = [period for period in periods if math.isfinite(period[1])]
+    if at is not None and dated_periods:
+        return _choose_at_time(episodes, dated_periods, at)
+    priorities = {index: _get_priority(episodes[index]) for index, _, _ in periods}
+    candidates = [
+        index
+        for index in priorities
+        if not (
+            _is_blip(episodes[index]) and any(_outlasts(episodes[n], episodes[index]) for n in priorities)
+        )
+    ]
+    return max(candidates, key=lambda index: (priorities[index], index), default=None)
 
-    def priority(number: int) -> tuple[int, float, int]:
-        one = episodes[number]
-        status = 0 if one["resolved"] else 2 if one["resolved"] is False and one["notable"] else 1
-        return status, one["severity"], number
 
-    return max(numbers, key=priority, default=None)
+def _choose_at_time(
+    episodes: Sequence[Document], periods: Sequence[tuple[int, float, float]], at: float
+) -> int:
+    """Return the best of the episodes nearest to a time. `periods` holds an episode's index, start and end."""
+    distances = [max(start - at, at - end, 0.0) for _, start, end in periods]
+    limit = min(distances) + RETRY_S
+    # An episode that began around that time is a better match than one that had been running for hours.
+    scores = [
+        (episodes[index]["severity"] - math.log1p(abs(at - start) / GAP_S), index)
+        for (index, start, _), distance in zip(periods, distances, strict=True)
+        if distance <= limit
+    ]
+    return max(scores, key=lambda score: score[0])[1]
+
+
+def _get_priority(episode: Document) -> tuple[int, float]:
+    """Order ongoing episodes before possibly ongoing and resolved ones, and then by severity."""
+    if episode["resolved"]:
+        return 0, episode["severity"]
+    return 2 if episode["resolved"] is False and episode["notable"] else 1, episode["severity"]
+
+
+def _is_blip(episode: Document) -> bool:
+    """Return whether an episode is resolved and lasted only a moment."""
+    return bool(episode["resolved"]) and _seconds(episode["to"]) - _seconds(episode["from"]) < MAX_BLIP_S
+
+
+def _outlasts(episode: Document, blip: Document) -> bool:
+    """Return whether an episode is a recurring fault that matters more than a blip."""
+    return episode.get("count", 1) >= MIN_RECURRENCES and (episode["notable"] or not blip["notable"])
 
 
 def _headline(known: Document, episode: Document | None, captured: float) -> str:
@@ -107,7 +151,9 @@ def _headline(known: Document, episode: Document | None, captured: float) -> str
     if cause.get("at") and not episode["truncated"]:
         start = _seconds(cause["at"])
     parts = [episode["title"] + (" (cause unknown)" if cause.get("role") == "symptom" else "")]
-    if end - start >= 1:
+    if episode.get("count", 1) > 1:
+        parts.append(f"{episode['count']} times in {_roughly(end - _seconds(episode['from']))}")
+    elif end - start >= 1:
         parts.append(f"for {'at least ' if episode['truncated'] else ''}{_roughly(end - start)}")
     if captured - end >= RETRY_S:
         last = "" if episode["resolved"] else "last logged "
@@ -146,6 +192,8 @@ def with_episodes(known: Document) -> dict[str, Any]:
         **known["ranking"],
         "from": known.get("from"),
         "to": known.get("to"),
+        "occurrences": [[known.get("from"), known.get("to")]],
+        "count": 1,
         "resolved": None,
         "resolution": note,
         "title": causes[0]["name"] if causes else "",

@@ -11,6 +11,7 @@ from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.capture import Capture, StatusCheck
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, TimeBounds, get_fault_definition
+from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.episodes.baseline import CHRONIC_BURSTS, CHRONIC_S, GAP_S, Baseline, Burst
 from meshlab.model.units import humanize_duration
 
@@ -18,6 +19,8 @@ RETRY_S = 120.0
 """Kubernetes and Talos components retry a failing operation, and log it again, well within this time."""
 SUSTAINED_LINES = 5
 """So many lines over half of `RETRY_S` are more than a transient error."""
+_EXITED_LOG_SUFFIX = "-exited.log"
+"""How a Talos support bundle marks the log of a container that is not running."""
 _CONTROL_PLANE = ("etcd", "kube-apiserver", "kubelet")
 _NODE_PROGRAMS = ("talos", "kernel", "kubelet", "containerd", "cri", "machined", "kubernetes", "etcd")
 
@@ -40,6 +43,8 @@ class Signal:
         Whether it is among the last messages of a pod or service that fails at capture.
     truncated
         Whether it begins at the start of its log, and so may have begun earlier.
+    age_s
+        For rows of an event table, which have no timestamps: the age of the most recent one.
     """
 
     start: float
@@ -58,6 +63,7 @@ class Signal:
     confirmed: bool = False
     failing: bool = False
     truncated: bool = False
+    age_s: float = 0.0
 
     @property
     def dated(self) -> bool:
@@ -192,7 +198,12 @@ class _History:
             node=row.component if row else "",
             service=str(row.keys.get("service", "")) if row else "",
             truncated=start - self._baseline.span(file)[0] < RETRY_S,
+            age_s=min((self._get_event_age(location) for location in finding.proof), default=0.0),
         )
+
+    def _get_event_age(self, location: str) -> float:
+        row = self._rows.get(location)
+        return get_float(row, "age") if row and "reason" in row.keys and "object" in row.keys else 0.0
 
     def classify(self, signal: Signal, repeats: bool) -> Signal:
         if check := self._confirming(signal):
@@ -209,7 +220,9 @@ class _History:
             return replace(signal, background="undated" if resolved else "")
         if resolved and self._during_startup(signal):
             return replace(signal, background="boot")
-        return replace(signal, background="chronic" if chronic and resolved else "")
+        # The occurrences of a serious fault are reported together as one episode.
+        is_background = chronic and resolved and not (repeats and signal.serious)
+        return replace(signal, background="chronic" if is_background else "")
 
     def _tolerated(self, signal: Signal) -> bool:
         """Return whether errors that last until capture have coexisted with passing status checks all along."""
@@ -284,11 +297,19 @@ class _History:
         vouched = self._vouched_for(signal)
         passing = "the status checks pass at capture"
         if not signal.dated:
+            if signal.age_s > GAP_S and not (signal.fault and signal.fault.persistent):
+                return True, f"last reported {humanize_duration(signal.age_s)} before the events were listed"
             return (True, passing) if vouched else (None, "the lines have no timestamp")
         if math.isfinite(self._ready_after(signal.component, signal.last)):
             return True, f"{signal.component} became ready afterwards"
-        silence = self._capture.at - signal.last
+        # A log in local time can end after the capture.
+        silence = max(self._capture.at, self._baseline.span(signal.file)[1]) - signal.last
         logged = min(self._baseline.span(signal.file)[1] - signal.last, silence)
+        if silence <= GAP_S and self._is_in_back_off(signal):
+            if not vouched:
+                return False, "its container is waiting to be restarted"
+            if signal.sustained and not self._during_startup(signal):
+                return None, f"it crashed repeatedly until shortly before capture, although {passing}"
         persistent = signal.fault is not None and signal.fault.persistent
         # A message that repeated every few seconds is over sooner than one that came every few minutes.
         interval = (signal.last - signal.start) / (signal.count - 1) if signal.count > 1 else 0.0
@@ -321,6 +342,19 @@ class _History:
         if persistent or (signal.count > 1 and silence <= max(4 * interval, RETRY_S / 2)):
             return False, "no recovery is logged before the evidence ends"
         return None, "the evidence ends too soon to show a recovery"
+
+    def _is_in_back_off(self, signal: Signal) -> bool:
+        """Return whether a signal shows a crashed container. The kubelet waits up to five minutes to restart one."""
+        if signal.fault and signal.fault.id == "ends-again":
+            return True
+        is_error = signal.fault is not None or (signal.burst is not None and signal.burst.fatal)
+        successor = signal.file.removesuffix(_EXITED_LOG_SUFFIX) + ".log"
+        return (
+            is_error
+            and signal.file.endswith(_EXITED_LOG_SUFFIX)
+            and self._baseline.span(signal.file)[1] - signal.last < RETRY_S / 2
+            and not self._baseline.span(successor)[1] > signal.last
+        )
 
     def _during_startup(self, signal: Signal) -> bool:
         """Return whether a signal is confined to a node's boot, or to the start of a control-plane component."""

@@ -6,6 +6,7 @@ import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -22,7 +23,7 @@ from meshlab.incident.store.origin import infer_file_origin, infer_section_origi
 from meshlab.incident.store.resolution import read_extent, resolve_entries
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.incident.store.snapshot import FileObjects
-from meshlab.incident.store.spans import RING_BUFFER_BYTES
+from meshlab.incident.store.spans import RING_BUFFER_BYTES, estimate_capture_time
 from meshlab.incident.store.store import (
     ENTRIES_FILE,
     ParquetRowWriter,
@@ -59,6 +60,8 @@ class IngestResult:
         Lines whose timestamps conflict.
     objects
         The snapshot records in each file.
+    assumed_zones
+        The timestamp streams whose time zone is a guess.
     """
 
     folder: Path
@@ -69,6 +72,12 @@ class IngestResult:
     sources: Sequence[EvidenceFile] = field(default=(), repr=False)
     contradictions: Sequence[str] = ()
     objects: Sequence[FileObjects] = field(default=(), repr=False)
+    assumed_zones: frozenset[str] = field(default=frozenset(), repr=False)
+
+    @cached_property
+    def captured_at(self) -> float:
+        """When the evidence ends in Unix seconds, or NaN if it has no timestamp."""
+        return estimate_capture_time(self.folder, self.assumed_zones) or math.nan
 
 
 def ingest(
@@ -129,6 +138,7 @@ def ingest(
         copied,
         corrections.contradictions,
         objects,
+        corrections.assumed_zones,
     )
 
 

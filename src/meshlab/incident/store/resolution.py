@@ -20,6 +20,7 @@ from meshlab.incident.store.store import (
     is_in,
     iter_values,
     read_batches,
+    read_joined_batches,
 )
 
 if TYPE_CHECKING:
@@ -119,12 +120,12 @@ def read_extent(folder: Path) -> tuple[list[str], float, float]:
     components: set[str] = set()
     begin = math.inf
     end = -math.inf
-    for batch in read_batches(folder / RESOLUTIONS_FILE, EntryResolution._fields):
+    for batch in read_joined_batches(folder, ("took",)):
         components.update(compute.unique(batch["component"]).to_pylist())
         dated_rows = batch.filter(compute.less(batch["latest"], math.inf))
         if dated_rows.num_rows:
             begin = min(begin, compute.min(dated_rows["earliest"]).as_py())
-            end = max(end, compute.max(dated_rows["latest"]).as_py())
+            end = max(end, compute.max(compute.add(dated_rows["latest"], dated_rows["took"])).as_py())
     return sorted(components - {""}), begin, end
 
 

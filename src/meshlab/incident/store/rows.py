@@ -37,7 +37,8 @@ class EvidenceRow:
         Parsed fields, including those that order events without clocks: Raft term and index, resourceVersion
         and request IDs.
     took
-        The reported duration in seconds, starting at the event.
+        The reported duration in seconds, starting at the event. A repeated Kubernetes Event lasts until its last
+        occurrence.
     """
 
     t_lo: float
@@ -63,6 +64,11 @@ class EvidenceRow:
     def time(self) -> float:
         """The middle of the interval."""
         return (self.t_lo + self.t_hi) / 2
+
+    @property
+    def end_time(self) -> float:
+        """The time at which a row with a duration ends; otherwise `time`."""
+        return self.time + self.took
 
     @property
     def uncertainty(self) -> float:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
 import orjson
 
+from meshlab.incident.clocks.zones import MAX_UTC_OFFSET_S, QUARTER_HOUR_S
 from meshlab.incident.collect.files.layouts import infer_origin
 from meshlab.incident.parse.located import OBJECT, UNPARSED
 from meshlab.incident.store.store import (
@@ -71,20 +73,32 @@ def read_log_spans(folder: Path) -> dict[str, LogSpan]:
     }
 
 
-def estimate_capture_time(folder: Path) -> float | None:
-    """Return the latest timestamp or node heartbeat in Unix seconds, or None if there is none.
+def estimate_capture_time(folder: Path, assumed_zones: Collection[str] = ()) -> float | None:
+    """Return the latest reliable timestamp or node heartbeat in Unix seconds, or None if there is no timestamp.
 
-    Bundles and dumps do not record when they were made, so this is a lower bound.
+    Bundles and dumps do not record when they were made, so this is a lower bound. A timestamp is unreliable if its
+    clock is uncertain, or its stream is among `assumed_zones`. Such a timestamp counts only if no time zone can explain
+    its lead over the reliable ones.
     """
     import numpy as np
 
-    times: list[float] = []
-    for batch in read_joined_batches(folder, ("kind", "fields")):
-        if len(dated_times := compute_midpoints(batch)[np.isfinite(batch["latest"])]):
-            times.append(float(dated_times.max()))
+    reliable_times = [-math.inf]
+    unreliable_times = [-math.inf]
+    for batch in read_joined_batches(folder, ("kind", "fields", "stream", "took")):
+        is_dated = np.isfinite(batch["latest"])
+        end_times = compute_midpoints(batch) + batch["took"].to_numpy()
+        is_precise = batch["latest"].to_numpy() < batch["earliest"].to_numpy() + QUARTER_HOUR_S
+        is_reliable = is_dated & is_precise & ~is_in(batch["stream"], *assumed_zones)
+        reliable_times.append(float(end_times[is_reliable].max(initial=-math.inf)))
+        unreliable_times.append(float(end_times[is_dated & ~is_reliable].max(initial=-math.inf)))
         for fields in batch["fields"].filter(is_in(batch["kind"], "state")).to_pylist():
             if '"capture":"node"' in fields and isinstance(
                 heartbeat_time := orjson.loads(fields).get("seen"), float
             ):
-                times.append(heartbeat_time)
-    return max(times, default=None)
+                reliable_times.append(heartbeat_time)
+    reliable = max(reliable_times)
+    latest = max(reliable, *unreliable_times)
+    if not math.isfinite(latest):
+        return None
+    may_be_local_time = QUARTER_HOUR_S <= latest - reliable <= MAX_UTC_OFFSET_S + QUARTER_HOUR_S
+    return reliable if may_be_local_time else latest

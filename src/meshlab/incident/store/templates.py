@@ -10,8 +10,9 @@ import hashlib
 import math
 import re
 from array import array
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -62,6 +63,8 @@ class LogTemplate:
         The node that wrote the lines if it is known, or else what they are about.
     times, lines
         Unix seconds and line numbers. A line without a timestamp has that of the line before it, or NaN.
+    first_times
+        The first timestamp of each repeated Kubernetes Event, by line number. `times` has its last.
     """
 
     id: str
@@ -74,6 +77,7 @@ class LogTemplate:
     lines: np.ndarray
     kind: str = ""
     example: str = ""
+    first_times: Mapping[int, float] = field(default_factory=dict)
 
 
 def mask_message(message: str) -> str:
@@ -100,6 +104,7 @@ def build_templates(folder: Path) -> list[LogTemplate]:
 
     # The first message, the times and the line numbers of each template.
     groups: dict[tuple[str, ...], tuple[str, array[float], array[int]]] = {}
+    first_times: dict[str, dict[int, float]] = defaultdict(dict)
     cache: dict[bytes, str] = {}
     with SourceFiles(folder) as sources:
         for (
@@ -115,6 +120,8 @@ def build_templates(folder: Path) -> list[LogTemplate]:
             node,
             subject,
             time,
+            form,
+            duration_s,
         ) in _iter_template_lines(folder):
             data = sources.read_bytes(file, offset, length) if reader else text.encode()
             shape = data.translate(_HEX_DIGITS_TO_ZERO)
@@ -129,6 +136,8 @@ def build_templates(folder: Path) -> list[LogTemplate]:
                 group = groups[key] = shorten(text, MAX_TEXT_LENGTH), array("d"), array("q")
             group[1].append(time)
             group[2].append(line)
+            if duration_s and form == OBJECT:
+                first_times[file][line] = time - duration_s
     return [
         LogTemplate(
             hashlib.sha256(masked.encode()).hexdigest()[:12],
@@ -141,6 +150,7 @@ def build_templates(folder: Path) -> list[LogTemplate]:
             np.asarray(lines),
             kind,
             example,
+            first_times[file],
         )
         for (masked, level, program, file, node, kind), (example, times, lines) in groups.items()
     ]
@@ -167,4 +177,4 @@ def _iter_template_lines(folder: Path) -> Iterator[tuple[Any, ...]]:
         skipped |= is_in(batch["level"], "debug") & is_in(batch["kind"], "")
         skipped |= is_object & (~is_in(batch["level"], *SEVERITY_RANKS) | is_in(batch["kind"], "state"))
         selected = batch.append_column("time", times).filter(~skipped)
-        yield from iter_values(selected, (*_ENTRY_COLUMNS, "node", "component", "time"))
+        yield from iter_values(selected, (*_ENTRY_COLUMNS, "node", "component", "time", "form", "took"))

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 from itertools import permutations
 
+import pytest
 from detector_harness import make_detector, mentions, run_detectors
 
 from meshlab.incident.detect import mesh
@@ -36,6 +38,34 @@ def test_oom_controller_kill_is_reported_once() -> None:
 def test_kernel_oom_is_not_attributed_to_controller() -> None:
     kernel = "kern: err: [2026-05-02T03:04:05.25Z]: Out of memory: Killed process 31 (geth) total-vm:1kB\n"
     assert not run_detectors(talos.detect_oom_controller_kills, {"talosctl-dmesg-master-1.log": kernel})
+
+
+@pytest.mark.parametrize(
+    ("messages", "fault"),
+    [
+        (["Out of memory: Killed process 31 (web) total-vm:1kB"], "oom-kill"),
+        (["Memory cgroup out of memory: Killed process 31 (web) total-vm:1kB"], "container-oom"),
+        (
+            [
+                "Memory cgroup out of memory: Kill process 31 (web) score 990 or sacrifice child",
+                "Killed process 31 (web) total-vm:9kB, anon-rss:8kB, file-rss:0kB, shmem-rss:0kB",
+            ],
+            "container-oom",
+        ),
+    ],
+)
+def test_container_limit_differs_from_node_memory(messages: list[str], fault: str) -> None:
+    log = "".join(f"kern: err: [2026-05-02T03:04:05.25Z]: {message}\n" for message in messages)
+    (finding,) = run_detectors(kills.detect_oom_kills, {"dmesg-master-1.log": log})
+    assert (finding.kind, finding.fault or finding.kind) == ("oom-kill", fault)
+
+
+def test_oom_killed_container_is_not_a_node_fault() -> None:
+    terminated = {"exitCode": 137, "reason": "OOMKilled", "finishedAt": "2026-05-02T03:04:05Z"}
+    status = {"containerStatuses": [{"name": "app", "lastState": {"terminated": terminated}}]}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web-0"}, "status": status}
+    (finding,) = run_detectors(kills.detect_oom_kills, {"pod.json": json.dumps(pod)})
+    assert (finding.fault, finding.component, finding.details["program"]) == ("container-oom", "web-0", "app")
 
 
 def make_service_line(second: int, text: str) -> str:

@@ -211,11 +211,20 @@ def test_event_uses_available_timestamps(item, stamps, family):
             "type": "Warning",
         }
     )
-    assert [str(format_timestamp(record))[19:25] for record in records] == stamps
+    (record,) = records
+    assert str(format_timestamp(record))[19:25] == stamps[-1]
+    assert record.duration_s == float(stamps[-1]) - float(stamps[0])
     assert {(record.kind, record.subject, record.level) for record in records} == {
         ("unhealthy", "pod/a-0", "warning")
     }
     assert records[-1].text.startswith("pod a-0: Unhealthy: Readiness probe failed")
+
+
+@pytest.mark.parametrize("reason", ["Started", "NodeNotReady"])
+def test_repeated_transition_is_two_instants(reason):
+    times = {"firstTimestamp": "2026-03-05T07:01:02Z", "lastTimestamp": "2026-03-05T07:01:09Z"}
+    records = parse_item({**times, "count": 2, "involvedObject": POD_REFERENCE, "reason": reason})
+    assert [record.duration_s for record in records] == [0, 0]
 
 
 def test_all_event_formats_give_same_record():

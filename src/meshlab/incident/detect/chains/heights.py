@@ -65,7 +65,7 @@ def _find_stalls(heights: Sequence[EvidenceRow]) -> list[RowBurst]:
 
 
 def _get_duration_s(rows: RowBurst) -> float:
-    return rows.seconds + rows[-1].took
+    return rows.seconds
 
 
 def _collect_heights(evidence: Evidence) -> Mapping[ChainNodeKey, Sequence[Sequence[EvidenceRow]]]:

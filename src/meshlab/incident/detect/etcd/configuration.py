@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
+from meshlab.incident.detect.bursts import get_subject, group_bursts
 from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.incident.store.topology import ORIGIN
 
 _EARLIER_FILE_PATTERN = re.compile(r"(?<![a-z])(?:before|old|prev|previous|earlier)(?![a-z])")
+_MAX_LISTING_GAP_S = 2.0
+"""A starting member logs its stored members at once, and Talos waits 5 s before a restart."""
 
 
 @dataclass(frozen=True)
@@ -45,6 +48,51 @@ def list_memberships(evidence: Evidence) -> list[EtcdMembership]:
         *logged_memberships,
         *(listing for listing in lists if listing not in pre_incident_lists),
     ]
+
+
+def select_membership_changes(evidence: Evidence, change: str = "") -> list[EvidenceRow]:
+    """Return the rows that report membership changes, optionally of only one kind.
+
+    A ``returned`` member counts only if it can be one that had been removed.
+    """
+    rows = [
+        row
+        for row in evidence.select("membership")
+        if row.keys.get("member") and row.keys.get("change") and change in ("", row.keys["change"])
+    ]
+    returned_rows = (row for row in rows if row.keys["change"] == "returned")
+    live_members = {
+        row.evidence
+        for _, listing in group_bursts(returned_rows, get_subject, _MAX_LISTING_GAP_S)
+        for row in _find_live_members(evidence, listing)
+    }
+    return [row for row in rows if row.evidence not in live_members]
+
+
+def _find_live_members(evidence: Evidence, listing: Sequence[EvidenceRow]) -> Sequence[EvidenceRow]:
+    """Return the rows of one start that report a live member as being "only in v3store".
+
+    etcd 3.6 logs this for each member that its v2 store lacks. That store comes from the latest snapshot, so it lacks
+    members that joined later, and before the first snapshot it lacks all of them.
+    """
+    machine = listing[0].component
+    ids = {str(row.keys["member"]) for row in listing}
+    lists_itself = machine in map(evidence.resolve_name, ids)
+    memberships = list_memberships(evidence)
+    if lists_itself or (memberships and memberships[-1].voters <= ids):
+        return listing
+    since = listing[0].t_lo
+    peer_states = {
+        row.keys.get("peer"): row.kind
+        for row in evidence.select("peer-lost", "peer-back", by="etcd")
+        if row.component == machine and row.t_hi >= since
+    }
+    passes_health_check = any(
+        row.keys.get("capture") == "service" and row.keys["name"] == "etcd" and row.keys.get("healthy")
+        for row in evidence.select_component(machine)
+    )
+    presumed_state = "peer-back" if passes_health_check else "peer-lost"
+    return [row for row in listing if peer_states.get(row.keys["member"], presumed_state) == "peer-back"]
 
 
 def count_voters(evidence: Evidence) -> int:

@@ -8,11 +8,10 @@ from meshlab.incident.detect.bursts import build_finding, get_subject, group_bur
 from meshlab.incident.detect.etcd.leaders import list_leader_terms
 from meshlab.incident.detect.formatting import format_count, format_occurrences
 from meshlab.incident.detect.interface import (
-    UNKNOWN_TIME,
     Evidence,
     IncidentFinding,
     deduplicate_rows,
-    get_covered_period,
+    get_time_span,
 )
 from meshlab.model.units import humanize_duration
 
@@ -51,11 +50,7 @@ def detect_slow_disks(evidence: Evidence) -> Iterator[IncidentFinding]:
         if delay_s:
             text += f"; as leader, it sent heartbeats up to {humanize_duration(delay_s)} late"
         slow_rows = syncs or [row for row in rows if row.keys.get("late")]
-        start, end = (
-            get_covered_period(row for row in slow_rows if row.dated)
-            if slow_rows[0].dated
-            else (UNKNOWN_TIME, None)
-        )
+        start, end = get_time_span(slow_rows)
         elections = [
             term
             for term in leader_terms

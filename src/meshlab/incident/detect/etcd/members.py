@@ -11,6 +11,7 @@ from meshlab.incident.detect.etcd.configuration import (
     describe_quorum,
     is_from_before_incident,
     list_memberships,
+    select_membership_changes,
 )
 from meshlab.incident.detect.formatting import format_occurrences, join_names, summarize_names
 from meshlab.incident.detect.interface import (
@@ -52,7 +53,7 @@ def detect_removed_running_members(evidence: Evidence) -> Iterator[IncidentFindi
     if len(reports) > 1:
         reports.pop("etcd", None)  # rows without a machine name do not indicate another member
     removals_by_machine = group_by(
-        _select_changes(evidence, "removed"), lambda row: evidence.resolve_name(row.keys["member"])
+        select_membership_changes(evidence, "removed"), lambda row: evidence.resolve_name(row.keys["member"])
     )
     memberships = list_memberships(evidence)
     for machine, rows in ((name, burst) for name in reports for burst in split_bursts(reports[name])):
@@ -94,7 +95,7 @@ def detect_zombie_voters(evidence: Evidence) -> Iterator[IncidentFinding]:
     (etcd-io/etcd#20967). No machine exists at their addresses, but they count towards quorum.
     """
     memberships = list_memberships(evidence)
-    for machine, rows in group_bursts(_select_changes(evidence, "returned"), get_subject):
+    for machine, rows in group_bursts(select_membership_changes(evidence, "returned"), get_subject):
         ids = {str(row.keys["member"]) for row in rows}
         new_membership = next(
             (membership for membership in reversed(memberships) if ids & membership.voters), None
@@ -132,7 +133,7 @@ def detect_zombie_voters(evidence: Evidence) -> Iterator[IncidentFinding]:
 
 def detect_member_list_differences(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect differences between member lists that no log explains, and voters that never started."""
-    explained_ids = {str(row.keys["member"]) for row in _select_changes(evidence)}
+    explained_ids = {str(row.keys["member"]) for row in select_membership_changes(evidence)}
     memberships = list_memberships(evidence)
     if not memberships:
         return
@@ -181,7 +182,9 @@ def detect_membership_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect added and removed members. Every member logs each change, so the earliest report dates it."""
     still_running = {removal.component for removal in detect_removed_running_members(evidence)}
     for change in ("added", "removed"):
-        live_changes = (row for row in _select_changes(evidence, change) if not _is_replayed(evidence, row))
+        live_changes = (
+            row for row in select_membership_changes(evidence, change) if not _is_replayed(evidence, row)
+        )
         for machine, rows in group_bursts(
             live_changes, lambda row: evidence.resolve_name(row.keys["member"])
         ):
@@ -222,7 +225,7 @@ def detect_wiped_members(evidence: Evidence) -> Iterator[IncidentFinding]:
     reachable until its removal.
     """
     replacements: dict[str, tuple[EvidenceRow, EvidenceRow, EvidenceRow]] = {}
-    for removal in _select_changes(evidence, "removed"):
+    for removal in select_membership_changes(evidence, "removed"):
         if removal.dated and not _is_replayed(evidence, removal):
             addition = _find_readdition(evidence, removal)
             peer_loss = _find_loss_before_removal(evidence, removal)
@@ -273,15 +276,6 @@ def _find_loss_before_removal(evidence: Evidence, removal: EvidenceRow) -> Evide
         if row.source == removal.source and row.keys.get("peer") == removal.keys["member"]:
             first_loss = (first_loss or row) if row.kind == "peer-lost" else None
     return first_loss if first_loss and removal.time - first_loss.time >= _MIN_DOWNTIME_S else None
-
-
-def _select_changes(evidence: Evidence, change: str = "") -> list[EvidenceRow]:
-    """Return the rows that report membership changes, optionally of only one kind."""
-    return [
-        row
-        for row in evidence.select("membership")
-        if row.keys.get("member") and row.keys.get("change") and change in ("", row.keys["change"])
-    ]
 
 
 def _is_machine(evidence: Evidence, name: str) -> bool:

@@ -12,7 +12,11 @@ from meshlab.incident.detect.bursts import (
     group_concurrent,
     merge_bursts,
 )
-from meshlab.incident.detect.etcd.configuration import count_voters, describe_quorum
+from meshlab.incident.detect.etcd.configuration import (
+    count_voters,
+    describe_quorum,
+    select_membership_changes,
+)
 from meshlab.incident.detect.etcd.leaders import list_leader_terms
 from meshlab.incident.detect.formatting import format_time_suffix, join_names
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows, sort_in_log_order
@@ -45,8 +49,7 @@ def detect_lost_peers(evidence: Evidence) -> Iterator[IncidentFinding]:
     # Use the latest change, because a removed member may have rejoined.
     latest_changes = {
         evidence.resolve_name(row.keys["member"]): row.keys["change"]
-        for row in sort_in_log_order(evidence.select("membership"))
-        if row.keys.get("change") and row.keys.get("member")
+        for row in sort_in_log_order(select_membership_changes(evidence))
     }
     former_members = {
         name for name, change in latest_changes.items() if change in ("returned", "removed", "refused")

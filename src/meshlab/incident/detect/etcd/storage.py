@@ -27,8 +27,13 @@ def detect_nospace_alarms(evidence: Evidence) -> Iterator[IncidentFinding]:
     that space; compaction does not.
     """
     server_rows = [row for row in evidence.select("nospace", by="etcd") if not row.keys.get("device")]
+    omni_lines = {
+        match.row.evidence for match in evidence.signature_matches if match.fault.id == "omni-etcd-full"
+    }
     client_rows = [
-        row for row in evidence.select("nospace") if row.actor != "etcd" and row.keys.get("database")
+        row
+        for row in evidence.select("nospace")
+        if row.actor != "etcd" and row.keys.get("database") and row.evidence not in omni_lines
     ]
     for members, rows in _find_alarm_periods(evidence, "NOSPACE", server_rows + client_rows):
         location = f" on {join_names(members)}" if members else ""

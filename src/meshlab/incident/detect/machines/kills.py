@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import math
+import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from itertools import pairwise
 
 from meshlab.incident.detect.bursts import build_finding, group_bursts, group_by, split_bursts
@@ -25,12 +27,14 @@ from meshlab.incident.detect.interface import (
     get_time_span,
     measure_gap,
 )
-from meshlab.incident.detect.row_fields import get_float
+from meshlab.incident.detect.row_fields import get_float, get_int
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 from meshlab.model.units import humanize_bytes, humanize_duration
 
 _OOM_INVOKED_TEXT = " invoked oom-killer: "
+_CONTAINER_OOM_PATTERN = re.compile(r"OOMKilled|TaskOOM|Memory cgroup out of memory")
+_UNNAMED_PROCESS = "a process"
 SAME_KILL_WINDOW_S = 30.0
 """Other programs report a kill within this time of the kernel."""
 MAX_LIFETIME_UNCERTAINTY = 0.05
@@ -58,8 +62,9 @@ def detect_oom_kills(evidence: Evidence) -> Iterator[IncidentFinding]:
         first_kill = kills[0][0]
         last_kill = kills[-1][0]
         victim = f"{process} on {host}" if host else process
-        text = f"{victim} was killed by the kernel {format_occurrences(sum(map(_count_kills, kills)))}: "
-        hit_container_limit = all(kill[0].keys.get("limit") == "cgroup" for kill in kills)
+        kill_count = sum(map(_count_kills, kills))
+        text = f"{victim} was killed by the kernel {format_occurrences(kill_count)}: "
+        hit_container_limit = all(_is_at_cgroup_limit(evidence, kill) for kill in kills)
         text += "out of memory" + (" at its container's limit" if hit_container_limit else "")
         rss_bytes = max(get_float(kill[0], "rss") for kill in kills)
         text += f" ({humanize_bytes(rss_bytes)} in use)" if rss_bytes else ""
@@ -81,7 +86,11 @@ def detect_oom_kills(evidence: Evidence) -> Iterator[IncidentFinding]:
             get_workload_name(evidence, ChainNodeKey(chain_name, host)) if chain_name else host or process
         )
         proof = cite_rows([*(kill[0] for kill in kills), *(row for kill in kills for row in kill[1:])])
-        yield IncidentFinding("oom-kill", component, text, start, end, state, proof)
+        finding = IncidentFinding("oom-kill", component, text, start, end, state, proof, count=kill_count)
+        if hit_container_limit:
+            details = {} if process == _UNNAMED_PROCESS else {"program": process}
+            finding = replace(finding, fault="container-oom", details=details)
+        yield finding
 
 
 def detect_oom_without_victim(evidence: Evidence) -> Iterator[IncidentFinding]:
@@ -96,7 +105,9 @@ def detect_oom_without_victim(evidence: Evidence) -> Iterator[IncidentFinding]:
             text = f"there was no memory left for {process or 'a program'}"
             text += f"{f' on {host}' * bool(host)} ({format_occurrences(len(rows))})"
             text += ": the OOM killer ran, but the logs do not name its victim"
-            yield build_finding("oom-kill", host or process, text, rows)
+            reports = evidence.select_around(rows, "overload")
+            at_limit = any(_names_cgroup_limit(row) for row in reports if row.source == rows[0].source)
+            yield build_finding("container-oom" if at_limit else "oom-kill", host or process, text, rows)
 
 
 def detect_unexplained_sigkills(evidence: Evidence) -> Iterator[IncidentFinding]:
@@ -136,6 +147,25 @@ def detect_unexplained_sigkills(evidence: Evidence) -> Iterator[IncidentFinding]
         yield IncidentFinding(
             "killed", component, text, *get_time_span(rows), None, cite_rows(rows), "killed"
         )
+
+
+def _is_at_cgroup_limit(evidence: Evidence, kill: Kill) -> bool:
+    """Return whether a kill enforced a cgroup's memory limit, as opposed to the node running out of memory.
+
+    The container runtime reports OOMKilled in both cases. It counts as a limit here, because `_group_kills` drops it
+    if the kernel logged the same kill.
+    """
+    row = kill[0]
+    if "pid" not in row.keys:
+        return bool(_CONTAINER_OOM_PATTERN.search(row.text))
+    # Older kernels name the cgroup only in the line before.
+    reports = (other for other in evidence.select_around(kill, "overload") if other.source == row.source)
+    same_process = (other for other in reports if other.keys.get("pid") == row.keys["pid"])
+    return any(map(_names_cgroup_limit, (*kill, *same_process)))
+
+
+def _names_cgroup_limit(row: EvidenceRow) -> bool:
+    return row.keys.get("constraint") == "CONSTRAINT_MEMCG" or row.keys.get("limit") == "cgroup"
 
 
 def _get_process_name(row: EvidenceRow) -> str:
@@ -184,7 +214,9 @@ def _group_kills(evidence: Evidence) -> dict[tuple[str, str], list[Kill]]:
             for candidate in counted_rows
         ):
             names = map(row.keys.get, ("unit", "container", "name"))
-            name = next((candidate for candidate in names if candidate not in (None, "", host)), "a process")
+            name = next(
+                (candidate for candidate in names if candidate not in (None, "", host)), _UNNAMED_PROCESS
+            )
             by_process[get_host(evidence, row), str(name).removesuffix(".service")].append([row])
             counted_rows.append(row)
     for kills in by_process.values():
@@ -193,8 +225,9 @@ def _group_kills(evidence: Evidence) -> dict[tuple[str, str], list[Kill]]:
 
 
 def _count_kills(kill: Kill) -> int:
-    """Return 1 for a log line, or the increase of a counter metric."""
-    return max(int(get_float(kill[0], "value") - get_float(kill[0], "first")), 1)
+    """Return 1 for a log line, the count of an Event, or the increase of a counter metric."""
+    increase = get_float(kill[0], "value") - get_float(kill[0], "first")
+    return max(int(increase), get_int(kill[0], "count"), 1)
 
 
 def _may_be_same_kill(row: EvidenceRow, other: EvidenceRow) -> bool:

@@ -19,6 +19,7 @@ from meshlab.incident.parse.parsers.classifier import (
     MessageClassifier,
     normalize_level,
 )
+from meshlab.incident.parse.parsers.fallback import guess_level
 from meshlab.incident.parse.parsers.host.reader import make_host_record
 from meshlab.incident.parse.parsers.interface import IDENTITY_FIELDS, NO_FIELDS, Item, LogParser, LogRecord
 from meshlab.incident.parse.parsers.shapes import LineShape
@@ -199,16 +200,17 @@ def _parse_kernel_message(
 ) -> LogRecord:
     match = _MACHINED_LINE_PATTERN.match(text)
     if match:  # Talos logs all its messages at `warning` priority
-        record = _parse_message(match[3], timestamp, "info")
+        record = _parse_message(match[3], timestamp)
         return record._replace(subject=node)
     # Errors of retried operations follow on tab-indented lines (siderolabs/go-retry).
-    if (
-        _unescape(text).startswith("\t")
-        and (record := _parse_message(_unescape(text)[1:], timestamp, "info")).kind
-    ):
+    if _unescape(text).startswith("\t") and (record := _parse_message(_unescape(text)[1:], timestamp)).kind:
         return record._replace(subject=node)
     level = normalize_level(priority)
     if facility != "kern":
+        if (
+            level == "warning"
+        ):  # the default priority of programs that write to /dev/kmsg, such as the installer
+            level = guess_level(text) or "info"
         return LogRecord(_unescape(text), timestamp, level, "", node, wrapped_line=_unescape(text))
     return make_host_record("kernel", _unescape(text), timestamp, level, node)
 
@@ -216,14 +218,17 @@ def _parse_kernel_message(
 def _parse_machined_line(match: re.Match[str]) -> LogRecord:
     """Parse a machined line, which has a date in a container, an uptime on a console, or neither."""
     timestamp = parse_slashed_timestamp(match[2]) if match[2] else None
-    record = _parse_message(match[3], timestamp, "info")
+    record = _parse_message(match[3], timestamp)
     return record._replace(fields={**record.fields, "uptime": float(match[1])}) if match[1] else record
 
 
 def _parse_message(
-    text: str, timestamp: ParsedTimestamp | None, level: str, extra_fields: Mapping[str, Any] = NO_FIELDS
+    text: str, timestamp: ParsedTimestamp | None, level: str = "", extra_fields: Mapping[str, Any] = NO_FIELDS
 ) -> LogRecord:
-    """Parse a message of machined or a controller, followed by optional JSON fields."""
+    """Parse a message of machined or a controller, followed by optional JSON fields.
+
+    Without a `level`, as in the kernel log, it is taken from the message.
+    """
     text = _unescape(text)
     message, fields = _split_fields(text)
     message = message.rstrip(": ")
@@ -275,6 +280,7 @@ def _parse_message(
             duration_s or 0.0,
         )
     error = str(fields.get("error", ""))
+    level = level or ("error" if error else guess_level(message)) or "info"
     message_classification = _CLASSIFIER.classify(f"{message}: {error}" if error else message)
     if not message_classification.kind and (error or level in ("error", "warning")):
         message_classification = GENERIC_ERROR_CLASSIFIER.classify(error or message)
@@ -356,7 +362,7 @@ def _parse_service_line(text: str) -> LogRecord | None:
         return None
     timestamp = parse_slashed_timestamp(time[0])
     if message.startswith("[talos] "):
-        return _parse_message(message.removeprefix("[talos] "), timestamp, "info")
+        return _parse_message(message.removeprefix("[talos] "), timestamp)
     if call := _API_CALL_PATTERN.match(message):
         return _parse_api_call(call, timestamp)
     return LogRecord(message, timestamp, "warning" if "not authorized" in message else "debug", "talos")

@@ -19,7 +19,7 @@ from meshlab.incident.parse.parsers.kubernetes.fields import (
     parse_integer,
     parse_kubernetes_time,
 )
-from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_log_duration
+from meshlab.incident.parse.timestamps import MAX_DURATION_S, ParsedTimestamp, parse_log_duration
 
 _REASONS_BY_CLASSIFICATION = {
     (
@@ -68,6 +68,8 @@ CLASSIFICATION_BY_REASON = {
 
 _NODE_KINDS = ("oom-kill", "overload", "nospace", "stalled", "hardware", "clock")
 """Kinds that concern the node, whichever object the Event refers to."""
+_TRANSITION_REASONS = ("NodeNotReady", "DeletingNode", "RemovingNode", "NodeHasDiskPressure")
+"""Failures that are reported once when they begin, so that a repeat means a recovery in between."""
 _LOGGED_EVENT = re.compile(
     r"Event\((?:v1|api)\.ObjectReference\{(?P<about>[^}]*)\}\): type: '(?P<type>\w*)' reason: '(?P<reason>\w*)' ?"
     r"(?P<text>.*)",
@@ -142,7 +144,11 @@ def make_event_record(
 
 
 def parse_event_object(item: Item) -> Iterator[LogRecord]:
-    """Yield the first occurrence of an Event if it repeated, then its last occurrence."""
+    """Yield the records of an Event.
+
+    A repeated warning is one record that lasts from its first timestamp to its last. A repeated transition, such as a
+    start or a recovery, is two records, because its object was in other states in between.
+    """
     object_ref = get_mapping(item, "involvedObject") or get_mapping(item, "regarding")
     series = get_mapping(item, "series")
     meta = get_mapping(item, "metadata")
@@ -185,9 +191,15 @@ def parse_event_object(item: Item) -> Iterator[LogRecord]:
             fields={**fields, "count": count} if count else fields,
         )
 
-    if count and count > 1 and first_seen and last_seen and first_seen.seconds < last_seen.seconds:
+    latest = make_occurrence(last_seen, count)
+    span_s = last_seen.seconds - first_seen.seconds if first_seen and last_seen else 0.0
+    if not (count and count > 1 and 0 < span_s < MAX_DURATION_S):
+        yield latest
+    elif latest.level in ("info", "notice") or item.get("reason") in _TRANSITION_REASONS:
         yield make_occurrence(first_seen, None)
-    yield make_occurrence(last_seen, count)
+        yield latest
+    else:
+        yield latest._replace(duration_s=span_s)
 
 
 def parse_logged_event(text: str) -> LogRecord | None:
