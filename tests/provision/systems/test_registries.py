@@ -174,12 +174,38 @@ def test_remote_registries_are_for_real_targets_only(
     )
     monkeypatch.setenv(images.OFFLINE_VARIABLE, offline)
     target = Target("t", tmp_path, real=real, aws_endpoint=aws)
+    cluster = cluster.with_component(replace(cluster.workload("solana"), image="ghcr.io/acme/agave:v4.4.0"))
     results = images.check_images(make_context(target), PlanBuilder(cluster, target))
     assert bool(queried) is looked_up
     assert {result.status for result in results} == {"pass" if looked_up else "unknown"}
     assert check_image(cluster, target, "localhost:5000/agave:v4").status == (
         "unknown" if looked_up else "pass"
     )
+
+
+@pytest.mark.parametrize("host", ["registry.hybrid.internal", "registry.example", "docker.example.com:5000"])
+def test_a_placeholder_image_fails_on_a_real_target(
+    cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, host: str
+) -> None:
+    monkeypatch.setenv(images.OFFLINE_VARIABLE, "1")
+    image = f"{host}/agave:v4.4.0"
+    result = check_image(cluster, Target("live", tmp_path), image)
+    assert (result.id, result.status) == (f"image.placeholder/{image}", "fail")
+
+
+def test_a_private_domain_or_an_emulated_target_has_no_placeholder(
+    cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(images.OFFLINE_VARIABLE, "1")
+    private = cluster.with_component(
+        replace(cluster.workload("solana"), image="harbor.acme.internal/agave:v4.4.0")
+    )
+    for topology, target in (
+        (private, Target("live", tmp_path)),
+        (cluster, Target("t", tmp_path, real=False)),
+    ):
+        results = images.check_images(make_context(target), PlanBuilder(topology, target))
+        assert [result.id for result in results] == ["image.unchecked"]
 
 
 def test_every_image_in_the_plan_is_required(cluster: Topology, tmp_path: Path) -> None:

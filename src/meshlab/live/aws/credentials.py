@@ -33,7 +33,7 @@ class AwsCredentials:
         """Read an emulated target's key. Return None if the file is missing, or raise `LiveError` if it is invalid."""
         path = target.directory / KEY_FILE
         try:
-            pair = json.loads(path.read_text())
+            pair = json.loads(path.read_text(encoding="utf-8"))
             return cls(str(pair["access_key"]), Secret(str(pair["secret_key"]), name="AWS secret key"))
         except FileNotFoundError:
             return None

@@ -34,9 +34,9 @@ def simulate(
 ) -> dict[str, bool | None]:
     """Return whether each action is allowed on any of the resources, given these condition keys.
 
-    The answer is None if a policy needs a key that is not given, or if the organization denies the action: the
-    simulator does not evaluate the conditions of service control policies (IAM user guide, on the policy simulator).
-    IAM also reports the missing keys of statements about other actions, so `unrelated_keys` are ignored.
+    The answer is None if an identity policy needs a key that is not given. IAM also reports the missing keys of
+    statements about other actions, so `unrelated_keys` are ignored. A denial by the organization counts: the simulator
+    evaluates the conditions of service control policies (IAM API reference in botocore 1.44.5).
 
     Raises
     ------
@@ -98,7 +98,9 @@ def _simulate_batch(
         allowed_by_organization = row.get("OrganizationsDecisionDetail", {}).get(
             "AllowedByOrganizations", True
         )
-        if allowed_by_organization and (allowed or missing_keys <= ignored_keys):
+        if not allowed_by_organization:
+            decisions[row["EvalActionName"]] = False
+        elif allowed or missing_keys <= ignored_keys:
             decisions[row["EvalActionName"]] = allowed
     return decisions
 

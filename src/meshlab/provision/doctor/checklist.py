@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
+from datetime import date
 from functools import partial
 from typing import Any
 
@@ -17,6 +18,7 @@ from meshlab.model import InputError, MeshlabError, Topology
 from meshlab.provision.adopt import is_adopted
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.doctor.machines import check_bare_metal_machine, check_user_volumes
+from meshlab.provision.doctor.versions import check_chain_clients, check_table_age
 from meshlab.provision.observed_state import observe_cluster
 from meshlab.provision.plan.builder import CannotPlan, Mode, PlanBuilder
 from meshlab.provision.plan.plan import Action, Plan
@@ -197,6 +199,9 @@ def _check_spec(context: OperationContext, builder: PlanBuilder) -> Iterator[Che
         yield check_version(
             name if name in ("vault", "openbao") else topology.versions.vault, format_version(version)
         )
+    if context.target.real:
+        yield check_table_age(date.today())
+        yield from check_chain_clients(topology)
     yield from filter(None, (check_volume_sizes(builder, machine) for machine in topology.machines))
     for size_result in check_assumed_sizes(topology):
         creates_volumes = context.target.real and not cluster_exists(context)

@@ -14,6 +14,7 @@ from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 NAMESPACE = "chains"
 JWT_SECRET = "ethereum-jwt"
 CONSENSUS_IMAGE = "sigp/lighthouse:v8.2.0"
+"""The default of `consensus-image`. Changing it would restart the Ethereum nodes of existing clusters."""
 MAX_HEAD_AGE_S = 120
 """A node whose latest block is older than this is out of sync.
 
@@ -38,7 +39,7 @@ class ChainContainer:
     resource_fraction
         Its fraction of the workload's CPU and memory.
     image
-        Its image, if not the one in the spec.
+        The default image of a consensus client. Empty for the container that runs the workload's `image`.
     pre_stop_command
         The preStop command.
     io_uring
@@ -56,6 +57,10 @@ class ChainContainer:
     image: str = ""
     pre_stop_command: tuple[str, ...] = ()
     io_uring: bool = False
+
+    def select_image(self, image: str, consensus_image: str) -> str:
+        """Return this container's image, given those of the workload."""
+        return (consensus_image or self.image) if self.image else image
 
 
 @dataclass(frozen=True)
@@ -211,6 +216,7 @@ def build_stateful_set(
     cores: float,
     memory: int,
     grace_s: int = 0,
+    consensus_image: str = "",
 ) -> Manifest:
     """Return a StatefulSet pinned to `machine`, with requests equal to limits.
 
@@ -222,6 +228,8 @@ def build_stateful_set(
         In MiB.
     grace_s
         The termination grace period; 0 selects the vendor's recommendation.
+    consensus_image
+        Replaces `CONSENSUS_IMAGE`.
     """
     chain = CHAINS[role]
     secrets = {"solana": ("identity", get_identity_secret_name(name)), "ethereum": ("jwt", JWT_SECRET)}
@@ -248,7 +256,9 @@ def build_stateful_set(
             "podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": anti_affinity},
         },
         "containers": [
-            _build_container(container_spec, container_spec.image or image, cores, memory)
+            _build_container(
+                container_spec, container_spec.select_image(image, consensus_image), cores, memory
+            )
             | {"volumeMounts": mounts}
             for container_spec in chain.containers
         ],

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from meshlab.model.settings import Versions
 from meshlab.provision.manifests.vault import Manifest
 
 IMAGE = "registry.k8s.io/e2e-test-images/busybox:1.36.1-1"
@@ -16,6 +17,11 @@ _PORT = 8080
 _LIFETIME_S = 1800
 
 
+def get_image(versions: Versions) -> str:
+    """Return the spec's probe image, which must contain BusyBox, or the default."""
+    return dict(versions.images).get("probe", IMAGE)
+
+
 def build_download_command(address: str) -> tuple[str, ...]:
     """Return the command that fetches a file from another probe pod. It is large enough to expose a wrong MTU."""
     host = f"[{address}]" if ":" in address else address
@@ -23,14 +29,14 @@ def build_download_command(address: str) -> tuple[str, ...]:
     return ("timeout", "20", "wget", "-q", "-O", "/dev/null", f"http://{host}:{_PORT}/sh")
 
 
-def build_pod(name: str, nodes: Sequence[str]) -> Manifest:
+def build_pod(name: str, nodes: Sequence[str], image: str = IMAGE) -> Manifest:
     """Return a probe pod for the scheduler to place on one of `nodes`. It meets Pod Security ``restricted``."""
     node_term = {
         "matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": list(nodes)}]
     }
     container = {
         "name": CONTAINER,
-        "image": IMAGE,
+        "image": image,
         "command": ["httpd", "-f", "-p", str(_PORT), "-h", "/bin"],
         "resources": {
             "requests": {"cpu": "1m", "memory": "8Mi"},

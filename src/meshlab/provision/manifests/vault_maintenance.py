@@ -41,7 +41,7 @@ class VaultMaintenance:
     @property
     def files(self) -> dict[str, str]:
         """The extra files for the server's ConfigMap."""
-        return {SCRIPT: data_file("vault-keeper.sh").read_text()} if self.volumes else {}
+        return {SCRIPT: data_file("vault-keeper.sh").read_text(encoding="utf-8")} if self.volumes else {}
 
     def wrap_command(self, server: list[str]) -> list[str]:
         """Return a command that runs the script in the background and the server as PID 1.

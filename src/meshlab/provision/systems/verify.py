@@ -33,8 +33,8 @@ class VerifyCluster(Operation):
     """Run the read-only checks, then the probe pods.
 
     Settings: `machines`, `parts` (each system's expectations) and, on real targets, `probe` (the pods'
-    placement). In the result, `holds` is the verdict, `claims` are the required checks, and `said` is the
-    summary message.
+    placement) and `probe_image`. In the result, `holds` is the verdict, `claims` are the required checks,
+    and `said` is the summary message.
     """
 
     name = "verify.claims"
@@ -58,6 +58,7 @@ class VerifyCluster(Operation):
 
     def perform(self, context: OperationContext) -> Result:
         pods = self.settings.get("probe", {})
+        image = self.settings.get("probe_image", probe.IMAGE)
         skip_reason = self._get_probe_skip_reason(context)
         if not skip_reason:
             probe_pods.remove_probes(context, pods)
@@ -65,7 +66,9 @@ class VerifyCluster(Operation):
         if not skip_reason and any(outcome.is_blocking for outcome in outcomes):
             skip_reason = "other checks must pass first"
         outcomes += (
-            probe_pods.skip_checks(skip_reason) if skip_reason else probe_pods.run_probes(context, pods)
+            probe_pods.skip_checks(skip_reason)
+            if skip_reason
+            else probe_pods.run_probes(context, pods, image)
         )
         for outcome in outcomes:
             label = outcome.status.upper() if outcome.is_blocking else outcome.status
@@ -152,8 +155,9 @@ def _run_check(
 def add_verification_step(builder: PlanBuilder) -> None:
     """Add the verification step after all other steps."""
     pods = probe_pods.plan_placement(builder.topology) if builder.target.real else {}
+    image = probe.get_image(builder.topology.versions)
     caution = (
-        f"verification creates {', '.join(pods)} ({probe.IMAGE}) in namespace {probe.NAMESPACE} and deletes these pods"
+        f"verification creates {', '.join(pods)} ({image}) in namespace {probe.NAMESPACE} and deletes these pods"
         " again, if the plan is approved"
     )
     builder.add(
@@ -176,6 +180,7 @@ def add_verification_step(builder: PlanBuilder) -> None:
             ],
             "parts": {system.name: system.build_expectations(builder) for system in SYSTEMS},
             **({"probe": pods} if pods else {}),
+            **({"probe_image": image} if pods and image != probe.IMAGE else {}),
         },
         caution=caution if pods else "",
     )

@@ -105,6 +105,18 @@ def test_denied_launch_fails_without_simulator(instant: EmulatedAccount, cluster
     assert "ec2:RunInstances" in find_problems(instant, cluster)["aws.rights", "fail"].detail
 
 
+@pytest.mark.parametrize(("region", "problems"), [("us-east-1", [("aws.rights", "fail")]), ("eu-west-1", [])])
+def test_an_organization_denial_without_a_dry_run_is_decided(
+    instant: EmulatedAccount, cluster: Topology, region: str, problems: list[tuple[str, str]]
+) -> None:
+    instant.cloud.caller.organisation = build_deny_scp(
+        "kms:CreateKey", Condition=build_region_condition(region)
+    )
+    results = find_problems(instant, cluster)
+    assert list(results) == problems
+    assert all("kms:CreateKey" in result.detail for result in results.values())
+
+
 def test_a_denial_fails_only_the_skippable_check(instant: EmulatedAccount, cluster: Topology) -> None:
     instant.cloud.caller.organisation = build_deny_scp(
         "ec2:CreateVpc", Condition=build_region_condition("us-east-1")

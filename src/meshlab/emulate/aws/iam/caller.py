@@ -82,11 +82,7 @@ class IamUser:
         return {"EvaluationResults": rows, "IsTruncated": False}
 
     def _simulate_request(self, request: IamRequest) -> dict[str, Any]:
-        """Return one evaluation result.
-
-        The IAM simulator does not evaluate SCP conditions. This emulates the worst case, in which every
-        conditional denial applies.
-        """
+        """Return one evaluation result. SCP conditions are evaluated, but their missing keys are not reported."""
         allowed_by_user_policy = self.policy is None or allows(self.policy["Statement"], request)
         row: dict[str, Any] = {
             "EvalActionName": request.action,
@@ -94,11 +90,7 @@ class IamUser:
             "EvalDecision": "allowed" if allowed_by_user_policy else "implicitDeny",
         }
         if self.organisation is not None:
-            unconditional_statements = [
-                {key: value for key, value in statement.items() if key != "Condition"}
-                for statement in self.organisation
-            ]
-            allowed_by_scp = allows(unconditional_statements, request)
+            allowed_by_scp = not self._is_denied_by_scp(request)
             row["OrganizationsDecisionDetail"] = {"AllowedByOrganizations": allowed_by_scp}
             row |= {} if allowed_by_scp else {"EvalDecision": "explicitDeny"}
         # IAM lists the missing keys of all statements, including those about other actions.

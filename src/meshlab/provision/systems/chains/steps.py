@@ -19,6 +19,7 @@ from meshlab.provision.systems.kubernetes.steps import (
 )
 from meshlab.provision.systems.talos.settings import get_volume_name
 from meshlab.provision.systems.talos.steps import find_volume_wait_steps
+from meshlab.review.compatibility import parse_image
 
 STARTUP_DURATIONS = {
     name: StepDuration(profile.first_start, 0.6, profile.emulated_start)
@@ -83,7 +84,9 @@ def add_chain_steps(builder: PlanBuilder) -> None:
             apply_step = add_apply_step(
                 builder,
                 f"{name}-statefulset",
-                chains.build_stateful_set(role, name=name, machine=machine, **sizes),
+                chains.build_stateful_set(
+                    role, name=name, machine=machine, consensus_image=workload.consensus_image, **sizes
+                ),
                 "Runs one replica, pinned to its node: two blockchain nodes with the same identity risk"
                 " slashing (loss of stake)." + _describe_port_forwarding(builder, role, machine),
                 *prerequisites,
@@ -134,6 +137,12 @@ def _require_supported_client(workload: Workload) -> None:
         raise CannotPlan(
             f"{workload.name}: unsupported {workload.role} image {workload.image}; use an image named"
             f" {' or '.join(supported)}"
+        )
+    if workload.consensus_image and workload.role != "ethereum":
+        raise CannotPlan(f"{workload.name}: only Ethereum has a consensus client; remove `consensus-image`")
+    if parse_image(workload.consensus_image)[0] not in ("", "lighthouse"):
+        raise CannotPlan(
+            f"{workload.name}: unsupported consensus image {workload.consensus_image}; use an image named lighthouse"
         )
     mode = chains.CHAINS[workload.role].mode
     if workload.mode not in ("", mode):

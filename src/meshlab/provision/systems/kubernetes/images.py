@@ -10,15 +10,18 @@ from concurrent.futures import ThreadPoolExecutor
 from meshlab.live.checks import CheckResult
 from meshlab.live.registry import ImageReference, RegistryError, fetch_architectures, is_loopback
 from meshlab.live.registry_auth import RegistryLogin, read_logins
+from meshlab.live.talos.config_schema.images import KUBERNETES_IMAGES, get_kubernetes_image
 from meshlab.live.talos.config_schema.minors import (
+    COREDNS_IMAGE,
     FLANNEL_IMAGE,
     NETWORK_POLICY_IMAGE,
     get_bundled_tags,
     get_default_installer,
 )
 from meshlab.live.target import Target
-from meshlab.model import Machine
+from meshlab.model import Machine, Topology
 from meshlab.model.errors import InputError
+from meshlab.model.spec.talos_options import resolve_talos_options
 from meshlab.provision.manifests import chains, probe
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.context import OperationContext
@@ -28,6 +31,10 @@ from meshlab.review.upgrade.bundled_etcd import find_bundled_etcd
 OFFLINE_VARIABLE = "MESHLAB_OFFLINE"
 _ARCHITECTURE_LABEL = "kubernetes.io/arch"
 _GRAVITON_PATTERN = re.compile(r"a1\.|[a-z]+\d+g")
+_PLACEHOLDER_HOST_PATTERN = re.compile(
+    r"(?:(?:.+\.)?(?:example(?:\.com|\.net|\.org)?|invalid)|registry\.hybrid\.internal)(?::\d+)?"
+)
+"""The domains that RFC 2606 reserves for documentation, and the registry of the reference spec."""
 _FIXES = {
     "invalid": "set `image` in the spec to [HOST/]REPOSITORY:TAG",
     "not-found": "push the image, or correct its name or version in the spec",
@@ -46,27 +53,45 @@ def list_required_images(builder: PlanBuilder) -> dict[str, list[Machine]]:
         for machine in machines:
             machines_by_image.setdefault(image, []).append(machine)
 
+    overrides = dict(versions.images)
     for workload in topology.workloads:
-        programs = chains.CHAINS[workload.role].containers if workload.role in chains.CHAINS else ()
-        for image in (workload.image, *(program.image for program in programs if program.image)):
+        containers = chains.CHAINS[workload.role].containers if workload.role in chains.CHAINS else ()
+        images = [
+            container.select_image(workload.image, workload.consensus_image) for container in containers
+        ]
+        for image in images or [workload.image]:
             add(image, map(topology.machine, workload.machines))
-    if builder.mode == "direct":
-        cloud_names = {machine.name for machine in builder.cloud_machines}
-        on_premises = (machine for machine in topology.machines if machine.name not in cloud_names)
-        add(get_default_installer(versions.talos), on_premises)
-    for repository in ("ghcr.io/siderolabs/kubelet", "registry.k8s.io/kube-proxy"):
-        add(f"{repository}:{versions.kubernetes}", topology.machines)
-    for component in ("apiserver", "controller-manager", "scheduler"):
-        add(f"registry.k8s.io/kube-{component}:{versions.kubernetes}", topology.control_plane)
-    if etcd := find_bundled_etcd(parse_version(versions.talos)):
+    for machine in topology.machines:
+        if builder.mode == "direct" and machine not in builder.cloud_machines:
+            add(_get_installer(topology, machine), [machine])
+    for name in KUBERNETES_IMAGES:
+        machines = topology.machines if name in ("kubelet", "kube-proxy") else topology.control_plane
+        add(get_kubernetes_image(name, versions.kubernetes, overrides), machines)
+    if "etcd" in overrides:
+        add(overrides["etcd"], topology.control_plane)
+    elif etcd := find_bundled_etcd(parse_version(versions.talos)):
         add(f"registry.k8s.io/etcd:v{format_version(etcd)}", topology.control_plane)
-    enabled = {FLANNEL_IMAGE: versions.cni == "flannel", NETWORK_POLICY_IMAGE: versions.flannel_policies}
+    if "coredns" in overrides:
+        add(overrides["coredns"], topology.machines)
+    enabled = {
+        COREDNS_IMAGE: "coredns" not in overrides,
+        FLANNEL_IMAGE: versions.cni == "flannel",
+        NETWORK_POLICY_IMAGE: versions.flannel_policies,
+    }
     for repository, tag in get_bundled_tags(versions.talos).items():
         if enabled.get(repository, True):
             add(f"{repository}:{tag}", topology.machines)
     if builder.target.real:
-        add(probe.IMAGE, topology.machines)
+        add(probe.get_image(versions), topology.machines)
     return machines_by_image
+
+
+def _get_installer(topology: Topology, machine: Machine) -> str:
+    image = resolve_talos_options(topology, machine).installer_image
+    if not image:
+        return get_default_installer(topology.versions.talos)
+    is_pinned = ":" in image.rpartition("/")[2]
+    return image if is_pinned else f"{image}:{topology.versions.talos}"
 
 
 def check_images(context: OperationContext, builder: PlanBuilder) -> list[CheckResult]:
@@ -111,9 +136,13 @@ def check_images(context: OperationContext, builder: PlanBuilder) -> list[CheckR
     return results
 
 
+def _is_emulated(target: Target) -> bool:
+    return not target.real or is_loopback(target.aws_endpoint)
+
+
 def _get_offline_reason(target: Target) -> str:
     """Return why remote registries must not be contacted; empty if they may be."""
-    if not target.real or is_loopback(target.aws_endpoint):
+    if _is_emulated(target):
         return "the target is emulated"
     return f"{OFFLINE_VARIABLE} is set" if os.environ.get(OFFLINE_VARIABLE, "") not in ("", "0") else ""
 
@@ -124,6 +153,10 @@ def _check_image(
     check = f"image.pull/{image}"
     try:
         reference = ImageReference.parse(image)
+        if _PLACEHOLDER_HOST_PATTERN.fullmatch(reference.host) and not _is_emulated(target):
+            detail = f"{image} is a placeholder: {reference.host} is not a real registry"
+            fix = "push the image to your registry, and name it in the spec (docs/bring-up.md)"
+            return CheckResult(f"image.placeholder/{image}", "fail", detail, fix)
         if _get_offline_reason(target) and not reference.local:
             return None
         if reference.local and not _get_offline_reason(target):

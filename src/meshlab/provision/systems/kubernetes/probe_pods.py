@@ -61,10 +61,12 @@ def skip_checks(reason: str) -> list[VerificationResult]:
     ]
 
 
-def run_probes(context: OperationContext, pods: Placement) -> list[VerificationResult]:
+def run_probes(
+    context: OperationContext, pods: Placement, image: str = probe.IMAGE
+) -> list[VerificationResult]:
     """Create the probe pods, run their checks, and delete them whatever the outcome."""
     try:
-        return list(_run_checks(context, pods))
+        return list(_run_checks(context, pods, image))
     finally:
         remove_probes(context, pods)
 
@@ -98,11 +100,11 @@ def _list_probe_pods(context: OperationContext, pods: Placement) -> dict[str, Po
     return {pod["metadata"]["name"]: pod for pod in labelled_pods if pod["metadata"]["name"] in pods}
 
 
-def _run_checks(context: OperationContext, pods: Placement) -> Iterator[VerificationResult]:
+def _run_checks(context: OperationContext, pods: Placement, image: str) -> Iterator[VerificationResult]:
     from meshlab.live.kubernetes import KubernetesError
 
     try:
-        running_pods = _start_pods(context, pods)
+        running_pods = _start_pods(context, pods, image)
     except KubernetesError as error:
         yield from skip_checks(f"the cluster does not allow the probe pods: {error}")
         return
@@ -134,7 +136,7 @@ def _run_checks(context: OperationContext, pods: Placement) -> Iterator[Verifica
     )
 
 
-def _start_pods(context: OperationContext, pods: Placement) -> dict[str, Pod]:
+def _start_pods(context: OperationContext, pods: Placement, image: str) -> dict[str, Pod]:
     """Return the pods once they run. A `KubernetesError` means that RBAC or admission control refused them."""
     from meshlab.live.kubernetes import KubernetesError
 
@@ -144,7 +146,7 @@ def _start_pods(context: OperationContext, pods: Placement) -> dict[str, Pod]:
             for name in sorted(pods.keys() - existing.keys()):
                 _require_unused(context, name)
                 context.connections.kubernetes.apply(
-                    probe.build_pod(name, _filter_schedulable(context, pods[name]))
+                    probe.build_pod(name, _filter_schedulable(context, pods[name]), image)
                 )
         except KubernetesError as error:
             if is_transient_status(error.status):

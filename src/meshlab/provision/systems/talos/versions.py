@@ -1,4 +1,4 @@
-"""Detect config changes that would upgrade Kubernetes as a side effect of a plain apply."""
+"""The component images of a plan, and config changes that would upgrade Kubernetes during a plain apply."""
 
 from __future__ import annotations
 
@@ -6,12 +6,30 @@ from collections.abc import Iterable, Iterator
 
 from meshlab.live.talos.config_schema.documents import find_document_key
 from meshlab.live.talos.config_schema.images import KUBERNETES_IMAGES
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
 
 KUBERNETES_IMAGE_PATHS = frozenset(image.path for image in KUBERNETES_IMAGES.values())
 """Config paths that set the Kubernetes version. `install.image` is omitted: it only affects the next installation."""
 _DOCUMENT_IMAGE_PATHS = frozenset(":".join(find_document_key(path) or ()) for path in KUBERNETES_IMAGE_PATHS)
 """The same settings in the documents of Talos 1.14, as a config diff names them."""
+
+
+def select_config_images(builder: PlanBuilder) -> dict[str, str]:
+    """Return the entries of `versions.images` that belong in machine configs.
+
+    Raises
+    ------
+    CannotPlan
+        Omni manages the cluster, and would replace a Kubernetes image with its own at the next upgrade.
+    """
+    images = {name: image for name, image in builder.topology.versions.images if name != "probe"}
+    if builder.mode == "omni" and (managed := [name for name in images if name in KUBERNETES_IMAGES]):
+        raise CannotPlan(
+            f"versions.images: Omni chooses the image of {', '.join(managed)}. To pull it from your own registry,"
+            " add a RegistryMirrorConfig document to `patches`"
+        )
+    return images
 
 
 def describe_implicit_upgrades(edits: Iterable[FieldDiff]) -> Iterator[str]:

@@ -33,7 +33,10 @@ def check_permissions(
     statements: Sequence[IamStatement],
     launch: LaunchSpec | None,
 ) -> CheckResult:
-    """Return the ``aws.rights`` check. A dry run overrules the simulator, which ignores SCP conditions."""
+    """Return the ``aws.rights`` check.
+
+    A dry run overrules the simulator, which does not report the keys that a service control policy lacks.
+    """
     from meshlab.live.aws.objects import build_tag_specifications
 
     actions = {action for statement in statements for action in statement.actions}
@@ -59,7 +62,10 @@ def check_permissions(
         if not allowed and action != LINKED_ROLE_ACTION
     ]:
         detail = f"missing IAM permissions: {', '.join(denied)}"
-        fix = f"{ATTACH_POLICY}; if your policy does allow them, apply with `--skip-check aws.rights`"
+        fix = (
+            f"{ATTACH_POLICY}, and check your organization's service control policies; if both allow these actions,"
+            " apply with `--skip-check aws.rights`"
+        )
         return CheckResult("aws.rights", "fail", detail, fix)
     if allowed_by_action.get(LINKED_ROLE_ACTION) is False:
         detail = f"{LINKED_ROLE_ACTION} is denied, which only the account's first Auto Scaling group needs"
@@ -73,7 +79,7 @@ def check_permissions(
         fix = (
             "use an IAM user or role that is allowed iam:SimulatePrincipalPolicy and iam:GetRole on itself"
             if simulated is None
-            else "compare your policy conditions and service control policies with `meshlab plan --policy`"
+            else "compare your policy conditions with `meshlab plan --policy`"
         )
         detail = f"{len(undecided)} of {len(actions)} IAM permissions could not be checked ({examples})"
         return CheckResult("aws.rights", "unknown", detail, fix)
