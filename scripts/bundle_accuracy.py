@@ -335,7 +335,7 @@ def score(case: Case, report: Mapping[str, Any]) -> tuple[bool, bool | None]:
 
     For a case without an expected kind, the first cause is right if it quotes the decisive line.
     """
-    top_cause = next(iter(report["ranking"]["causes"]), {})
+    top_cause: Mapping[str, Any] = next(iter(report["ranking"]["causes"]), {})
     quote = (top_cause.get("quote") or {}).get("text", "")
     is_correct = top_cause.get("kind") in case.kinds if case.kinds else bool(re.search(case.decisive, quote))
     return is_correct, _has_decisive_line(case, "\n".join(render_screen(report).splitlines()[:SCREEN_LINES]))

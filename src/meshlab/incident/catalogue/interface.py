@@ -105,7 +105,7 @@ class Injection:
 
 @dataclass(frozen=True)
 class FaultDefinition:
-    """One diagnosis: how it is detected, what follows from it, what to do, and how it is reproduced."""
+    """One diagnosis: its signatures, effects, advice and reproduction."""
 
     id: str
     title: str

@@ -169,9 +169,9 @@ class DateResolver:
         similar = self._streams_by_format.get(self._get_format_key(stream))
         if similar is None or not (stream.stretches and similar.stretches[-1].zone_s):
             return
-        own, other = stream.stretches[-1], similar.stretches[-1]
-        zone_s = other.zone_s or 0.0
-        lead_s = own.high + own.shift - (other.high + other.shift)
+        stretch, similar_stretch = stream.stretches[-1], similar.stretches[-1]
+        zone_s = similar_stretch.zone_s or 0.0
+        lead_s = stretch.high + stretch.shift - (similar_stretch.high + similar_stretch.shift)
         if abs(lead_s - zone_s) < abs(lead_s):
             reason = f"it has the time zone of {similar.source}"
             self._set_zone(stream, zone_s, self.time_bases[similar]._replace(reason=reason))

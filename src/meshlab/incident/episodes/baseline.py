@@ -1,4 +1,4 @@
-"""What each log normally contains, and the messages that depart from it."""
+"""The baseline of normal messages in each log, and the bursts of unusual ones."""
 
 from __future__ import annotations
 
@@ -71,37 +71,40 @@ class Baseline:
         harmless: Callable[[str, str], bool],
     ) -> None:
         self.spans = spans
-        self._files: dict[str, list[LogTemplate]] = defaultdict(list)
-        self._lines: dict[str, tuple[np.ndarray, np.ndarray, np.ndarray]] = {}
-        self._runs: dict[str, set[str]] = defaultdict(set)
-        self._logs: dict[object, set[str]] = defaultdict(set)
+        self._templates_by_file: dict[str, list[LogTemplate]] = defaultdict(list)
+        self._line_indexes: dict[str, tuple[np.ndarray, np.ndarray, np.ndarray]] = {}
+        self._files_by_program: dict[str, set[str]] = defaultdict(set)
+        self._files_by_template: dict[object, set[str]] = defaultdict(set)
         self._cache: dict[int, list[Burst]] = {}
-        self._programs: dict[tuple[str, str], float] = {}
+        self._last_times: dict[tuple[str, str], float] = {}
         for template in templates:
             if (last := float(template.times[-1])) > self.last_logged(template.component, template.program):
-                self._programs[template.component, template.program] = last
-            self._files[template.file].append(template)
-            self._runs[template.program].add(template.file)
-            self._logs[template.id].add(template.file)
-        bursts = [burst for one in templates if one.level in LEVELS for burst in self._bursts(one)]
-        benign = {id(one) for one in templates if one.level in LEVELS and harmless(one.example, one.program)}
-        self.bursts = self._scored([burst for burst in bursts if id(burst.template) not in benign])
+                self._last_times[template.component, template.program] = last
+            self._templates_by_file[template.file].append(template)
+            self._files_by_program[template.program].add(template.file)
+            self._files_by_template[template.id].add(template.file)
+        anomalies = (
+            template
+            for template in templates
+            if template.level in LEVELS and not harmless(template.example, template.program)
+        )
+        self.bursts = self._score([burst for template in anomalies for burst in self._get_bursts(template)])
 
     def locate(self, place: str) -> tuple[LogTemplate | None, float]:
         """Return the template and time of a ``file:line``, or None and NaN."""
         import numpy as np
 
         file, _, line = place.rpartition(":")
-        if file not in self._files or not line.isdecimal():
+        if file not in self._templates_by_file or not line.isdecimal():
             return None, math.nan
-        templates = self._files[file]
-        if file not in self._lines:
-            lines = np.concatenate([one.lines for one in templates])
-            owners = np.repeat(np.arange(len(templates)), [len(one.lines) for one in templates])
+        templates = self._templates_by_file[file]
+        if file not in self._line_indexes:
+            lines = np.concatenate([template.lines for template in templates])
+            owners = np.repeat(np.arange(len(templates)), [len(template.lines) for template in templates])
             order = np.argsort(lines, kind="stable")
-            times = np.concatenate([one.times for one in templates])
-            self._lines[file] = lines[order], owners[order], times[order]
-        lines, owners, times = self._lines[file]
+            times = np.concatenate([template.times for template in templates])
+            self._line_indexes[file] = lines[order], owners[order], times[order]
+        lines, owners, times = self._line_indexes[file]
         index = int(np.searchsorted(lines, int(line)))
         if index == len(lines) or lines[index] != int(line):
             return None, math.nan
@@ -109,8 +112,10 @@ class Baseline:
 
     def is_routine(self, template: LogTemplate, start: float, last: float) -> bool:
         """Return whether a message is chronic and at its usual rate between two times."""
-        bursts = self._bursts(template)
-        surging = any(one.start <= last + 1 and start - 1 <= one.last for one in bursts if one.unusual)
+        bursts = self._get_bursts(template)
+        surging = any(
+            burst.start <= last + 1 and start - 1 <= burst.last for burst in bursts if burst.unusual
+        )
         return not bursts[0].unusual and not surging
 
     def continues_until(self, place: str, time: float) -> float:
@@ -124,14 +129,14 @@ class Baseline:
 
     def last_logged(self, node: str, program: str) -> float:
         """Return when a program on a node last wrote to any log, or minus infinity."""
-        return self._programs.get((node, program), -math.inf)
+        return self._last_times.get((node, program), -math.inf)
 
     def span(self, file: str) -> tuple[float, float]:
         """Return the times of a log's first and last line, or NaN."""
         span = self.spans.get(file)
         return (span.first, span.last) if span else (math.nan, math.nan)
 
-    def _bursts(self, template: LogTemplate) -> list[Burst]:
+    def _get_bursts(self, template: LogTemplate) -> list[Burst]:
         if id(template) not in self._cache:
             self._cache[id(template)] = list(self._split(template))
         return self._cache[id(template)]
@@ -150,47 +155,53 @@ class Baseline:
         if template.first_times:
             starts = np.array(list(map(template.first_times.get, lines.tolist(), times.tolist())))
 
-        def burst(run: np.ndarray, reason: str) -> Burst:
+        def build_burst(run: np.ndarray, reason: str) -> Burst:
             start = float(starts[run].min())
             last = float(times[run[-1]])
             return Burst(template, start, last, len(run), int(lines[run[0]]), reason)
 
-        def runs(indexes: np.ndarray) -> list[np.ndarray]:
+        def split_runs(indexes: np.ndarray) -> list[np.ndarray]:
             pauses_s = starts[indexes[1:]] - times[indexes[:-1]]
             return np.split(indexes, np.flatnonzero(pauses_s > GAP_S) + 1)
 
-        every = np.arange(len(times))
-        parts = runs(every)
-        always = times[0] - self.span(template.file)[0] < GAP_S and times[parts[0][-1]] - times[0] > CHRONIC_S
-        if not always and (len(parts) < CHRONIC_BURSTS or times[-1] - times[0] < CHRONIC_S):
-            yield from (burst(run, "recurring" if number else "new") for number, run in enumerate(parts))
+        all_indexes = np.arange(len(times))
+        runs = split_runs(all_indexes)
+        fills_log = (
+            times[0] - self.span(template.file)[0] < GAP_S and times[runs[0][-1]] - times[0] > CHRONIC_S
+        )
+        if not fills_log and (len(runs) < CHRONIC_BURSTS or times[-1] - times[0] < CHRONIC_S):
+            yield from (build_burst(run, "recurring" if number else "new") for number, run in enumerate(runs))
             return
-        yield burst(every, "node-specific" if self._differs_from_peers(template) else "background")
+        yield build_burst(
+            all_indexes, "node-specific" if self._differs_from_peers(template) else "background"
+        )
         _, slots, counts = np.unique((times - times[0]) // GAP_S, return_inverse=True, return_counts=True)
-        usual = np.sort(counts)[(len(counts) - 1) * 3 // 4]
-        surge = np.flatnonzero(counts[slots] >= max(SURGE_LINES, SURGE_FACTOR * usual))
-        if len(surge):
-            yield from (burst(run, "surging") for run in runs(surge))
+        usual_count = np.sort(counts)[(len(counts) - 1) * 3 // 4]
+        surge_indexes = np.flatnonzero(counts[slots] >= max(SURGE_LINES, SURGE_FACTOR * usual_count))
+        if len(surge_indexes):
+            yield from (build_burst(run, "surging") for run in split_runs(surge_indexes))
 
     def _differs_from_peers(self, template: LogTemplate) -> bool:
         """Return whether the same program has logs on two other nodes, and neither contains the message."""
-        if not template.program or len(self._logs[template.id]) > 1:
+        if not template.program or len(self._files_by_template[template.id]) > 1:
             return False
-        nodes = {self._files[file][0].component for file in self._runs[template.program]}
-        return len(nodes - {self._files[template.file][0].component}) >= 2
+        nodes = {
+            self._templates_by_file[file][0].component for file in self._files_by_program[template.program]
+        }
+        return len(nodes - {self._templates_by_file[template.file][0].component}) >= 2
 
-    def _scored(self, bursts: Sequence[Burst]) -> list[Burst]:
+    def _score(self, bursts: Sequence[Burst]) -> list[Burst]:
         """Score bursts, best first. A log that produces new errors all day makes one more less surprising."""
-        busy: dict[tuple[str, str], set[float]] = defaultdict(set)
-        for one in bursts:
-            if one.unusual and math.isfinite(one.start):
-                busy[one.template.file, one.template.program].add(one.start // GAP_S)
+        noisy_slots: dict[tuple[str, str], set[float]] = defaultdict(set)
+        for burst in bursts:
+            if burst.unusual and math.isfinite(burst.start):
+                noisy_slots[burst.template.file, burst.template.program].add(burst.start // GAP_S)
 
-        def score(one: Burst) -> float:
-            noise = math.log(max(len(busy[one.template.file, one.template.program]), 2) / 2)
-            level = LEVELS["critical" if one.fatal else one.template.level]
-            peers = 0.5 * (one.unusual and self._differs_from_peers(one.template))
-            return level + _REASONS[one.reason] + min(math.log10(one.count), 1.0) + peers - noise
+        def score(burst: Burst) -> float:
+            noise = math.log(max(len(noisy_slots[burst.template.file, burst.template.program]), 2) / 2)
+            level = LEVELS["critical" if burst.fatal else burst.template.level]
+            peers = 0.5 * (burst.unusual and self._differs_from_peers(burst.template))
+            return level + _REASONS[burst.reason] + min(math.log10(burst.count), 1.0) + peers - noise
 
-        scored = [replace(one, score=score(one)) for one in bursts]
-        return sorted(scored, key=lambda one: (-one.score, one.template.file, one.line))
+        scored = [replace(burst, score=score(burst)) for burst in bursts]
+        return sorted(scored, key=lambda burst: (-burst.score, burst.template.file, burst.line))

@@ -1,4 +1,4 @@
-"""Which finding follows from which other one."""
+"""Look up the findings that another finding can have caused, by kind, component and time."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from meshlab.incident.detect.kubernetes.pods import get_pod_workload
 from meshlab.model import Topology
 
 SLACK_S = 10.0
-"""What shows a fault may be written this much later than what it led to."""
+"""A cause may be logged this long after its effect."""
 LATER_S = 900.0
-"""What begins so long after a fault was over did not come of it."""
+"""A finding that begins this long after a fault ended is not its effect."""
 EVERYWHERE = frozenset(
     {
         "election",
@@ -32,12 +32,13 @@ EVERYWHERE = frozenset(
         "chain-stands",
     }
 )
-"""Kinds of findings that show at others than where the fault is; all others follow only in the same place."""
+"""Kinds of effects that can appear on any component. Other kinds must share a component with their cause."""
 _Index = dict[tuple[str, str, bool], list[int]]
+"""Positions of findings in order of their start, by kind, component and whether the start is precise."""
 
 
 def parts_of(finding: IncidentFinding, topology: Topology) -> frozenset[str]:
-    """Gives what a finding is about: both ends of a pair, a pod and its workload."""
+    """Return a finding's components: both ends of a pair, or a pod and its workload."""
     ends = finding.component.split("--")
     return frozenset({*ends, *(get_pod_workload(name, topology) for name in ends)} - {""})
 
@@ -45,70 +46,74 @@ def parts_of(finding: IncidentFinding, topology: Topology) -> frozenset[str]:
 class Consequences:
     """Findings indexed by kind, place and time, so that a lookup costs about as much as the effects it returns.
 
-    Findings are identified by their position in `found`. Those in `ignored` are never returned as effects.
+    Findings are identified by their position in `findings`. Those in `ignored` are never returned as effects.
     """
 
     def __init__(
-        self, found: Sequence[IncidentFinding], evidence: Evidence, ignored: Container[int] = ()
+        self, findings: Sequence[IncidentFinding], evidence: Evidence, ignored: Container[int] = ()
     ) -> None:
-        self._found = found
-        self._places = [_places(one, evidence) for one in found]
+        self._findings = findings
+        self._components = [_resolve_components(finding, evidence) for finding in findings]
         self._index: _Index = defaultdict(list)
-        for number, one in sorted(enumerate(found), key=lambda pair: pair[1].start[0]):
-            if one.component != CHANGES_COMPONENT and number not in ignored:
-                for place in self._where(one.kind, number):
-                    self._index[one.kind, place, one.start[1] - one.start[0] <= LATER_S].append(number)
+        for position, finding in sorted(enumerate(findings), key=lambda pair: pair[1].start[0]):
+            if finding.component != CHANGES_COMPONENT and position not in ignored:
+                precise = finding.start[1] - finding.start[0] <= LATER_S
+                for component in self._get_index_keys(finding.kind, position):
+                    self._index[finding.kind, component, precise].append(position)
 
     def direct(self, cause: int) -> list[int]:
         """Return the findings that one can have caused directly."""
-        return sorted(self._effects(cause, self._index) - {cause})
+        return sorted(self._find_effects(cause, self._index) - {cause})
 
     def reached(self, *causes: int) -> set[int]:
         """Return the other findings that some can have caused, directly or indirectly."""
-        unvisited = {key: list(numbers) for key, numbers in self._index.items()}
+        unvisited = {key: list(positions) for key, positions in self._index.items()}
         seen = set(causes)
         pending = list(causes)
         while pending:
-            new = self._effects(pending.pop(), unvisited, remove=True) - seen
+            new = self._find_effects(pending.pop(), unvisited, remove=True) - seen
             seen |= new
             pending += new
         return seen.difference(causes)
 
-    def _where(self, kind: str, number: int) -> Iterable[str]:
-        return ("",) if kind in EVERYWHERE else self._places[number]
+    def _get_index_keys(self, kind: str, position: int) -> Iterable[str]:
+        return ("",) if kind in EVERYWHERE else self._components[position]
 
-    def _effects(self, number: int, index: _Index, *, remove: bool = False) -> set[int]:
-        found = self._found
-        cause = self._found[number]
+    def _find_effects(self, position: int, index: _Index, *, remove: bool = False) -> set[int]:
+        findings = self._findings
+        cause = self._findings[position]
         effects = set[int]()
         since = cause.start[0] - SLACK_S
         until = cause.end[1] + LATER_S if cause.end and cause.start != UNKNOWN_TIME else math.inf
         for kind in fault.leads_to if (fault := get_fault_definition(cause)) else ():
-            for place, precise in product(self._where(kind, number), (True, False)):
-                if others := index.get((kind, place, precise)):
+            for component, precise in product(self._get_index_keys(kind, position), (True, False)):
+                if others := index.get((kind, component, precise)):
                     low = (
-                        bisect_left(others, since - LATER_S, key=lambda n: found[n].start[0])
+                        bisect_left(others, since - LATER_S, key=lambda n: findings[n].start[0])
                         if precise
                         else 0
                     )
-                    high = bisect_right(others, until, key=lambda n: found[n].start[0])
-                    effects.update(n for n in others[low:high] if found[n].start[1] >= since)
+                    high = bisect_right(others, until, key=lambda n: findings[n].start[0])
+                    effects.update(n for n in others[low:high] if findings[n].start[1] >= since)
                     if remove:
                         others[low:high] = [n for n in others[low:high] if n not in effects]
         return effects
 
 
-def _places(finding: IncidentFinding, evidence: Evidence) -> frozenset[str]:
-    """Gives the names of what a finding is about: both ends of a pair, a pod and its machine, a chain's machines.
+def _resolve_components(finding: IncidentFinding, evidence: Evidence) -> frozenset[str]:
+    """Return a finding's components with their aliases and machines.
 
-    A member of etcd that nothing names may be any of them.
+    An unidentified etcd member can be on any machine.
     """
     names = set(parts_of(finding, evidence.topology))
     for name in tuple(names):
         names |= {name, *evidence.names.machines.get(name, ())}
-        names |= {machine for machine, also in evidence.names.machines.items() if name in also}
+        names |= {machine for machine, aliases in evidence.names.machines.items() if name in aliases}
         names |= {
-            machine for one in evidence.topology.workloads if one.name == name for machine in one.machines
+            machine
+            for workload in evidence.topology.workloads
+            if workload.name == name
+            for machine in workload.machines
         }
     if finding.kind == "peer-lost" and not any(map(evidence.names.is_name, names)):
         names |= set(evidence.names.machines)

@@ -37,18 +37,18 @@ class Episode:
     periods: tuple[tuple[float, float], ...] = ()
 
     @cached_property
-    def _core(self) -> list[Signal]:
+    def _dating_signals(self) -> list[Signal]:
         """The signals that date the episode. Routine errors nearby do not stretch it."""
-        dated = [one for one in self.signals if one.dated]
-        return [one for one in dated if one.finding or one.serious] or dated
+        dated = [signal for signal in self.signals if signal.dated]
+        return [signal for signal in dated if signal.finding or signal.serious] or dated
 
     @cached_property
     def start(self) -> float:
-        return min((one.start for one in self._core), default=math.nan)
+        return min((signal.start for signal in self._dating_signals), default=math.nan)
 
     @cached_property
     def last(self) -> float:
-        return max((one.last for one in self._core), default=math.nan)
+        return max((signal.last for signal in self._dating_signals), default=math.nan)
 
     @property
     def occurrences(self) -> tuple[tuple[float, float], ...]:
@@ -58,7 +58,7 @@ class Episode:
     @cached_property
     def worst(self) -> Signal:
         """The most severe signal."""
-        return max(self.signals, key=_weight)
+        return max(self.signals, key=_weigh)
 
     @property
     def count(self) -> int:
@@ -76,19 +76,21 @@ class Episode:
     def status(self) -> Signal:
         """The signal that decides whether the episode is resolved: the least resolved, then the most severe."""
         order = {False: 2, None: 1, True: 0}
-        return max(self.signals, key=lambda one: (order[one.resolved], one.confirmed, _weight(one)))
+        return max(
+            self.signals, key=lambda signal: (order[signal.resolved], signal.confirmed, _weigh(signal))
+        )
 
     @cached_property
     def severity(self) -> float:
         """An ordinal score: the worst signal, plus terms for distinct faults, repetition and failing checks."""
         worst = self.worst
-        faults = {one.fault.id for one in self.signals if one.fault}
-        confirmed = any(one.confirmed for one in self.signals)
+        faults = {signal.fault.id for signal in self.signals if signal.fault}
+        confirmed = any(signal.confirmed for signal in self.signals)
         repeated = min(math.log10(worst.count * len(self.occurrences)), 1.0) / 2
-        return _weight(worst) + math.log(max(len(faults), 1)) + repeated + 2 * confirmed
+        return _weigh(worst) + math.log(max(len(faults), 1)) + repeated + 2 * confirmed
 
 
-def _weight(signal: Signal) -> float:
+def _weigh(signal: Signal) -> float:
     if signal.fault:
         # Faults that are routine during a boot also come and go later, as when a switch restarts.
         blip = signal.resolved and signal.fault.during_boot and signal.last - signal.start < GAP_S / 2
@@ -113,17 +115,19 @@ def causal_view(signal: Signal) -> IncidentFinding:
     return replace(signal.finding, start=(low, high), end=None if lasting else (signal.last, signal.last))
 
 
-def uncited(found: Iterable[IncidentFinding], baseline: Baseline, within: tuple[float, float]) -> list[Burst]:
+def uncited(
+    findings: Iterable[IncidentFinding], baseline: Baseline, within: tuple[float, float]
+) -> list[Burst]:
     """Return the bursts between two times of which no finding cites a line, the most unusual first."""
-    cited: dict[int, list[float]] = defaultdict(list)
-    for finding in found:
+    cited_times: dict[int, list[float]] = defaultdict(list)
+    for finding in findings:
         for template, time in map(baseline.locate, finding.proof):
-            cited[id(template)].append(time)
+            cited_times[id(template)].append(time)
     return [
-        one
-        for one in baseline.bursts
-        if not (one.last < within[0] or one.start > within[1])
-        if all(time < one.start or time > one.last for time in cited.get(id(one.template), ()))
+        burst
+        for burst in baseline.bursts
+        if not (burst.last < within[0] or burst.start > within[1])
+        if all(time < burst.start or time > burst.last for time in cited_times.get(id(burst.template), ()))
     ]
 
 
@@ -136,12 +140,14 @@ def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
     from networkx.utils import UnionFind
 
     boots = [row.time for row in evidence.select("booted") if row.dated and not row.keys.get("ready")]
-    known = [one for one in signals if one.finding]
-    foreground = [one for one in known if not one.background]
-    links = list(_links(known, evidence))
-    current = _current(foreground, links)
+    finding_signals = [signal for signal in signals if signal.finding]
+    foreground = [signal for signal in finding_signals if not signal.background]
+    links = list(_iter_causal_links(finding_signals, evidence))
+    current = _select_current(foreground, links)
     sets = UnionFind(foreground)
-    for pair in _neighbours([one for one in foreground if not (one.resolved and one in current)], boots):
+    for pair in _iter_neighbours(
+        [signal for signal in foreground if not (signal.resolved and signal in current)], boots
+    ):
         sets.union(*pair)
     related: dict[Signal, list[Signal]] = defaultdict(list)
     for cause, effect in links:
@@ -151,25 +157,26 @@ def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
         elif (cause in current) == (effect in current):
             sets.union(cause, effect)
     groups = group_by(foreground, sets.__getitem__)
-    unknown = _attach([one for one in signals if one.burst and not one.background], list(groups.values()))
-    for pair in _neighbours(unknown, boots):
+    unclassified = _attach_unclassified(
+        [signal for signal in signals if signal.burst and not signal.background], list(groups.values())
+    )
+    for pair in _iter_neighbours(unclassified, boots):
         sets.union(*pair)
-    for one in unknown:
-        groups[sets[one]].append(one)
-    found = [
-        Episode(
-            tuple(group), tuple({other: 0 for one in group for other in related[one] if other.background})
-        )
-        for group in groups.values()
-    ]
+    for signal in unclassified:
+        groups[sets[signal]].append(signal)
+    separate_episodes = []
+    for group in groups.values():
+        context = (other for signal in group for other in related[signal] if other.background)
+        separate_episodes.append(Episode(tuple(group), tuple(dict.fromkeys(context))))
     return sorted(
-        _merge_recurrences(found), key=lambda one: one.start if math.isfinite(one.start) else math.inf
+        _merge_recurrences(separate_episodes),
+        key=lambda episode: episode.start if math.isfinite(episode.start) else math.inf,
     )
 
 
-def _merge_recurrences(found: Sequence[Episode]) -> Iterator[Episode]:
+def _merge_recurrences(separate_episodes: Sequence[Episode]) -> Iterator[Episode]:
     """Merge the episodes in which one fault recurs on one component. A much larger occurrence stays separate."""
-    for repeats in group_by(found, _get_recurrence_key).values():
+    for repeats in group_by(separate_episodes, _get_recurrence_key).values():
         typical_lines = median_low(episode.worst.count for episode in repeats)
         surge_lines = max(SURGE_FACTOR * typical_lines, SURGE_LINES)
         ordinary = [episode for episode in repeats if episode.worst.count < surge_lines]
@@ -194,21 +201,27 @@ def _get_recurrence_key(episode: Episode) -> object:
     )
 
 
-def _links(known: Sequence[Signal], evidence: Evidence) -> Iterator[tuple[Signal, Signal]]:
+def _iter_causal_links(
+    finding_signals: Sequence[Signal], evidence: Evidence
+) -> Iterator[tuple[Signal, Signal]]:
     """Yield possible causes with their effects. Two ongoing signals need no link: they share an episode anyway."""
-    views = [causal_view(one) for one in known]
-    ongoing = {number for number, one in enumerate(known) if one.resolved is False}
-    every = Consequences(views, evidence)
-    ended = Consequences(views, evidence, ignored=ongoing)
-    for number, cause in enumerate(known):
-        effects = (ended if number in ongoing else every).direct(number)
-        yield from ((cause, known[effect]) for effect in effects if _concurrent(cause, known[effect]))
+    views = [causal_view(signal) for signal in finding_signals]
+    ongoing = {position for position, signal in enumerate(finding_signals) if signal.resolved is False}
+    all_effects = Consequences(views, evidence)
+    finished_effects = Consequences(views, evidence, ignored=ongoing)
+    for position, cause in enumerate(finding_signals):
+        effects = (finished_effects if position in ongoing else all_effects).direct(position)
+        yield from (
+            (cause, finding_signals[effect])
+            for effect in effects
+            if _are_concurrent(cause, finding_signals[effect])
+        )
 
 
-def _current(foreground: Sequence[Signal], links: Sequence[tuple[Signal, Signal]]) -> set[Signal]:
+def _select_current(foreground: Sequence[Signal], links: Sequence[tuple[Signal, Signal]]) -> set[Signal]:
     """Return the unresolved signals, their resolved causes unless a cause is still active, and the effects of both."""
-    current = {one for one in foreground if not one.resolved}
-    explained = any(one.role == "cause" and one.serious for one in current)
+    current = {signal for signal in foreground if not signal.resolved}
+    explained = any(signal.role == "cause" and signal.serious for signal in current)
     if not explained:
         current |= {
             cause for cause, effect in links if cause.serious and not cause.background and not effect.resolved
@@ -216,7 +229,7 @@ def _current(foreground: Sequence[Signal], links: Sequence[tuple[Signal, Signal]
     return current | {effect for cause, effect in links if cause.serious and cause in current}
 
 
-def _concurrent(cause: Signal, effect: Signal) -> bool:
+def _are_concurrent(cause: Signal, effect: Signal) -> bool:
     """Return whether a possible cause and effect are close enough in time to share an episode."""
     if not cause.resolved and not effect.resolved:
         return True
@@ -225,44 +238,48 @@ def _concurrent(cause: Signal, effect: Signal) -> bool:
     return cause.start - GAP_S <= effect.last and effect.start <= cause.last + RETRY_S
 
 
-def _neighbours(signals: Sequence[Signal], boots: Sequence[float]) -> Iterator[tuple[Signal, Signal]]:
+def _iter_neighbours(signals: Sequence[Signal], boots: Sequence[float]) -> Iterator[tuple[Signal, Signal]]:
     """Yield pairs of signals that belong together by time and status alone."""
     for resolved in (True, False):
-        dated = [one for one in signals if one.dated and bool(one.resolved) == resolved]
+        dated = [signal for signal in signals if signal.dated and bool(signal.resolved) == resolved]
         reach = -math.inf
-        for before, after in pairwise(sorted(dated, key=lambda one: one.start)):
+        for before, after in pairwise(sorted(dated, key=lambda signal: signal.start)):
             # Only the onset of a long signal counts, or it would chain every event of the day.
             reach = max(reach, min(before.last, before.start + GAP_S))
             rebooted = bisect_left(boots, reach) < bisect_left(boots, after.start)
             if after.start - reach <= GAP_S and not (rebooted and resolved):
                 yield before, after
-    unresolved = [one for one in signals if not one.resolved]
-    end = max((one.last for one in unresolved if one.dated), default=math.nan)
-    yield from pairwise(one for one in unresolved if one.resolved is False or not end - one.last > GAP_S)
+    unresolved = [signal for signal in signals if not signal.resolved]
+    end = max((signal.last for signal in unresolved if signal.dated), default=math.nan)
+    yield from pairwise(
+        signal for signal in unresolved if signal.resolved is False or not end - signal.last > GAP_S
+    )
 
 
-def _attach(unknown: Sequence[Signal], groups: Sequence[list[Signal]]) -> list[Signal]:
+def _attach_unclassified(unclassified: Sequence[Signal], groups: Sequence[list[Signal]]) -> list[Signal]:
     """Add each unclassified signal to the group whose onset is nearest. Return those that fit none."""
-    cores = [(group, Episode(tuple(group))) for group in groups]
-    onsets = sorted((one.start, number) for number, group in enumerate(groups) for one in group if one.dated)
-    current = [(group, core) for group, core in cores if not core.status.resolved]
+    group_episodes = [(group, Episode(tuple(group))) for group in groups]
+    onsets = sorted(
+        (signal.start, position) for position, group in enumerate(groups) for signal in group if signal.dated
+    )
+    current = [(group, episode) for group, episode in group_episodes if not episode.status.resolved]
     current.sort(key=lambda pair: pair[1].status.resolved is None)
-    left: list[Signal] = []
-    for one in unknown:
-        home = None
-        if not one.resolved:
-            for group, core in current:
-                stale = one.start > core.last + GAP_S and core.status.resolved is None
-                if not (stale or one.last < core.start - GAP_S):
-                    home = group
+    unattached: list[Signal] = []
+    for signal in unclassified:
+        target = None
+        if not signal.resolved:
+            for group, episode in current:
+                stale = signal.start > episode.last + GAP_S and episode.status.resolved is None
+                if not (stale or signal.last < episode.start - GAP_S):
+                    target = group
                     break
-        elif one.dated:
-            index = bisect_left(onsets, (one.start, 0))
-            for time, number in sorted(
-                onsets[max(index - 1, 0) : index + 1], key=lambda at: abs(at[0] - one.start)
-            ):
-                if time - GAP_S / 2 <= one.start <= min(cores[number][1].last + GAP_S / 2, time + 2 * GAP_S):
-                    home = groups[number]
+        elif signal.dated:
+            index = bisect_left(onsets, (signal.start, 0))
+            adjacent = onsets[max(index - 1, 0) : index + 1]
+            for time, position in sorted(adjacent, key=lambda onset: abs(onset[0] - signal.start)):
+                latest_start = min(group_episodes[position][1].last + GAP_S / 2, time + 2 * GAP_S)
+                if time - GAP_S / 2 <= signal.start <= latest_start:
+                    target = groups[position]
                     break
-        (left if home is None else home).append(one)
-    return left
+        (unattached if target is None else target).append(signal)
+    return unattached

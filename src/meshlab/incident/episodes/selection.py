@@ -22,7 +22,7 @@ Document = Mapping[str, Any]
 
 
 def select(
-    known: Document,
+    diagnosis: Document,
     *,
     at: float | None = None,
     within: tuple[float, float] = UNBOUNDED_WINDOW,
@@ -39,37 +39,39 @@ def select(
     within
         Consider only episodes that overlap this period (Unix seconds).
     index
-        Select by position in ``known["episodes"]``.
+        Select by position in ``diagnosis["episodes"]``.
 
     Raises
     ------
     InputError
         There is no episode at `index`, or none in the period.
     """
-    episodes = known["episodes"]
+    episodes = diagnosis["episodes"]
     if index is None:
         index = _choose(episodes, at, within)
     elif isinstance(index, bool) or not isinstance(index, int) or not 0 <= index < len(episodes):
         hint = f"use 0 to {len(episodes) - 1}" if episodes else "this incident has no episodes"
         raise InputError.single("episode", f"there is no episode {index!r}", hint)
     chosen = None if index is None else episodes[index]
-    captured = _seconds(known["capture"]["at"])
-    own = {error["template"] for error in chosen["anomalies"]} if chosen else set()
-    recent = [error for error in known.get("active_errors", ()) if error["template"] not in own]
+    captured = _parse_time(diagnosis["capture"]["at"])
+    episode_templates = {error["template"] for error in chosen["anomalies"]} if chosen else set()
+    recent = [
+        error for error in diagnosis.get("active_errors", ()) if error["template"] not in episode_templates
+    ]
     errors: dict[str, Document] = {}
-    for error in (*(chosen["anomalies"] if chosen else ()), *known["other_errors"]):
+    for error in (*(chosen["anomalies"] if chosen else ()), *diagnosis["other_errors"]):
         errors.setdefault(error.get("template") or error["text"], error)
     return {
-        **known,
+        **diagnosis,
         "episode": index,
-        "headline": _headline(known, chosen, captured),
-        "ranking": {key: chosen[key] for key in RANKING_KEYS} if chosen else known["ranking"],
+        "headline": _build_headline(diagnosis, chosen, captured),
+        "ranking": {key: chosen[key] for key in RANKING_KEYS} if chosen else diagnosis["ranking"],
         "unexplained": list(errors.values())[:MAX_ERRORS],
         "recent_errors": recent,
     }
 
 
-def _seconds(time: str | None) -> float:
+def _parse_time(time: str | None) -> float:
     return datetime.fromisoformat(time).timestamp() if time else math.nan
 
 
@@ -77,7 +79,7 @@ def _list_periods(episode: Document) -> list[tuple[float, float]]:
     """Return the start and end of each occurrence. An episode stored by an older release has one."""
     occurrences = episode.get("occurrences", ())
     periods = occurrences if len(occurrences) > 1 else [(episode["from"], episode["to"])]
-    return [(_seconds(start), _seconds(end)) for start, end in periods]
+    return [(_parse_time(start), _parse_time(end)) for start, end in periods]
 
 
 def _choose(episodes: Sequence[Document], at: float | None, within: tuple[float, float]) -> int | None:
@@ -127,7 +129,9 @@ def _get_priority(episode: Document) -> tuple[int, float]:
 
 def _is_blip(episode: Document) -> bool:
     """Return whether an episode is resolved and lasted only a moment."""
-    return bool(episode["resolved"]) and _seconds(episode["to"]) - _seconds(episode["from"]) < MAX_BLIP_S
+    return (
+        bool(episode["resolved"]) and _parse_time(episode["to"]) - _parse_time(episode["from"]) < MAX_BLIP_S
+    )
 
 
 def _outlasts(episode: Document, blip: Document) -> bool:
@@ -135,43 +139,44 @@ def _outlasts(episode: Document, blip: Document) -> bool:
     return episode.get("count", 1) >= MIN_RECURRENCES and (episode["notable"] or not blip["notable"])
 
 
-def _headline(known: Document, episode: Document | None, captured: float) -> str:
-    state = known["capture"]["summary"]
-    limit = known["capture"].get("coverage", {}).get("summary", "")
-    # A failure stands whatever else was not read.
-    lead = state if known["capture"]["healthy"] is False else f"{state} {limit}".strip()
+def _build_headline(diagnosis: Document, episode: Document | None, captured: float) -> str:
+    state = diagnosis["capture"]["summary"]
+    coverage = diagnosis["capture"].get("coverage", {}).get("summary", "")
+    # Incomplete coverage qualifies a healthy state, but not a failure.
+    opening = state if diagnosis["capture"]["healthy"] is False else f"{state} {coverage}".strip()
     if episode is None:
-        return f"{lead} No known failure pattern was found.".strip()
-    start = _seconds(episode["from"])
-    end = _seconds(episode["to"])
+        return f"{opening} No known failure pattern was found.".strip()
+    start = _parse_time(episode["from"])
+    end = _parse_time(episode["to"])
     label = {True: "Earlier", False: "Ongoing", None: "Possibly ongoing"}[episode["resolved"]]
     if episode["resolved"] and not episode["notable"]:
         label = "Earlier (minor)"
     cause = episode["causes"][0] if episode["causes"] else {}
     if cause.get("at") and not episode["truncated"]:
-        start = _seconds(cause["at"])
+        start = _parse_time(cause["at"])
     parts = [episode["title"] + (" (cause unknown)" if cause.get("role") == "symptom" else "")]
     if episode.get("count", 1) > 1:
-        parts.append(f"{episode['count']} times in {_roughly(end - _seconds(episode['from']))}")
+        parts.append(f"{episode['count']} times in {_format_duration(end - _parse_time(episode['from']))}")
     elif end - start >= 1:
-        parts.append(f"for {'at least ' if episode['truncated'] else ''}{_roughly(end - start)}")
+        parts.append(f"for {'at least ' if episode['truncated'] else ''}{_format_duration(end - start)}")
     if captured - end >= RETRY_S:
         last = "" if episode["resolved"] else "last logged "
-        parts.append(f"{last}{_roughly(captured - end)} before {'capture' if state else 'the logs end'}")
-    return f"{lead} {label}: {', '.join(parts)}.".strip()
+        reference = "capture" if state else "the logs end"
+        parts.append(f"{last}{_format_duration(captured - end)} before {reference}")
+    return f"{opening} {label}: {', '.join(parts)}.".strip()
 
 
-def _roughly(seconds: float) -> str:
+def _format_duration(seconds: float) -> str:
     for unit, name in ((86400, "days"), (3600, "hours"), (60, "minutes")):
         if seconds >= 2 * unit:
             return f"{round(seconds / unit)} {name}"
     return humanize_duration(round(seconds))
 
 
-def with_episodes(known: Document) -> dict[str, Any]:
+def with_episodes(diagnosis: Document) -> dict[str, Any]:
     """Return a diagnosis with the episode keys. One stored by an older release becomes a single episode."""
-    if "episodes" in known:
-        return dict(known)
+    if "episodes" in diagnosis:
+        return dict(diagnosis)
     note = "stored by an older release; ingest the logs again to split them into episodes"
     causes = [
         {
@@ -182,17 +187,19 @@ def with_episodes(known: Document) -> dict[str, Any]:
             "confidence": "low",
             "confidence_evidence": [note],
             "quote": None,
-            "findings": [n for n, one in enumerate(known["findings"]) if one["text"] == cause["text"]],
+            "findings": [
+                n for n, finding in enumerate(diagnosis["findings"]) if finding["text"] == cause["text"]
+            ],
             **{key: [{**line, "raw": line["text"]} for line in cause[key]] for key in ("for", "against")},
         }
-        for cause in known["ranking"]["causes"]
+        for cause in diagnosis["ranking"]["causes"]
     ]
-    errors = [{**error, "reason": "background", "template": ""} for error in known["unexplained"]]
+    errors = [{**error, "reason": "background", "template": ""} for error in diagnosis["unexplained"]]
     episode = {
-        **known["ranking"],
-        "from": known.get("from"),
-        "to": known.get("to"),
-        "occurrences": [[known.get("from"), known.get("to")]],
+        **diagnosis["ranking"],
+        "from": diagnosis.get("from"),
+        "to": diagnosis.get("to"),
+        "occurrences": [[diagnosis.get("from"), diagnosis.get("to")]],
         "count": 1,
         "resolved": None,
         "resolution": note,
@@ -201,9 +208,9 @@ def with_episodes(known: Document) -> dict[str, Any]:
         "notable": True,
         "components": sorted({name for cause in causes for name in cause["components"]}),
         "causes": causes,
-        "findings": list(range(len(known["findings"]))),
+        "findings": list(range(len(diagnosis["findings"]))),
         **{key: [] for key in ("truncated", "changes", "anomalies")},
     }
-    capture: Document = {"at": known.get("to"), "summary": "", "healthy": None, "checks": []}
+    capture: Document = {"at": diagnosis.get("to"), "summary": "", "healthy": None, "checks": []}
     added = {"ongoing": None, "capture": capture, "background": [], "other_errors": errors}
-    return select({**known, **added, "episodes": [episode] if causes else []})
+    return select({**diagnosis, **added, "episodes": [episode] if causes else []})

@@ -18,7 +18,7 @@ from meshlab.model.units import humanize_duration
 RETRY_S = 120.0
 """Kubernetes and Talos components retry a failing operation, and log it again, well within this time."""
 SUSTAINED_LINES = 5
-"""So many lines over half of `RETRY_S` are more than a transient error."""
+"""An error is sustained if it has this many lines over at least half of `RETRY_S`."""
 _EXITED_LOG_SUFFIX = "-exited.log"
 """How a Talos support bundle marks the log of a container that is not running."""
 _CONTROL_PLANE = ("etcd", "kube-apiserver", "kubelet")
@@ -27,14 +27,14 @@ _NODE_PROGRAMS = ("talos", "kernel", "kubelet", "containerd", "cri", "machined",
 
 @dataclass(frozen=True, eq=False)
 class Signal:
-    """A finding, or a burst of errors that no rule knows, placed in time (Unix seconds; NaN if unknown).
+    """A finding or a burst of unclassified errors, with its period (Unix seconds; NaN if unknown) and status.
 
     Parameters
     ----------
     node, service
-        Where its decisive line was logged, and the Talos service that the line is about.
+        The node that logged its decisive line, and the Talos service that the line refers to.
     resolved, resolution
-        Whether it was over at capture (None if the evidence cannot tell), and why.
+        Whether it had ended at capture (None if unknown), and the reason.
     background
         Why it does not open an episode: boot, chronic or undated. Empty if it does.
     confirmed
@@ -108,33 +108,45 @@ def signals(
     `until` is the time after which lines were left out of the findings.
     """
     history = _History(evidence, capture, baseline)
-    known = [
-        history.of_finding(one, until)
-        for one in found
-        if one.component != CHANGES_COMPONENT and (one.state or get_fault_definition(one))
+    finding_signals = [
+        history.build_signal(finding, until)
+        for finding in found
+        if finding.component != CHANGES_COMPONENT and (finding.state or get_fault_definition(finding))
     ]
-    unknown = [
-        Signal(one.start, one.last, of.file, of.program, of.component, one.count, burst=one)
-        for one in bursts
-        for of in (one.template,)
-        if of.level != "warning" or (one.unusual and (one.count >= SUSTAINED_LINES or of.program == "kernel"))
-    ]
-    repeats = group_by(
-        (one for one in known if one.fault and one.dated), lambda one: (one.fault, one.component)
+    burst_signals = [_build_burst_signal(burst) for burst in bursts if _is_significant(burst)]
+    occurrences = group_by(
+        (signal for signal in finding_signals if signal.fault and signal.dated),
+        lambda signal: (signal.fault, signal.component),
     )
-    chronic = {one for group in repeats.values() for one in _usual(group)}
-    classified = (history.classify(one, one in chronic) for one in (*known, *unknown))
-    # A program that has been failing for days makes its own error chronic.
-    return [one for one in classified if one.burst is None or one.burst.unusual or one.failing]
+    chronic = {signal for group in occurrences.values() for signal in _select_chronic(group)}
+    classified = (
+        history.classify(signal, signal in chronic) for signal in (*finding_signals, *burst_signals)
+    )
+    # The error of a program that has been failing for days is chronic, but it is still reported.
+    return [signal for signal in classified if signal.burst is None or signal.burst.unusual or signal.failing]
 
 
-def _usual(repeats: Sequence[Signal]) -> list[Signal]:
+def _is_significant(burst: Burst) -> bool:
+    """Return whether a burst has errors, or unusual warnings that are repeated or come from the kernel."""
+    if burst.template.level != "warning":
+        return True
+    return burst.unusual and (burst.count >= SUSTAINED_LINES or burst.template.program == "kernel")
+
+
+def _build_burst_signal(burst: Burst) -> Signal:
+    template = burst.template
+    return Signal(
+        burst.start, burst.last, template.file, template.program, template.component, burst.count, burst=burst
+    )
+
+
+def _select_chronic(repeats: Sequence[Signal]) -> list[Signal]:
     """Return the ordinary occurrences of a fault that keeps coming back, leaving out much larger ones."""
-    starts = [one.start for one in repeats]
+    starts = [signal.start for signal in repeats]
     if len({start // GAP_S for start in starts}) < CHRONIC_BURSTS or max(starts) - min(starts) < CHRONIC_S:
         return []
-    typical = sorted(one.count for one in repeats)[len(repeats) // 2]
-    return [one for one in repeats if one.count < 4 * typical]
+    typical = sorted(signal.count for signal in repeats)[len(repeats) // 2]
+    return [signal for signal in repeats if signal.count < 4 * typical]
 
 
 class _History:
@@ -145,10 +157,12 @@ class _History:
         self._baseline = baseline
         self._rows = {match.row.evidence: match.row for match in evidence.signature_matches}
         self._rows |= {row.evidence: row for row in evidence.rows}
-        self._failing = {place: check for check in capture.failing for place in check.proofs}
+        self._failing = {location: check for check in capture.failing for location in check.proofs}
         self._checks: dict[tuple[str, str], StatusCheck] = {}
         self._status_files = {check.proof.rpartition(":")[0] for check in capture.checks}
-        self._status_files |= {one.file for one in capture.snapshot.superseded if one.kind in ("Node", "Pod")}
+        self._status_files |= {
+            record.file for record in capture.snapshot.superseded if record.kind in ("Node", "Pod")
+        }
         self._namespaces = {check.namespace for check in capture.checks if check.kind == "pod"} - {""}
         self._nodes = {check.node for check in capture.checks if check.node}
         self._nodes |= {alias for node in self._nodes for alias in evidence.names.machines.get(node, ())}
@@ -161,7 +175,7 @@ class _History:
         self._ready = [row for row in evidence.rows if row.keys.get("ready") is True and row.dated]
         self._ready = [row for row in self._ready if not row.keys.get("capture")]
         self._boots = [
-            (boot.component, boot.time, self._ready_after(boot.component, boot.time))
+            (boot.component, boot.time, self._find_ready_time(boot.component, boot.time))
             for boot in evidence.select("booted")
             if boot.dated and not boot.keys.get("ready")
         ]
@@ -175,18 +189,18 @@ class _History:
             row for row in evidence.select("started") if row.dated and row.actor in _CONTROL_PLANE
         ]
 
-    def _ready_after(self, node: str, time: float) -> float:
+    def _find_ready_time(self, node: str, time: float) -> float:
         return next((row.time for row in self._ready if row.component == node and row.time >= time), math.nan)
 
-    def of_finding(self, finding: IncidentFinding, until: float) -> Signal:
-        place = finding.proof[0] if finding.proof else ""
-        row = self._rows.get(place)
-        file = place.rpartition(":")[0]
+    def build_signal(self, finding: IncidentFinding, until: float) -> Signal:
+        location = finding.proof[0] if finding.proof else ""
+        row = self._rows.get(location)
+        file = location.rpartition(":")[0]
         start = midpoint(finding.start)
-        start = start if math.isfinite(start) else self._baseline.locate(place)[1]
+        start = start if math.isfinite(start) else self._baseline.locate(location)[1]
         ends = [end for end in (start, midpoint(finding.end), midpoint(finding.last)) if math.isfinite(end)]
         if ends and max(ends) + GAP_S > until:  # the end of the selected period is not a recovery
-            ends.append(self._baseline.continues_until(place, max(ends)))
+            ends.append(self._baseline.continues_until(location, max(ends)))
         return Signal(
             start,
             max(ends) if math.isfinite(start) else math.nan,
@@ -207,24 +221,24 @@ class _History:
 
     def classify(self, signal: Signal, repeats: bool) -> Signal:
         if check := self._confirming(signal):
-            why = f"{check.label} is still failing at capture"
-            return replace(signal, resolved=False, resolution=why, confirmed=True)
+            reason = f"{check.label} is still failing at capture"
+            return replace(signal, resolved=False, resolution=reason, confirmed=True)
         check = self._check_of(signal)
-        if check and not check.healthy and self._among_last_lines(signal):
-            why = f"{check.label} is still failing at capture"
-            return replace(signal, resolved=False, resolution=why, failing=True)
-        chronic = repeats or self._routine(signal) or self._tolerated(signal)
-        resolved, why = self._status(signal, chronic)
-        signal = replace(signal, resolved=resolved, resolution=why)
+        if check and not check.healthy and self._is_among_last_lines(signal):
+            reason = f"{check.label} is still failing at capture"
+            return replace(signal, resolved=False, resolution=reason, failing=True)
+        chronic = repeats or self._is_routine(signal) or self._is_tolerated(signal)
+        resolved, reason = self._decide_status(signal, chronic)
+        signal = replace(signal, resolved=resolved, resolution=reason)
         if not signal.dated:
             return replace(signal, background="undated" if resolved else "")
-        if resolved and self._during_startup(signal):
+        if resolved and self._is_during_startup(signal):
             return replace(signal, background="boot")
         # The occurrences of a serious fault are reported together as one episode.
         is_background = chronic and resolved and not (repeats and signal.serious)
         return replace(signal, background="chronic" if is_background else "")
 
-    def _tolerated(self, signal: Signal) -> bool:
+    def _is_tolerated(self, signal: Signal) -> bool:
         """Return whether errors that last until capture have coexisted with passing status checks all along."""
         if not (signal.sustained and self._capture.at - signal.last < GAP_S and self._vouched_for(signal)):
             return False
@@ -241,7 +255,7 @@ class _History:
             or signal.burst.template.level == "warning"
         )
 
-    def _routine(self, signal: Signal) -> bool:
+    def _is_routine(self, signal: Signal) -> bool:
         if not signal.finding or not signal.finding.proof or signal.serious:
             return False
         template, _ = self._baseline.locate(signal.finding.proof[0])
@@ -249,8 +263,8 @@ class _History:
 
     def _check_of(self, signal: Signal) -> StatusCheck | None:
         """Return the status check of the pod or service that a signal is about, else of the one that logged it."""
-        own = self._checks.get((signal.component, ""))
-        if check := own or self._checks.get((signal.component, signal.service or signal.program)):
+        pod_check = self._checks.get((signal.component, ""))
+        if check := pod_check or self._checks.get((signal.component, signal.service or signal.program)):
             return check
         # Bundles name a container's log after the container, which usually shares its first word with the pod.
         word = signal.program.partition("-")[0]
@@ -262,7 +276,7 @@ class _History:
                 return check
         return None
 
-    def _among_last_lines(self, signal: Signal) -> bool:
+    def _is_among_last_lines(self, signal: Signal) -> bool:
         if signal.finding and signal.finding.recovery:
             return False
         last = self._baseline.last_logged(signal.component, signal.service or signal.program)
@@ -274,7 +288,7 @@ class _History:
 
     def _confirming(self, signal: Signal) -> StatusCheck | None:
         proof = signal.finding.proof if signal.finding else ()
-        return next((self._failing[place] for place in proof if place in self._failing), None)
+        return next((self._failing[location] for location in proof if location in self._failing), None)
 
     def _vouched_for(self, signal: Signal) -> bool:
         """Return whether status checks taken after a signal began pass, and cover the program that logged it."""
@@ -291,7 +305,7 @@ class _History:
             )
         )
 
-    def _status(self, signal: Signal, chronic: bool) -> tuple[bool | None, str]:
+    def _decide_status(self, signal: Signal, chronic: bool) -> tuple[bool | None, str]:
         if signal.finding and signal.finding.recovery:
             return True, f"recovery is logged at {signal.finding.recovery}"
         vouched = self._vouched_for(signal)
@@ -300,7 +314,7 @@ class _History:
             if signal.age_s > GAP_S and not (signal.fault and signal.fault.persistent):
                 return True, f"last reported {humanize_duration(signal.age_s)} before the events were listed"
             return (True, passing) if vouched else (None, "the lines have no timestamp")
-        if math.isfinite(self._ready_after(signal.component, signal.last)):
+        if math.isfinite(self._find_ready_time(signal.component, signal.last)):
             return True, f"{signal.component} became ready afterwards"
         # A log in local time can end after the capture.
         silence = max(self._capture.at, self._baseline.span(signal.file)[1]) - signal.last
@@ -308,7 +322,7 @@ class _History:
         if silence <= GAP_S and self._is_in_back_off(signal):
             if not vouched:
                 return False, "its container is waiting to be restarted"
-            if signal.sustained and not self._during_startup(signal):
+            if signal.sustained and not self._is_during_startup(signal):
                 return None, f"it crashed repeatedly until shortly before capture, although {passing}"
         persistent = signal.fault is not None and signal.fault.persistent
         # A message that repeated every few seconds is over sooner than one that came every few minutes.
@@ -333,7 +347,7 @@ class _History:
         if chronic and not persistent and (vouched or (self._capture.passing and not signal.serious)):
             return True, f"logged routinely, and {passing}"
         if vouched:
-            if self._during_startup(signal) or not (signal.serious or signal.sustained):
+            if self._is_during_startup(signal) or not (signal.serious or signal.sustained):
                 return True, f"transient, and {passing}"
             if signal.role != "cause" or not (persistent or signal.sustained):
                 return None, f"logged shortly before capture, although {passing}"
@@ -356,7 +370,7 @@ class _History:
             and not self._baseline.span(successor)[1] > signal.last
         )
 
-    def _during_startup(self, signal: Signal) -> bool:
+    def _is_during_startup(self, signal: Signal) -> bool:
         """Return whether a signal is confined to a node's boot, or to the start of a control-plane component."""
         fault = signal.fault
         expected = not signal.serious or fault is None or fault.during_boot
@@ -366,8 +380,8 @@ class _History:
                 continue
             settled = (ready if succeeded else booted) + GAP_S / 2
             if booted - RETRY_S <= signal.start and signal.last <= settled:
-                own = node == signal.component and booted <= signal.start and signal.last <= ready
-                if (expected and (not signal.serious or booted - 1 <= signal.start)) or own:
+                is_own_boot = node == signal.component and booted <= signal.start and signal.last <= ready
+                if (expected and (not signal.serious or booted - 1 <= signal.start)) or is_own_boot:
                     return True
         return (expected or signal.role != "cause") and any(
             row.time - 5 <= signal.start and signal.last <= row.time + RETRY_S

@@ -24,10 +24,10 @@ _LOG_LINE_PATTERN = re.compile(
     r"\[(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?Z) (INFO|WARN|ERROR|DEBUG|TRACE) +([\w:-]+)\] ?(.*)",
     re.S,
 )
-# The group "said" holds the panic's location and message.
+# The group "message" holds the panic's location and message.
 _PANIC_PATTERN = re.compile(
     r"(?:\n?thread '(?P<thread>[^'\n]*)'(?: \(\d+\))? (?:panicked at |(?=has overflowed its stack)))"
-    r"(?P<said>.*)",
+    r"(?P<message>.*)",
     re.S,
 )
 _BACKTRACE_PATTERN = re.compile(r"stack backtrace:|note: .*RUST_BACKTRACE")
@@ -67,7 +67,7 @@ class SolanaParser(LogParser):
             return _parse_log_line(*match.groups()) if match else None
         if first_character == "t":
             match = _PANIC_PATTERN.match(text)
-            return _parse_panic(match["thread"], match["said"]) if match else None
+            return _parse_panic(match["thread"], match["message"]) if match else None
         if first_character in ("n", "s") and _BACKTRACE_PATTERN.match(text):
             return LogRecord(text, None, "info")
         if "(us:" in text:
