@@ -22,6 +22,7 @@ from meshlab.version import __version__
 if TYPE_CHECKING:
     from meshlab.api.accuracy import accuracy
     from meshlab.api.cluster import Cluster, NotBound
+    from meshlab.api.comparison import compare
     from meshlab.api.incidents.incident import Incident
     from meshlab.api.incidents.loading import load_incident
     from meshlab.api.loading import connect, import_design, load, new_cluster, reference
@@ -38,6 +39,7 @@ if TYPE_CHECKING:
 _EXPORTS = {
     "api.accuracy": ("accuracy",),
     "api.cluster": ("Cluster", "NotBound"),
+    "api.comparison": ("compare",),
     "api.incidents.incident": ("Incident",),
     "api.incidents.loading": ("load_incident",),
     "api.loading": ("connect", "import_design", "load", "new_cluster", "reference"),
@@ -75,6 +77,7 @@ __all__ = [
     "UnknownComponent",
     "__version__",
     "accuracy",
+    "compare",
     "connect",
     "import_design",
     "load",

@@ -11,7 +11,9 @@ THEMES = ("Light", "Dark")
 WIDTHS = (1024, 1920)
 OUTPUT = ".jp-OutputArea-output"
 PANEL = ".meshlab-panel"
-CONTROL = "a[href], button, input, select, textarea, summary, [role=slider], [role=listbox]"
+CONTROL = (
+    "a[href], button, input, select, textarea, summary, [role=slider], [role=listbox], svg [tabindex='0']"
+)
 
 
 def choose_theme(tab: Any, theme: str) -> None:

@@ -75,20 +75,16 @@ class PlanPanel:
 
     def layout_problems(self) -> list[str]:
         """Return the layout problems that prevent viewing the controls and diagram together."""
-        image = self.node.locator(".meshlab-diagram img")
-        image.wait_for()
+        self.node.locator(".meshlab-stage > svg text").first.wait_for()
         self.node.evaluate("node => node.scrollIntoView({block: 'start'})")
-        # One evaluation, because the image is replaced whenever a state changes.
         checks: dict[str, bool] = self.node.evaluate(
-            """async (node, points) => {
-                await node.querySelector(".meshlab-diagram img").decode();
-                const image = node.querySelector(".meshlab-diagram img");
+            """(node, points) => {
+                const image = node.querySelector(".meshlab-stage > svg");
                 const [diagram, controls, view] = [
                     image, node.querySelector(".meshlab-controls"), node.closest(".jp-WindowedPanel-outer")
                 ].map(part => part.getBoundingClientRect());
                 const inside = box => box.top >= view.top && box.bottom <= view.bottom && box.right <= view.right;
-                const scale = Math.min(diagram.width / image.naturalWidth, diagram.height / image.naturalHeight);
-                const pixels = points * scale * 96 / 72;
+                const pixels = points * image.getScreenCTM().a * 100 / 72;
                 return {
                     "the diagram is cut off": inside(diagram),
                     "the controls are cut off": inside(controls),

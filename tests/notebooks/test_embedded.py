@@ -353,14 +353,11 @@ def test_incident_slider_updates_states(
             WAIT_TIMEOUT_S,
             "a name of each control",
         )
-        handle = panel.get_by_role("slider", name="time (s)")
-        handle.focus()
-        # At 0 s the first probe may not have been answered. Each key press is 2.5 s; the fault starts at 10 s.
-        for _ in range(3):
-            tab.keyboard.press("PageUp")
+        slider = panel.get_by_role("slider", name="time")
+        # At 0 s the first probe may not have been answered. The fault starts at 10 s.
+        slider.fill("7.5")
         moment.filter(has_text=re.compile(r"master-1\s*● up")).wait_for()
-        for _ in range(3):
-            tab.keyboard.press("PageUp")
+        slider.fill("15")
         moved = lambda: "● up" not in parse_observed_state(moment.text_content())  # noqa: E731
         wait_until(moved, WAIT_TIMEOUT_S, "the table of another moment", moment.text_content)
         take_screenshot(tab, ".meshlab-incident-panel", browser_run.screenshot_dir / "incident.png")

@@ -20,6 +20,7 @@ from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.panels.scenarios import ScenarioPanel, ScenarioRequest
 from meshlab.views.panels.validation import ValidationPanel
 from meshlab.views.panels.whatif import WhatIfPanel
+from support.diagram import click
 
 TIMEOUT_S = 60.0
 """Generous, because no test depends on speed."""
@@ -142,12 +143,12 @@ def test_concurrent_failure_toggles_all_apply(cluster: Topology) -> None:
     panel = FailurePanel(cluster)
     panel.widget()
     names = ["master-1", "master-2", "worker-1", "worker-2"]
-    run_concurrently(*(lambda name=name: setattr(panel._boxes[name], "value", True) for name in names))
+    run_concurrently(*(lambda name=name: click(panel.diagram, name) for name in names))
     assert panel.settle()
     assert panel.down == tuple(names)
     assert panel.states == FailurePanel(cluster, names).states
     assert f"With {', '.join(names)} down" in panel._verdicts.value
-    assert f'alt="With {", ".join(names)} down' in panel._image.value
+    assert panel.diagram.scene["failed"] == names
 
 
 def test_concurrent_experiment_and_metric_stay_in_sync() -> None:

@@ -27,12 +27,13 @@ from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.run import remote_runs
+from meshlab.provision.run.billing import Billing, Charge
+from meshlab.provision.run.status import RunStatus
 from meshlab.provision.state.approval import NotApproved, format_approval_phrase
 from meshlab.provision.state.records import Outcome
 from meshlab.views.panels.bringup import BringUpPanel
 from meshlab.views.panels.components.expected_state import compute_expected_states, describe_expected_states
 from meshlab.views.panels.components.gate import NotYet
-from meshlab.views.panels.components.panel import STALE_CSS_CLASS
 from meshlab.views.panels.components.step_preview import StepImpacts, render_step_preview
 from meshlab.views.panels.components.steps import STEP_SYMBOLS
 from meshlab.views.panels.failures import FailurePanel
@@ -147,13 +148,32 @@ def test_buttons_pause_before_irreversible_steps(
     assert "Make a" not in panel.log_html("a")
 
 
+def test_pause_shows_the_warning_and_one_cost_line(
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    plan = make_plan(make_step(fake_cloud.path, "a", "named"), make_step(fake_cloud.path, "b", "once", "a"))
+    panel = make_panel(plan, cluster, target)
+    panel.widget()
+    panel._approval_input.value = format_approval_phrase(plan)
+    panel._run_all.click()
+    try:
+        wait_for_pause(panel, "b")
+        charges = tuple(Charge(f"aws/{i}", f"instance {i}", f"i-{i}", 10.0, True, "") for i in range(15))
+        monkeypatch.setattr(RunStatus, "billing", property(lambda _: Billing(charges, False, "destroy it")))
+        panel._show_status()
+        visible, collapsed = panel._status.value.split("</summary>", 1)
+    finally:
+        panel.abort()
+    assert "cannot be undone" in visible and "150 USD" in visible and "instance" not in visible
+    assert collapsed.count("instance") == len(charges)
+
+
 def test_approval_shows_target_account_and_mode(
     fake_cloud: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     plan = make_plan(
         make_step(fake_cloud.path, "vpc", "named"), name="<i>", mode="omni", actions={"vpc": Action.CREATE}
     )
-    monkeypatch.setattr(BringUpPanel, "_render_diagram", lambda *_: "")
 
     def get_destination_html(where: Target) -> str:
         panel = make_panel(plan, cluster, where)
@@ -318,7 +338,7 @@ def test_diagram_tracks_completed_steps(cluster: Topology, target: Target) -> No
     assert describe_expected_states(after("verify/claims")).endswith("everything is up")
     panel = make_panel(plan, cluster, target)
     panel.widget()
-    assert panel.settle() and "master-1 is down" in panel._picture.value
+    assert panel.settle() and "master-1 is down" in panel.diagram.scene["description"]
 
 
 def test_pause_command_is_shown_only_during_run(
@@ -494,20 +514,6 @@ def test_preview_escapes_step_text(fake_cloud: FakeCloud, cluster: Topology) -> 
     assert "<script>" not in render_step_preview(plan, plan["vpc"], StepImpacts(plan, cluster), cluster)
 
 
-def test_failure_toggles_update_and_reset(cluster: Topology) -> None:
-    panel = FailurePanel(cluster)
-    panel.widget()
-    panel._boxes["master-1"].value = True
-    panel._boxes["master-2"].value = True
-    assert "1 of 3 voters, 2 needed" in panel._verdicts.value
-    assert panel.settle()
-    assert 'alt="With master-1, master-2 down' in panel._image.value
-    panel.reset()
-    assert panel.settle()
-    assert panel.down == ()
-    assert not panel._boxes["master-1"].value
-
-
 def test_slider_shows_states_at_selected_time(cluster: Topology) -> None:
     lane = IntervalBuilder("etcd")
     lane.set_state(10.0, State.NO_LEADER, "master-1 is silent")
@@ -516,11 +522,11 @@ def test_slider_shows_states_at_selected_time(cluster: Topology) -> None:
     panel = IncidentPanel(cluster, observed)
     panel.widget()
     assert "● up" in panel._table.value
-    panel._slider.value = 11.0
+    panel.diagram.time = 11.0
     assert "◇ no-leader" in panel._table.value and "master-1 is silent" in panel._table.value
     assert ("12 s: etcd degraded", 12.0) in panel.list_state_changes()
     assert panel.settle()
-    assert 'alt="At 11 s: etcd ◇ no-leader"' in panel._image.value
+    assert panel.diagram.scene["description"] == panel.describe() == "At 11 s: etcd ◇ no-leader"
 
 
 def test_long_events_are_truncated_in_caption(cluster: Topology) -> None:
@@ -531,39 +537,31 @@ def test_long_events_are_truncated_in_caption(cluster: Topology) -> None:
     assert len(caption) < 150
 
 
-def test_diagram_is_marked_stale_until_redrawn(cluster: Topology, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slider_dropdown_and_cursor_stay_in_step(cluster: Topology) -> None:
     lane = IntervalBuilder("etcd")
     lane.set_state(10.0, State.NO_LEADER)
-    panel = IncidentPanel(cluster, Timeline("observed", 60.0, tuple(lane.build(60.0))))
+    panel = IncidentPanel(cluster, Timeline("observed", 60.0, tuple(lane.build(60.0))), note="<b>differs</b>")
     panel.widget()
-    assert panel.settle()
-    started = threading.Event()
-    gate = threading.Event()
-    drawn = []
-    draw = panel._render_diagram
-
-    def slow(time: float) -> str:
-        drawn.append(time)
-        started.set()
-        assert gate.wait(60)
-        return draw(time)
-
-    panel._diagram_worker._compute = slow
-    panel._slider.value = 5.0
-    assert started.wait(60)
-    for time in (8.0, 11.0, 12.5):
-        panel._slider.value = time
-        assert f"At {time:g} s" in panel._table.value
-        assert STALE_CSS_CLASS in panel._image._dom_classes
-    gate.set()
-    assert panel.settle()
-    assert drawn == [5.0, 12.5]
-    assert STALE_CSS_CLASS not in panel._image._dom_classes and 'alt="At 12.5 s' in panel._image.value
+    panel._jump.value = 10.0
+    assert (panel.time, panel.diagram.time) == (10.0, 10.0)
+    panel.diagram.time = 12.5
+    assert (panel.time, panel._jump.value) == (12.5, None)
     positions = [
         re.search(r"left:([\d.]+)%", line)
         for line in (panel._cursor.value, panel._timeline_image.render_cursor(12.0))
     ]
     assert all(positions) and float(positions[0].group(1)) > float(positions[1].group(1))
+    assert "&lt;b&gt;differs" in panel.html()
+
+
+def test_scenario_diagram_follows_the_selection(cluster: Topology) -> None:
+    files = [data_file("scenarios/lose-zone.yaml"), data_file("scenarios/lose-master.yaml")]
+    panel = ScenarioPanel(cluster, files, "lose-zone", replicates=2)
+    panel.widget()
+    assert "down" in panel.diagram.scene["states"]["us-east-1a"]
+    panel.choose("lose-master")
+    assert "down" not in panel.diagram.scene["states"].get("us-east-1a", "")
+    assert panel.diagram.horizon == panel.prediction.horizon
 
 
 def test_scenario_selection_is_reproducible(cluster: Topology) -> None:

@@ -94,6 +94,11 @@ CASES = {
         ALL_STATES | {f"worker-{i}": State.UNREACHABLE for i in range(4, 13)},
     ),
     "three-sites": (make_three_site_cluster(), ALL_STATES),
+    "pool-states": (
+        make_three_site_cluster(),
+        {f"worker-{i}": State.DEGRADED for i in range(20, 27)}
+        | dict.fromkeys(("worker-49", "dc-1--dc-1"), State.DOWN),
+    ),
     "one-site": (CLUSTER.without("us-east-1"), None),
     "one-machine": (
         CLUSTER.without("us-east-1", "worker-2", "worker-3", "omni", "discovery", "kubespan"),
@@ -209,8 +214,23 @@ def test_states_have_label_and_hatch() -> None:
     } <= hatches
 
 
-def test_overflow_machines_are_counted() -> None:
-    assert "and 15 more" in {text for text, _ in iter_text_boxes(draw_case("three-sites"))}
+def test_identical_workers_share_one_card() -> None:
+    labels = {text for text, _ in iter_text_boxes(draw_case("three-sites"))}
+
+    assert {"30 workers", "9 workers", "worker-1"} <= labels
+    assert "worker-25" not in labels
+
+
+def test_failed_members_of_a_pool_are_named_or_counted() -> None:
+    labels = {text for text, _ in iter_text_boxes(draw_case("pool-states"))}
+
+    assert {"worker-49: down", "3 more degraded"} <= labels
+    assert "all 9 unreachable" in {text for text, _ in iter_text_boxes(draw_case("larger-states"))}
+
+
+def test_failed_link_within_a_site_is_drawn() -> None:
+    assert "dc-1--dc-1" in {text for text, _ in iter_text_boxes(draw_case("pool-states"))}
+    assert "dc-1--dc-1" not in {text for text, _ in iter_text_boxes(draw_case("three-sites"))}
 
 
 def test_states_differ_in_grey() -> None:

@@ -20,8 +20,6 @@ from meshlab.planning.report.document import to_plain_text
 from meshlab.planning.report.formatting import money, years
 from meshlab.views.interval_bar import render_interval_bar
 from meshlab.views.panels.components.background import LatestRequestWorker
-from meshlab.views.panels.components.panel import STALE_CSS_CLASS
-from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.panels.whatif import WhatIfPanel
 from meshlab.views.plots.plan_figures import HOP_STYLES, render_plan_figures
 from meshlab.views.plots.plan_files import write_plan
@@ -97,30 +95,6 @@ def test_sliders_follow_programmatic_changes(cluster: Topology) -> None:
     panel.reset()
     assert [slider.value for slider in panel._sliders] == [1.0, 24, 0.0, pytest.approx(4.0), 0]
     assert panel._results.value == render_result(panel.base, panel.base) and panel.answer == panel.base
-
-
-def test_toggle_does_not_block_on_diagram(cluster: Topology) -> None:
-    panel = FailurePanel(cluster)
-    panel.widget()
-    assert panel.settle()
-    drawing = threading.Event()
-    gate = threading.Event()
-
-    def blocking_draw(request: object) -> str:
-        drawing.set()
-        gate.wait(WAIT_TIMEOUT_S)
-        return f"picture of {request[1]}"  # type: ignore[index]
-
-    panel._diagram_worker = LatestRequestWorker(blocking_draw, panel._show_diagram)
-    panel._boxes["master-1"].value = True
-    assert "loses quorum" in panel._verdicts.value
-    assert drawing.wait(WAIT_TIMEOUT_S)
-    assert STALE_CSS_CLASS in panel._image._dom_classes
-    panel._boxes["master-2"].value = True
-    gate.set()
-    assert panel.settle()
-    assert panel._image.value.startswith("picture of With master-1, master-2 down")
-    assert STALE_CSS_CLASS not in panel._image._dom_classes
 
 
 def test_superseded_requests_are_skipped() -> None:

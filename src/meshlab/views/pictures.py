@@ -27,12 +27,15 @@ class Picture:
     def __repr__(self) -> str:
         return f"Picture: {self.alt_text}"
 
-    def _repr_mimebundle_(self, **_: Any) -> dict[str, str]:
+    def html(self) -> str:
+        """Return the figure as an embedded PNG."""
         width = round(self.figure.get_figwidth() * PIXELS_PER_INCH)
-        html = DARK_THEME_STYLE + render_image(
+        return DARK_THEME_STYLE + render_image(
             render_png(self.figure, DPI, include_version=True), self.alt_text, width=width
         )
-        return {"text/html": html, "text/plain": repr(self)}
+
+    def _repr_mimebundle_(self, **_: Any) -> dict[str, str]:
+        return {"text/html": self.html(), "text/plain": repr(self)}
 
 
 def find_title(figure: Figure) -> str:

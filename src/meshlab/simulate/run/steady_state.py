@@ -109,7 +109,22 @@ def compute_state_with_stopped(
     topology: Topology, down: Collection[str], stopped: Stopped
 ) -> dict[str, State]:
     """Return the steady state when some services are also stopped on running machines."""
-    states = _evaluate_services(PermanentFailures(topology, down, [], stopped))
+    return _evaluate_with_stopped(PermanentFailures(topology, down, [], stopped), down, stopped)
+
+
+def compute_service_and_workload_states(
+    topology: Topology, down: Collection[str], stopped: Stopped
+) -> tuple[dict[str, State], tuple[WorkloadState, ...]]:
+    """Return the results of `compute_state_with_stopped` and `compute_workload_states`, rescheduling pods once."""
+    failures = PermanentFailures(topology, down, [], stopped)
+    return _evaluate_with_stopped(failures, down, stopped), _evaluate_workloads(failures)
+
+
+def _evaluate_with_stopped(
+    failures: PermanentFailures, down: Collection[str], stopped: Stopped
+) -> dict[str, State]:
+    topology = failures.topology
+    states = _evaluate_services(failures)
     applications = {workload.name for workload in topology.applications}
     for name, machines in stopped.items():
         if name not in applications:
@@ -158,7 +173,11 @@ def compute_workload_states(
     >>> [(state.name, state.cause) for state in states if state.cause]
     [('solana', 'local-volume')]
     """
-    failures = PermanentFailures(topology, down, [], stopped)
+    return _evaluate_workloads(PermanentFailures(topology, down, [], stopped))
+
+
+def _evaluate_workloads(failures: PermanentFailures) -> tuple[WorkloadState, ...]:
+    topology = failures.topology
     available = services_available(failures)
     workloads = _list_service_workloads(topology)
     interrupted = {

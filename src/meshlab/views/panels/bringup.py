@@ -28,9 +28,17 @@ from meshlab.provision.state.records import Outcome, Record
 from meshlab.provision.state.workspace import Workspace
 from meshlab.views.panels.components.background import LatestRequestWorker
 from meshlab.views.panels.components.destination import describe_aws_account, render_destination
+from meshlab.views.panels.components.diagram import Diagram
 from meshlab.views.panels.components.expected_state import compute_expected_states, describe_expected_states
 from meshlab.views.panels.components.gate import NotYet, is_preapproved
-from meshlab.views.panels.components.panel import RECONNECT_ADVICE, Panel, set_if_changed, synchronized
+from meshlab.views.panels.components.panel import (
+    RECONNECT_ADVICE,
+    Panel,
+    build_split,
+    render_collapsed,
+    set_if_changed,
+    synchronized,
+)
 from meshlab.views.panels.components.run_status import (
     COMPLETED_STATES,
     FAILURE_HEADLINES,
@@ -38,11 +46,12 @@ from meshlab.views.panels.components.run_status import (
     describe_drift,
     describe_next_step,
     describe_status,
+    get_idle_billing,
+    render_billing,
     render_log,
 )
 from meshlab.views.panels.components.step_preview import StepImpacts, render_step_preview
 from meshlab.views.panels.components.steps import StepList, format_state_counts, render_steps
-from meshlab.views.state_badges import render_svg_image
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
@@ -104,9 +113,6 @@ class BringUpPanel(Panel):
         # The step selected when the run last stopped, so that polling does not undo the user's selection.
         self._stopped_step_id = ""
         self._diagram_states: dict[str, State] = {}
-        self._diagram_worker: LatestRequestWorker[dict[str, State], str] = LatestRequestWorker(
-            self._render_diagram, self._show_diagram, self._lock
-        )
         self._account_worker: LatestRequestWorker[Target, str] = LatestRequestWorker(
             lambda destination: describe_aws_account(self.plan, topology, destination),
             self._show_account,
@@ -323,7 +329,9 @@ class BringUpPanel(Panel):
     def status(self) -> str:
         """Return the run's state, its progress and the current or next step, on one line."""
         self._read_journal()
-        return " ".join(f"{line.rstrip('.')}." for line in self._build_status_lines())
+        billing = get_idle_billing(self._run_status)
+        billing_notes = billing.lines() if billing else []
+        return " ".join(f"{line.rstrip('.')}." for line in (*self._build_status_lines(), *billing_notes))
 
     def _build_status_lines(self) -> list[str]:
         if self._run_status is not None:
@@ -354,19 +362,8 @@ class BringUpPanel(Panel):
         return render_log(self.plan, self._records, step)
 
     def settle(self) -> bool:
-        """Wait until the diagram and the AWS account are up to date; return False on a timeout."""
-        return self._diagram_worker.wait_until_idle() and self._account_worker.wait_until_idle()
-
-    def _render_diagram(self, states: dict[str, State]) -> str:
-        from meshlab.views.topology.plot import plot_topology
-
-        return render_svg_image(
-            plot_topology(self.topology, timeline_state=states, compact=True),
-            describe_expected_states(states),
-        )
-
-    def _show_diagram(self, picture: str) -> None:
-        set_if_changed(self._picture, picture)
+        """Wait until the AWS account is displayed; return False on a timeout."""
+        return self._account_worker.wait_until_idle()
 
     def _show_account(self, account: str) -> None:
         set_if_changed(self._destination, render_destination(self.plan, self.target, account))
@@ -381,7 +378,7 @@ class BringUpPanel(Panel):
         import ipywidgets as widgets
 
         self._status, self._log, self._preview, self._prompt = (widgets.HTML() for _ in range(4))
-        self._step_log, self._picture, self._destination = (widgets.HTML() for _ in range(3))
+        self._step_log, self._destination = widgets.HTML(), widgets.HTML()
         self._show_account("checking …")
         self._account_worker.submit(self.target)
         auto_width = {"layout": {"width": "auto"}, "style": {"description_width": "initial"}}
@@ -396,21 +393,19 @@ class BringUpPanel(Panel):
         )
         self._steps.observe(lambda _: self._show_selection(), names="chosen")
         # Widgets that can grow come after the buttons, so that the buttons never move under the pointer.
-        self._controls = widgets.VBox(
-            [
-                self._destination,
-                self._prompt,
-                self._approval_input,
-                widgets.HBox(self._build_buttons()).add_class("meshlab-buttons"),
-                self._bar,
-                self._status,
-                self._steps.add_class("meshlab-step-box"),
-                widgets.VBox([self._preview, self._step_log]).add_class("meshlab-preview-box"),
-            ]
-        ).add_class("meshlab-controls")
+        controls = [
+            self._destination,
+            self._prompt,
+            self._approval_input,
+            widgets.HBox(self._build_buttons()).add_class("meshlab-buttons"),
+            self._bar,
+            self._status,
+            self._steps.add_class("meshlab-step-box"),
+            widgets.VBox([self._preview, self._step_log]).add_class("meshlab-preview-box"),
+        ]
         self._steps.chosen = next((step.id for step in self.plan), "")
-        split = widgets.Box([self._controls, self._picture.add_class("meshlab-diagram")])
-        return [split.add_class("meshlab-split"), widgets.VBox([self._log]).add_class("meshlab-log-box")]
+        self.diagram = Diagram(self.topology)
+        return [build_split(controls, self.diagram), widgets.VBox([self._log]).add_class("meshlab-log-box")]
 
     def _build_buttons(self) -> list[widgets.Button]:
         import ipywidgets as widgets
@@ -504,7 +499,7 @@ class BringUpPanel(Panel):
             states := compute_expected_states(self.plan, self.topology, self._step_states)
         ) != self._diagram_states:
             self._diagram_states = states
-            self._diagram_worker.submit(states)
+            self.diagram.show(states, describe_expected_states(states))
 
     @synchronized
     def _show_status(self) -> None:
@@ -519,11 +514,9 @@ class BringUpPanel(Panel):
         text = "<br>".join(
             escape(line) for line in (*self._build_status_lines(), *self._message.splitlines()) if line
         )
-        if self._warnings:
-            warnings = "<br>".join(map(escape, self._warnings))
-            text += (
-                f"<details><summary>Preflight warnings ({len(self._warnings)})</summary>{warnings}</details>"
-            )
+        if billing := get_idle_billing(self._run_status):
+            text += render_billing(billing)
+        text += render_collapsed(f"Preflight warnings ({len(self._warnings)})", self._warnings)
         set_if_changed(self._status, f'<div role="{role}" class="meshlab-status{style}">{text}</div>')
         if is_error:
             self._bar.bar_style = "danger"

@@ -1,37 +1,42 @@
-"""A panel for marking zones, machines and links as failed and viewing the effect on services.
-
-The table updates immediately. The diagram is greyed out while it redraws in the background.
-"""
+"""A panel in which a click fails a zone, machine or link, and a table shows the effect on services."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from html import escape
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from meshlab.model import Link, Machine, RaftGroup, Site, State, Topology, Zone
 from meshlab.model.components import LoadBalancer
 from meshlab.model.failover import failover_assumptions
 from meshlab.model.omissions import list_omissions
-from meshlab.reporting.html import html_table
+from meshlab.model.sanitize import join_truncated
+from meshlab.reporting.html import html_table, render_message
 from meshlab.simulate.run.steady_state import (
-    compute_state_with_stopped,
-    compute_workload_states,
+    compute_service_and_workload_states,
     describe_worker_outage,
     find_unknown_services,
 )
-from meshlab.views.panels.components.background import LatestRequestWorker
+from meshlab.views.panels.components.diagram import Diagram
 from meshlab.views.panels.components.heap import freeze_heap
-from meshlab.views.panels.components.panel import STALE_CSS_CLASS, Panel, synchronized
+from meshlab.views.panels.components.panel import (
+    Panel,
+    build_split,
+    render_collapsed,
+    render_side_by_side,
+    synchronized,
+)
+from meshlab.views.pictures import Picture
 from meshlab.views.shortlist import describe_omitted, most_affected
-from meshlab.views.state_badges import STATE_SYMBOLS, make_state_cell, render_png, render_svg_image
+from meshlab.views.state_badges import STATE_SYMBOLS, make_state_cell, render_png
+from meshlab.views.topology.drawing import mark_down
+from meshlab.views.topology.plot import plot_topology
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
 
 
 class FailurePanel(Panel):
-    """Checkboxes that simulate component failures and show each service's steady state.
+    """A diagram whose components fail when clicked, beside each service's steady state.
 
     Parameters
     ----------
@@ -65,10 +70,9 @@ class FailurePanel(Panel):
         for name in self._failed_components:
             topology[name]  # raises UnknownComponent
         self._stopped_by_service = stopped or {}
+        self.diagram: Diagram | None = None  # None until the widgets are built
+        self._notes = self._list_notes()
         self.states = self._evaluate()
-        self._diagram_worker: LatestRequestWorker[tuple[dict[str, State], str], str] = LatestRequestWorker(
-            self._render_diagram, self._show_diagram, self._lock
-        )
 
     @property
     def down(self) -> tuple[str, ...]:
@@ -80,18 +84,50 @@ class FailurePanel(Panel):
         """Mark a component as failed or healthy, and update the display."""
         self.topology[name]  # raises UnknownComponent
         (self._failed_components.add if failed else self._failed_components.discard)(name)
+        self._update()
+
+    @synchronized
+    def _toggle(self, name: str) -> None:
+        self.set(name, name not in self._failed_components)
+
+    @synchronized
+    def reset(self) -> None:
+        """Clear all failures."""
+        self._failed_components.clear()
+        self._update()
+
+    @synchronized
+    def set_topology(self, topology: Topology) -> None:
+        """Show another design with the same failures, as far as their components still exist."""
+        self.topology = topology
+        self._failed_components = {name for name in self._failed_components if name in topology}
+        self._notes = self._list_notes()
+        if self.diagram is not None:
+            self.diagram.set_topology(topology)
+        self._update()
+
+    def _update(self) -> None:
         with freeze_heap():
             self.states = self._evaluate()
             self._refresh()
 
+    def _list_notes(self) -> list[str]:
+        return [*failover_assumptions(self.topology), *list_omissions(self.topology, "fail")]
+
     def _evaluate(self) -> dict[str, State]:
-        pods = (
-            compute_workload_states(self.topology, self._failed_components, self._stopped_by_service)
-            if self.topology.applications
-            else ()
-        )
+        topology = self.topology
+        failed = self._failed_components
+        stopped = {
+            service: [machine for machine in machines if machine in topology]
+            for service, machines in self._stopped_by_service.items()
+            if service in topology
+        }
+        states, workloads = compute_service_and_workload_states(topology, failed, stopped)
+        pods = workloads if topology.applications else ()
         self._workload_states = {workload.name: workload for workload in pods}
-        return compute_state_with_stopped(self.topology, self._failed_components, self._stopped_by_service)
+        self._worker_outage = describe_worker_outage(topology, failed)
+        self._unknown_services = find_unknown_services(topology, states, pods)
+        return states
 
     def verdicts(self) -> list[tuple[str, State, str]]:
         """Return (service, state, quorum margin or pod counts) for each service."""
@@ -135,64 +171,51 @@ class FailurePanel(Panel):
 
     def picture(self) -> bytes:
         """Return the topology diagram with current states as a PNG."""
-        from meshlab.views.topology.plot import plot_topology
-
         return render_png(plot_topology(self.topology, timeline_state=self._get_diagram_states()))
 
     def settle(self) -> bool:
-        """Wait for pending updates to be displayed."""
-        return self._diagram_worker.wait_until_idle()
+        """Return True: this panel displays each change before the call that made it returns."""
+        return True
 
-    def _render_diagram(self, request: tuple[dict[str, State], str]) -> str:
-        from meshlab.views.topology.plot import plot_topology
-
-        states, alt_text = request
-        return render_svg_image(plot_topology(self.topology, timeline_state=states, compact=True), alt_text)
-
-    def _show_diagram(self, picture: str) -> None:
-        self._image.value = picture
-        self._image.remove_class(STALE_CSS_CLASS)
+    def _describe_failures(self) -> str:
+        return f"With {join_truncated(self.down) or 'nothing'} down"
 
     def describe(self) -> str:
         """Summarise the service states in one sentence."""
-        failed = ", ".join(self.down) or "nothing"
         service_states = ", ".join(
-            f"{name} {STATE_SYMBOLS[state]} {state.value}" for name, state, _ in self._select_most_affected()
+            f"{name} unknown"
+            if name in self._unknown_services
+            else f"{name} {STATE_SYMBOLS[state]} {state.value}"
+            for name, state, _ in self._select_most_affected()
         )
-        return f"With {failed} down: {'; '.join(filter(None, (self._describe_workers(), service_states)))}"
-
-    def _describe_workers(self) -> str:
-        return describe_worker_outage(self.topology, self._failed_components)
+        return (
+            f"{self._describe_failures()}: {'; '.join(filter(None, (self._worker_outage, service_states)))}"
+        )
 
     def _get_diagram_states(self) -> dict[str, State]:
-        states = dict(self.states)
-        for name in self._failed_components:
-            states[name] = State.DOWN
-            states.update({machine.name: State.DOWN for machine in self.topology.machines_in(name)})
-        return states
+        known = {name: state for name, state in self.states.items() if name not in self._unknown_services}
+        return known | mark_down(self.topology, self._failed_components)
 
     def table(self) -> str:
-        """Return the service states as an HTML table."""
-        failed = ", ".join(self.down) or "nothing"
-        unknown = find_unknown_services(self.topology, self.states, self._workload_states.values())
+        """Return the service states as an HTML table, followed by the assumptions."""
         rows = [
-            (name, "unknown" if name in unknown else make_state_cell(state), margin)
+            (name, "unknown" if name in self._unknown_services else make_state_cell(state), margin)
             for name, state, margin in self._select_most_affected()
         ]
-        caption = f"With {failed} down: {self._describe_workers() or 'steady state after failover'}"
+        caption = f"{self._describe_failures()}: {self._worker_outage or 'steady state after failover'}"
         columns = ["service", "state", "quorum or pods" if self._workload_states else "quorum"]
-        notes = [
-            *describe_omitted(len(self.states) - len(rows), ".verdicts()"),
-            *failover_assumptions(self.topology),
-            *list_omissions(self.topology, "fail"),
-        ]
-        return html_table("meshlab-verdicts", caption, columns, rows) + "".join(
-            f"<p>{escape(note)}</p>" for note in notes
+        omitted = describe_omitted(len(self.states) - len(rows), ".verdicts()")
+        return (
+            html_table("meshlab-verdicts", caption, columns, rows)
+            + "".join(f"<p>{render_message(note)}</p>" for note in omitted)
+            + render_collapsed(f"Assumptions ({len(self._notes)})", self._notes)
         )
 
+    @synchronized
     def html(self) -> str:
-        """Return the static HTML shown in a saved notebook."""
-        return self.table()
+        """Return the static HTML shown in a saved notebook: the table beside a picture of the diagram."""
+        figure = plot_topology(self.topology, timeline_state=self._get_diagram_states(), compact=True)
+        return render_side_by_side(self.table(), Picture(figure, self.describe()).html())
 
     def toggles(self) -> dict[str, list[str]]:
         """Return the components that can fail, by heading."""
@@ -217,57 +240,28 @@ class FailurePanel(Panel):
             "links and providers": [*links, *providers],
         }
 
+    def regions(self) -> dict[str, str]:
+        return {"meshlab-verdict-box": "Service states"}
+
     def _build(self) -> Sequence[widgets.Widget]:
+        return [self.build_view()]
+
+    @synchronized
+    def build_view(self, *controls: widgets.Widget, inspect_label: str = "inspect") -> widgets.Widget:
+        """Create the table and the diagram. A panel that embeds them can put its `controls` above the table."""
         import ipywidgets as widgets
 
-        make_layout = widgets.Layout
-        self._boxes: dict[str, Any] = {}
-        columns = [self._build_column(widgets, heading, names) for heading, names in self.toggles().items()]
-        reset_button = widgets.Button(
-            description="Clear all failures", tooltip="uncheck every box", layout=make_layout(width="auto")
-        )
+        self.diagram = Diagram(self.topology, on_toggle=self._toggle, inspect_label=inspect_label)
+        self._verdicts = widgets.HTML().add_class("meshlab-verdict-box")
+        reset_button = widgets.Button(description="Clear all failures", layout={"width": "max-content"})
         reset_button.on_click(lambda _: self.reset())
-        self._verdicts, self._image = widgets.HTML(), widgets.HTML().add_class("meshlab-diagram")
-        toggles = widgets.HBox(columns, layout=make_layout(flex_flow="row wrap"))
-        # The controls sit next to the diagram on wide pages and above it on narrow ones.
-        controls = widgets.VBox([toggles, reset_button, self._verdicts]).add_class("meshlab-controls")
-        return [widgets.Box([controls, self._image]).add_class("meshlab-split")]
-
-    @synchronized
-    def reset(self) -> None:
-        """Clear all failures."""
-        for name in self.down:
-            self.set(name, False)
-
-    def _build_column(self, widgets: Any, heading: str, names: list[str]) -> Any:
-        boxes = [widgets.HTML(f'<p class="meshlab-heading">Failed {escape(heading)}</p>')]
-        for name in names:
-            box = widgets.Checkbox(
-                value=name in self._failed_components,
-                description=name,
-                indent=False,
-                tooltip=f"simulate a failure of {name}",
-                layout={"width": "auto", "flex": "0 0 auto"},
-            )
-            box.observe(lambda change, name=name: self._on_toggle(name, change["new"]), names="value")
-            self._boxes[name] = box
-            boxes.append(box)
-        scrolling = {"max_height": "420px", "overflow": "hidden auto"} if len(names) > 15 else {}
-        return widgets.VBox(boxes, layout=widgets.Layout(margin="0 24px 0 0", **scrolling))
-
-    @synchronized
-    def _on_toggle(self, name: str, failed: bool) -> None:
-        if failed != (name in self._failed_components):
-            self.set(name, failed)
+        self._refresh()
+        return build_split([*controls, self._verdicts, reset_button], self.diagram)
 
     def _refresh(self) -> None:
-        if self._container is None:
-            return
-        for name, box in self._boxes.items():
-            box.value = name in self._failed_components
-        self._verdicts.value = self.table()
-        self._image.add_class(STALE_CSS_CLASS)
-        self._diagram_worker.submit((self._get_diagram_states(), self.describe()))
+        if self.diagram is not None:
+            self.diagram.show(self._get_diagram_states(), self.describe(), failed=self._failed_components)
+            self._verdicts.value = self.table()
 
     def __repr__(self) -> str:
         return f"FailurePanel of {self.topology.name}. {self.describe()}"

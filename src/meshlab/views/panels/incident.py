@@ -4,33 +4,37 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from html import escape
 from textwrap import shorten
 from typing import TYPE_CHECKING
 
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.units import humanize_duration
 from meshlab.reporting.html import html_table
-from meshlab.views.panels.components.background import LatestRequestWorker
-from meshlab.views.panels.components.panel import STALE_CSS_CLASS, Panel, set_if_changed, synchronized
-from meshlab.views.panels.components.timeline_image import TimelineImage
-from meshlab.views.state_badges import (
-    STATE_SYMBOLS,
-    make_state_cell,
-    render_image,
-    render_png,
-    render_svg_image,
+from meshlab.views.panels.components.diagram import TimelineDiagram
+from meshlab.views.panels.components.panel import (
+    Panel,
+    build_split,
+    render_side_by_side,
+    set_if_changed,
+    synchronized,
 )
+from meshlab.views.panels.components.timeline_image import TimelineImage
+from meshlab.views.pictures import Picture
+from meshlab.views.state_badges import STATE_SYMBOLS, make_state_cell, render_image, render_png
+from meshlab.views.topology.plot import plot_topology
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
+_MAX_TABLE_ROWS = 30
+"""Beyond this number, the table lists only unhealthy components."""
+
 
 class IncidentPanel(Panel):
     """A time slider over the observed and predicted state of every component.
-
-    The table and the timeline cursor update immediately; the diagram is greyed out while it redraws.
 
     Parameters
     ----------
@@ -38,20 +42,22 @@ class IncidentPanel(Panel):
         The cluster, and its observed timeline.
     predicted
         An optional simulated timeline with the same start time (`Prediction.typical()`).
+    note
+        A caveat about the prediction, shown above everything else.
     """
 
     name = "meshlab-incident-panel"
 
-    def __init__(self, topology: Topology, observed: Timeline, predicted: Timeline | None = None) -> None:
+    def __init__(
+        self, topology: Topology, observed: Timeline, predicted: Timeline | None = None, note: str = ""
+    ) -> None:
         super().__init__()
         self.topology = topology
         self.observed = observed
         self.predicted = predicted
+        self.note = note
         self.time = 0.0
         self._timeline_image: TimelineImage | None = None
-        self._diagram_worker: LatestRequestWorker[float, str] = LatestRequestWorker(
-            self._render_diagram, self._show_diagram, self._lock
-        )
 
     def at(self, time: float) -> dict[str, tuple[State | None, State | None]]:
         """Return (observed, predicted) states by component; None where there is no data."""
@@ -71,15 +77,20 @@ class IncidentPanel(Panel):
         self._refresh()
 
     def settle(self) -> bool:
-        """Wait for pending updates to be displayed."""
-        return self._diagram_worker.wait_until_idle()
+        """Return True: this panel displays each change before the call that made it returns."""
+        return True
 
     def table(self, time: float | None = None) -> str:
         """Return the states and causes at `time` (default: the slider) as an HTML table."""
         now = self.time if time is None else time
+        states = self.at(now)
+        if len(states) > _MAX_TABLE_ROWS:
+            shown = {name: pair for name, pair in states.items() if not {State.UP, None}.issuperset(pair)}
+        else:
+            shown = states
         rows = [
             (name, make_state_cell(observed), make_state_cell(expected), self._find_cause(name, now))
-            for name, (observed, expected) in self.at(now).items()
+            for name, (observed, expected) in shown.items()
         ]
         events = [
             shorten(event.text, 60, placeholder=" …")
@@ -90,7 +101,13 @@ class IncidentPanel(Panel):
         caption = f"At {humanize_duration(now)}" + (
             f": {'; '.join(events[:2])}{omitted_note}" if events else ""
         )
-        return html_table("meshlab-moment", caption, ["component", "observed", "predicted", "cause"], rows)
+        table = html_table("meshlab-moment", caption, ["component", "observed", "predicted", "cause"], rows)
+        omitted_count = len(states) - len(shown)
+        return table + (
+            f"<p>{omitted_count:,} components without a known failure are not listed.</p>"
+            if omitted_count
+            else ""
+        )
 
     def _find_cause(self, name: str, time: float) -> str:
         for interval in self.observed.get_intervals(name):
@@ -104,8 +121,6 @@ class IncidentPanel(Panel):
 
     def map(self, time: float) -> Figure:
         """Return the topology at a moment, as observed."""
-        from meshlab.views.topology.plot import plot_topology
-
         return plot_topology(self.topology, timeline_state=self.get_observed_states(time))
 
     def lanes(self, ax: Axes | None = None) -> Figure:
@@ -191,40 +206,36 @@ class IncidentPanel(Panel):
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
         timeline_image = render_image(render_png(self.lanes(), dpi=100), TIMELINE_ALT_TEXT, width=1100)
-        return f"{timeline_image}<p>{self.describe(self.find_worst_time())}</p>{self.table(self.find_worst_time())}"
+        time = self.find_worst_time()
+        description = self.describe(time)
+        figure = plot_topology(self.topology, timeline_state=self.get_observed_states(time), compact=True)
+        moment = render_side_by_side(self.table(time), Picture(figure, description).html())
+        return f"{self._render_note()}{timeline_image}<p>{escape(description)}</p>{moment}"
+
+    def _render_note(self) -> str:
+        return f"<p><strong>{escape(self.note)}</strong></p>" if self.note else ""
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
 
-        make_layout = widgets.Layout
-        self._slider = widgets.FloatSlider(
-            value=self.time,
-            min=0.0,
-            max=self.observed.horizon,
-            step=0.5,
-            description="time (s)",
-            continuous_update=True,
-            readout_format=".1f",
-            layout=make_layout(width="98%"),
-        )
+        self.diagram = TimelineDiagram(self.topology, self.observed, self.time)
         self._jump = widgets.Dropdown(
             options=[("jump to …", None), *self.list_state_changes()],
             description="event",
-            layout=make_layout(width="98%"),
+            style={"description_width": "initial"},
+            layout={"width": "auto"},
         )
         self._syncing_controls = False  # true while code sets the controls, whose events are then ignored
-        self._slider.observe(lambda change: self._on_time_change(change["new"]), names="value")
+        self.diagram.observe(lambda change: self._on_time_change(change["new"]), names="time")
         self._jump.observe(lambda change: self._on_time_change(change["new"]), names="value")
-        self._table = widgets.HTML(layout=make_layout(flex="1 1 420px"))
-        self._image = widgets.HTML(layout=make_layout(flex="0 1 auto"))
+        self._table = widgets.HTML()
         self._timeline_image = TimelineImage(self.lanes(), TIMELINE_ALT_TEXT)
-        picture = widgets.HTML(self._timeline_image.picture)
-        self._cursor = widgets.HTML()
-        self._cursor.add_class("meshlab-now-layer")
-        timeline_box = widgets.Box([picture, self._cursor])
-        timeline_box.add_class("meshlab-lanes")
-        state_box = widgets.HBox([self._table, self._image], layout=make_layout(flex_flow="row wrap"))
-        return [self._slider, self._jump, timeline_box, state_box]
+        self._cursor = widgets.HTML().add_class("meshlab-now-layer")
+        lanes = widgets.Box([widgets.HTML(self._timeline_image.picture), self._cursor]).add_class(
+            "meshlab-lanes"
+        )
+        notes = [widgets.HTML(self._render_note())] if self.note else []
+        return [*notes, lanes, build_split([self._jump, self._table], self.diagram)]
 
     @synchronized
     def _on_time_change(self, time: float | None) -> None:
@@ -235,10 +246,8 @@ class IncidentPanel(Panel):
         """Set the slider and dropdown to the current time. Reset the dropdown if no event occurs then."""
         self._syncing_controls = True
         try:
-            self._slider.value = self.time
-            self._jump.value = (
-                self.time if self.time in {time for _, time in self.list_state_changes()} else None
-            )
+            self.diagram.time = self.time
+            self._jump.value = self.time if self.time in {time for _, time in self._jump.options} else None
         finally:
             self._syncing_controls = False
 
@@ -248,15 +257,6 @@ class IncidentPanel(Panel):
         self._sync_controls()
         set_if_changed(self._table, self.table())
         set_if_changed(self._cursor, self._timeline_image.render_cursor(self.time))
-        self._image.add_class(STALE_CSS_CLASS)
-        self._diagram_worker.submit(self.time)
-
-    def _render_diagram(self, time: float) -> str:
-        return render_svg_image(self.map(time), self.describe(time))
-
-    def _show_diagram(self, picture: str) -> None:
-        set_if_changed(self._image, picture)
-        self._image.remove_class(STALE_CSS_CLASS)
 
     def __repr__(self) -> str:
         return f"IncidentPanel of {self.topology.name}. {self.describe(self.find_worst_time())}"

@@ -1,4 +1,4 @@
-"""A panel that simulates a failure scenario and shows downtime and a state timeline."""
+"""A panel that simulates a failure scenario and shows downtime, the diagram over time and a state timeline."""
 
 from __future__ import annotations
 
@@ -8,12 +8,19 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from meshlab.model import Topology
+from meshlab.model import State, Topology
 from meshlab.model.units import humanize_duration
 from meshlab.reporting.html import html_table
 from meshlab.simulate import Prediction, Scenario, load_scenario, simulate
 from meshlab.views.panels.components.background import LatestRequestWorker
-from meshlab.views.panels.components.panel import STALE_CSS_CLASS, Panel, set_if_changed, synchronized
+from meshlab.views.panels.components.diagram import TimelineDiagram
+from meshlab.views.panels.components.panel import (
+    STALE_CSS_CLASS,
+    Panel,
+    build_split,
+    set_if_changed,
+    synchronized,
+)
 from meshlab.views.shortlist import describe_omitted, get_simulated_impact, most_affected
 from meshlab.views.state_badges import render_png, render_status, render_svg_image
 
@@ -118,8 +125,8 @@ class ScenarioPanel(Panel):
             self._show_status(
                 "▶", f"simulating {self.request.scenario}, {self.request.replicates} replicates …"
             )
-            self._table.add_class(STALE_CSS_CLASS)
-            self._lanes.add_class(STALE_CSS_CLASS)
+            for output in (self._table, self._lanes, self.diagram):
+                output.add_class(STALE_CSS_CLASS)
         self._worker.submit(self.request)
 
     def _simulate(self, request: ScenarioRequest) -> ScenarioPanelResult:
@@ -214,7 +221,8 @@ class ScenarioPanel(Panel):
         controls = widgets.HBox(
             [scenario_picker, replicate_picker, self._status], layout=make_layout(flex_flow="row wrap")
         )
-        return [controls, self._table, self._lanes]
+        self.diagram = TimelineDiagram(self.topology, self.prediction.typical())
+        return [controls, build_split([self._table], self.diagram), self._lanes]
 
     def _refresh(self) -> None:
         if self._container is None:
@@ -223,9 +231,12 @@ class ScenarioPanel(Panel):
             self.answer = self._add_timeline(self.answer)
         set_if_changed(self._table, self.table())
         set_if_changed(self._lanes, self.answer.timeline_html)
+        timeline = self.prediction.typical()
+        failure_times = (interval.start for interval in timeline.intervals if interval.state is not State.UP)
+        self.diagram.set_timeline(timeline, min(failure_times, default=0.0))
         if self.answer.request == self.request:
-            self._table.remove_class(STALE_CSS_CLASS)
-            self._lanes.remove_class(STALE_CSS_CLASS)
+            for output in (self._table, self._lanes, self.diagram):
+                output.remove_class(STALE_CSS_CLASS)
             self._show_status("●", f"{self.chosen} simulated")
 
     def _show_status(self, symbol: str, text: str, *, is_error: bool = False) -> None:

@@ -32,15 +32,16 @@ if TYPE_CHECKING:
     from meshlab.views.plots.plan_files import WrittenPlan
 
 SECONDS_PER_MONTH = 31_557_600.0 / 12
+DEFAULT_MONTHS = 24
 MAX_EXTRA_WORKERS = 3
+NO_CHANGES = "current design"
 EXPORT_PROGRESS_LABEL = f"computing {DEFAULT_SAMPLE_COUNT:,} Monte Carlo samples"
 
 
 class WhatIfPanel(Panel):
     """Sliders that show how changes affect availability, latency, capacity and cost.
 
-    ``answer`` is the result for the current sliders, and ``base`` the result for the unchanged design.
-    ``quick`` is the `WhatIfEvaluator` that computes both.
+    ``quick`` is the `WhatIfEvaluator` that computes and caches the results. The design editor extends this panel.
 
     Parameters
     ----------
@@ -72,9 +73,8 @@ class WhatIfPanel(Panel):
         self.design = design or topology.name
         self.quick = WhatIfEvaluator(topology, seed=seed)
         self.change = Change()
-        self.months = 24
-        self.base: WhatIfResult = self.quick(self.change, self.horizon)
-        self.answer = self.base
+        self.months = DEFAULT_MONTHS
+        self._baseline = self.quick  # a subclass that edits the design replaces `quick`
         self._syncing_controls = False  # true while code sets the sliders, whose events are then ignored
         self._writer: threading.Thread | None = None  # runs the latest export
 
@@ -82,6 +82,18 @@ class WhatIfPanel(Panel):
     def horizon(self) -> float:
         """The planning horizon in seconds."""
         return self.months * SECONDS_PER_MONTH
+
+    @property
+    def base(self) -> WhatIfResult:
+        """The result for the original design and the sliders' default values."""
+        return self._baseline(Change(), DEFAULT_MONTHS * SECONDS_PER_MONTH)
+
+    @property
+    def answer(self) -> WhatIfResult:
+        """The result for the current sliders."""
+        with self._lock:
+            evaluator, change, horizon = self.quick, self.change, self.horizon
+        return evaluator(change, horizon)
 
     @synchronized
     def set_sliders(
@@ -99,7 +111,7 @@ class WhatIfPanel(Panel):
         multiplies inter-site latency, and `workers` counts extra workers.
         """
         current = self.change
-        self.change = Change(
+        change = Change(
             current.growth if growth is None else growth,
             current.load if load is None else load,
             current.distance if distance is None else distance,
@@ -107,16 +119,21 @@ class WhatIfPanel(Panel):
         )
         self.months = self.months if months is None else months
         with freeze_heap():
-            self.answer = self.quick(self.change, self.horizon)
+            self._set_change(change)
             self._refresh()
+
+    def _set_change(self, change: Change) -> None:
+        self.change = change
 
     def reset(self) -> None:
         """Reset all sliders."""
-        self.set_sliders(growth=1.0, months=24, load=0.0, distance=1.0, workers=0)
+        self.set_sliders(growth=1.0, months=DEFAULT_MONTHS, load=0.0, distance=1.0, workers=0)
 
     def _sync_controls(self) -> None:
         """Move any slider that differs from the current settings."""
         change = self.change
+        self._baseline_delay_ms = self._measure_delay_ms()
+        self._delay_slider.disabled = not self._baseline_delay_ms
         values = (
             change.growth,
             self.months,
@@ -127,16 +144,25 @@ class WhatIfPanel(Panel):
         self._syncing_controls = True
         try:
             for slider, value in zip(self._sliders, values, strict=True):
+                slider.min = min(slider.min, value)
                 slider.max = max(slider.max, value)
                 if abs(slider.value - value) > 1e-9:
                     slider.value = value
         finally:
             self._syncing_controls = False
 
+    def _measure_delay_ms(self) -> float:
+        return round(1000 * get_max_inter_site_latency(self.topology), 3)
+
     @synchronized
     def _on_slider_change(self, **settings: Any) -> None:
         if not self._syncing_controls:
             self.set_sliders(**settings)
+
+    @synchronized
+    def _on_delay_change(self, delay_ms: float) -> None:
+        if self._baseline_delay_ms:
+            self._on_slider_change(distance=round(delay_ms, 3) / self._baseline_delay_ms)
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
@@ -170,8 +196,10 @@ class WhatIfPanel(Panel):
         with self._lock:
             change = self.change
             horizon = self.horizon
+            topology = self.topology
+            changes = self.describe_changes()
         results = compute_answers(
-            apply_change(self.topology, change),
+            apply_change(topology, change),
             horizon=horizon,
             growth=change.growth,
             load=change.load,
@@ -180,7 +208,7 @@ class WhatIfPanel(Panel):
             progress=progress,
             tick=tick,
         )
-        note = "" if change == Change() else format_change(change)
+        note = "" if changes == NO_CHANGES else changes
         files = [self.folder / f"capacity-plan{suffix}" for suffix in (".html", ".md")]
         return write_plans(results, files, design=self.design, note=note, progress=progress)
 
@@ -200,7 +228,7 @@ class WhatIfPanel(Panel):
         style = {"description_width": "190px"}
         wide_layout = make_layout(width="460px")
         slider_options: dict[str, Any] = {"style": style, "layout": wide_layout, "continuous_update": True}
-        self._baseline_delay_ms = round(1000 * get_max_inter_site_latency(self.topology), 3)
+        self._baseline_delay_ms = self._measure_delay_ms()
         growth = widgets.FloatSlider(
             value=1.0,
             min=0.0,
@@ -211,7 +239,12 @@ class WhatIfPanel(Panel):
             **slider_options,
         )
         months = widgets.IntSlider(
-            value=24, min=3, max=120, step=3, description="planning horizon (months)", **slider_options
+            value=DEFAULT_MONTHS,
+            min=3,
+            max=120,
+            step=3,
+            description="planning horizon (months)",
+            **slider_options,
         )
         load = widgets.FloatSlider(
             value=0.0,
@@ -238,11 +271,9 @@ class WhatIfPanel(Panel):
         growth.observe(lambda change: self._on_slider_change(growth=change["new"]), names="value")
         months.observe(lambda change: self._on_slider_change(months=change["new"]), names="value")
         load.observe(lambda change: self._on_slider_change(load=change["new"]), names="value")
-        delay.observe(
-            lambda change: self._on_slider_change(distance=round(change["new"], 3) / self._baseline_delay_ms),
-            names="value",
-        )
+        delay.observe(lambda change: self._on_delay_change(change["new"]), names="value")
         workers.observe(lambda change: self._on_slider_change(workers=change["new"]), names="value")
+        self._delay_slider = delay
         self._sliders = (growth, months, load, delay, workers)
         reset_button = widgets.Button(
             description="Reset", tooltip="reset all sliders", layout=make_layout(width="auto")
@@ -264,7 +295,10 @@ class WhatIfPanel(Panel):
     def _refresh(self) -> None:
         if self._container is not None:
             self._sync_controls()
-            self._results.value = render_result(self.answer, self.base)
+            self._show_results()
+
+    def _show_results(self) -> None:
+        self._results.value = render_result(self.answer, self.base)
 
     @synchronized
     def _start_export(self) -> None:
@@ -316,4 +350,4 @@ def format_change(change: Change) -> str:
         descriptions.append(f"inter-site latency x {change.distance:.3g}")
     if change.workers:
         descriptions.append(f"{change.workers} more worker{'s' if change.workers > 1 else ''}")
-    return ", ".join(descriptions) or "current design"
+    return ", ".join(descriptions) or NO_CHANGES

@@ -1,1 +1,1 @@
-"""The drawing of a topology: layout, places, machines, services, links."""
+"""The topology diagram. Start with `drawing`, whose shapes `plot` and the interactive widget both render."""

@@ -1,107 +1,85 @@
-"""Where things stand in the picture of a topology: boxes in inches, from the top left; no drawing is done here."""
+"""The positions of sites, zones, cards and rows in the diagram, in inches from the top left."""
 
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from meshlab.model import Machine, Topology
+from meshlab.model import Topology
+from meshlab.views.topology.pools import Card
+from meshlab.views.topology.shapes import Box
 
 GUTTER = 0.30
-"""Room left of a card for the raft groups' lanes, and half of it right for the mesh."""
-BETWEEN = 0.14
-"""Room between two cards, one below the other."""
-BADGE_HEIGHT = 0.21
-RAIL_STEP = 0.27
-SITE_HEAD = 0.52
-ZONE_HEAD = 0.30
-MOST_CARDS = 16
-"""More machines than this in one place are drawn as a few and a number."""
+"""The space left of a card for the lines of Raft groups. The mesh has half as much on the right."""
+CARD_GAP = 0.14
+ROW_HEIGHT = 0.27
+"""The height of a Raft group's rail, and of a row in the lists below the sites."""
+SITE_HEADER = 0.52
+ZONE_HEADER = 0.30
+_MAX_COLUMNS = 4
 
 
 @dataclass(frozen=True)
 class Sizes:
-    """The dimensions that differ between the full and the compact diagram, in inches."""
+    """The dimensions that differ between the full and the compact diagram."""
 
     card_width: float = 2.12
-    card_head: float = 0.66
-    """Height of a card above its badges."""
-    pad: float = 0.22
-    wan_gap: float = 2.15
+    card_header: float = 0.66
+    padding: float = 0.22
+    site_gap: float = 2.15
     min_site_width: float = 2.9
     top: float = 1.62
-    """Height of the row of Omni and the discovery service, with the title above."""
+    """The height of the title and the row of Omni and the discovery service."""
     provider_width: float = 2.75
     provider_height: float = 0.56
-    service_width: float = 2.10
-    service_indent: float = 1.10
+    list_column_width: float = 2.10
+    list_indent: float = 1.10
 
 
 FULL = Sizes()
 COMPACT = Sizes(
     card_width=1.75,
-    card_head=0.50,
-    pad=0.06,
-    wan_gap=1.0,
+    card_header=0.50,
+    padding=0.06,
+    site_gap=1.0,
     min_site_width=2.2,
     top=1.22,
     provider_width=2.2,
     provider_height=0.34,
-    service_width=1.78,
-    service_indent=0.06,
+    list_column_width=1.78,
+    list_indent=0.06,
 )
-
-
-@dataclass(frozen=True)
-class Box:
-    """A rectangle: left, top (growing downwards), width, height."""
-
-    x: float
-    y: float
-    width: float
-    height: float
-
-    @property
-    def right(self) -> float:
-        return self.x + self.width
-
-    @property
-    def bottom(self) -> float:
-        return self.y + self.height
-
-    @property
-    def middle(self) -> float:
-        return self.x + self.width / 2
+_TITLE_HEIGHT = 0.52
 
 
 @dataclass
 class SiteLayout:
-    """A site's frame with its zones, columns and the machines drawn in it."""
+    """A site's frame and its contents. `rails` has the y of each Raft group whose voters are all in this site."""
 
     name: str
     box: Box
+    mesh_y: float
     zones: dict[str, Box] = field(default_factory=dict)
-    columns: list[float] = field(default_factory=list)
+    cards: dict[str, Box] = field(default_factory=dict)
     rails: dict[str, float] = field(default_factory=dict)
-    bus: float = 0.0
-    more: dict[str, tuple[Box, tuple[str, ...]]] = field(default_factory=dict)
 
 
 @dataclass
 class Layout:
-    """Everything's place, and the size of the whole."""
+    """The size of the diagram and the position of its contents."""
 
     width: float
     height: float
     sites: list[SiteLayout]
     cards: dict[str, Box]
     rails: dict[str, float]
-    """Raft groups over several sites: the y of their rail, below all sites."""
-    far_links: dict[tuple[str, str], float]
-    """Pairs of sites that are no neighbours: the y of the line that joins them, below."""
-    services: float
-    """The y of the rows of services."""
-    services_per_row: int
+    """The y of each Raft group that spans sites."""
+    distant_links: dict[tuple[str, str], float]
+    """The y of each link between sites that are not drawn next to each other."""
+    services_y: float
+    components_y: float
+    list_columns: int
     sizes: Sizes
 
     @property
@@ -109,138 +87,135 @@ class Layout:
         return self.sizes is COMPACT
 
 
-def lay_out(
-    topology: Topology, badge_rows: int, services: int, sizes: Sizes = FULL, indent: float = 0.0
+def compute_layout(
+    topology: Topology,
+    cards: Sequence[Card],
+    card_heights: Mapping[str, float],
+    sizes: Sizes,
+    *,
+    service_count: int = 0,
+    component_count: int = 0,
 ) -> Layout:
-    """Gives the places of everything.
+    """Position the sites side by side, above the lists of services and of other components."""
+    home_sites = _find_raft_group_sites(topology)
+    min_width = _compute_min_width(topology, sizes)
 
-    `badge_rows` is how many rows of badges the fullest card has, `services` how many have a state to tell.
-    """
-    card_height = sizes.card_head + badge_rows * (BADGE_HEIGHT + 0.05) + 0.06
-    homes = _homes(topology)
-    x = sizes.pad + indent
-    sites = []
-    placed_in = {}
-    tallest = 0.0
-    for site in topology.sites:
-        layout, placed = _site(topology, site.name, x, card_height, homes, sizes)
-        sites.append(layout)
-        placed_in[site.name] = placed
-        tallest = max(tallest, layout.box.height)
-        x = layout.box.right + sizes.wan_gap
-    cards: dict[str, Box] = {}
-    for layout in sites:
-        cards.update(_spread(layout, placed_in[layout.name], tallest))
-        layout.box = Box(layout.box.x, layout.box.y, layout.box.width, tallest)
-        for step, group in enumerate(reversed([g for g, home in homes.items() if home == layout.name])):
-            layout.rails[group] = layout.box.bottom - 0.22 - step * RAIL_STEP
-    width = x - sizes.wan_gap + sizes.pad
-    needed = _least_width(topology, sizes)
-    if not indent and width < needed:
-        return lay_out(topology, badge_rows, services, sizes, (needed - width) / 2)
-    width = max(width, needed)
-    y = sizes.top + tallest + 0.10
+    def place_sites(x: float) -> list[SiteLayout]:
+        placed = []
+        for site in topology.sites:
+            rail_count = sum(home == site.name for home in home_sites.values())
+            placed.append(_place_site(topology, site.name, x, cards, card_heights, rail_count, sizes))
+            x = placed[-1].box.right + sizes.site_gap
+        return placed
+
+    sites = place_sites(sizes.padding)
+    width = max((site.box.right for site in sites), default=0.0) + sizes.padding
+    if width < min_width:
+        sites = place_sites(sizes.padding + (min_width - width) / 2)
+        width = min_width
+    site_height = max((site.box.height for site in sites), default=0.0)
+    for site in sites:
+        _stretch_site(site, site_height)
+        local_groups = [group for group, home in home_sites.items() if home == site.name]
+        for index, group in enumerate(reversed(local_groups)):
+            site.rails[group] = site.box.bottom - 0.22 - index * ROW_HEIGHT
+
+    y = _get_top(topology, sizes) + site_height + 0.10
     rails = {}
-    for group in (g for g, home in homes.items() if not home):
-        y += RAIL_STEP
+    for group in (group for group, home in home_sites.items() if not home):
+        y += ROW_HEIGHT
         rails[group] = y
-    far = {}
-    for i, one in enumerate(topology.sites):
-        for other in topology.sites[i + 2 :]:
-            y += 0.42
-            far[one.name, other.name] = y
-    y += 0.30 if rails or far else 0.12
-    per_row = max(1, min(services, int((width - sizes.service_indent - 0.2) / sizes.service_width)))
-    lines = math.ceil(services / per_row)
-    height = y + (0.18 + lines * 0.27 if lines else 0.10)
-    return Layout(width, height, sites, cards, rails, far, y, per_row, sizes)
+    distant_links = {}
+    for index, first in enumerate(topology.sites):
+        for second in topology.sites[index + 2 :]:
+            if topology.link_between(first.name, second.name):
+                y += 0.42
+                distant_links[first.name, second.name] = y
+    services_y = y + (0.30 if rails or distant_links else 0.12)
+    columns = max(1, int((width - sizes.list_indent - 0.2) / sizes.list_column_width))
+    components_y = services_y + math.ceil(service_count / columns) * ROW_HEIGHT
+    height = components_y + math.ceil(component_count / columns) * ROW_HEIGHT + 0.10
+    boxes = {name: box for site in sites for name, box in site.cards.items()}
+    return Layout(width, height, sites, boxes, rails, distant_links, services_y, components_y, columns, sizes)
 
 
-def _least_width(topology: Topology, sizes: Sizes) -> float:
-    """Room for Omni and the discovery service side by side, and for the title."""
-    above = sum(part is not None for part in (topology.orchestrator, topology.discovery))
-    return max(above * (sizes.provider_width + 0.5) + 0.2, 3.8)
+def _get_top(topology: Topology, sizes: Sizes) -> float:
+    return sizes.top if topology.orchestrator or topology.discovery else _TITLE_HEIGHT
 
 
-def _homes(topology: Topology) -> dict[str, str]:
-    """The site of each raft group; "" where its voters are in several."""
-    homes = {}
+def _compute_min_width(topology: Topology, sizes: Sizes) -> float:
+    """Return the width that the title, Omni and the discovery service need."""
+    provider_count = sum(provider is not None for provider in (topology.orchestrator, topology.discovery))
+    return max(provider_count * (sizes.provider_width + 0.5) + 0.2, 4.4)
+
+
+def _find_raft_group_sites(topology: Topology) -> dict[str, str]:
+    """Return the site of each Raft group, or an empty string if its voters span sites."""
+    home_sites = {}
     for group in topology.raft_groups:
-        sites = {topology.machine(v).site for v in group.voters if v in topology}
-        homes[group.name] = next(iter(sites)) if len(sites) == 1 else ""
-    return homes
+        sites = {topology.machine(voter).site for voter in group.voters if voter in topology}
+        home_sites[group.name] = next(iter(sites)) if len(sites) == 1 else ""
+    return home_sites
 
 
-def _site(
-    topology: Topology, name: str, x: float, card_height: float, homes: dict[str, str], sizes: Sizes
-) -> tuple[SiteLayout, dict[str, Box]]:
-    """A site's frame; its zones one below the other, each with its cards side by side."""
-    layout = SiteLayout(name, Box(x, sizes.top, 0, 0))
-    layout.bus = sizes.top + SITE_HEAD + 0.10
+def _place_site(
+    topology: Topology,
+    name: str,
+    x: float,
+    cards: Sequence[Card],
+    card_heights: Mapping[str, float],
+    rail_count: int,
+    sizes: Sizes,
+) -> SiteLayout:
+    """Stack a site's zones vertically, each with a grid of cards. Machines without a zone come last."""
+    top = _get_top(topology, sizes)
     zones = [zone.name for zone in topology.zones if zone.site == name]
-    places = zones or [name]
-    here = {
-        place: [m for m in topology.machines if m.site == name and (not zones or m.zone == place)]
-        for place in places
+    site_cards = [card for card in cards if card.machines[0].site == name]
+    cards_by_place = {
+        place: [card for card in site_cards if card.machines[0].place == place] for place in (*zones, name)
     }
-    most = max(min(len(machines), MOST_CARDS) for machines in here.values())
-    columns = _columns(most, 2 if zones else 4)
+    column_count = max(_count_columns(place_cards, bool(zones)) for place_cards in cards_by_place.values())
     voters = {voter for group in topology.raft_groups for voter in group.voters}
-    lanes = GUTTER if any(m.name in voters for machines in here.values() for m in machines) else GUTTER / 2
-    step = lanes + sizes.card_width + GUTTER / 2
-    width = max(2 * sizes.pad + columns * step, sizes.min_site_width)
-    layout.columns = [x + (width - columns * step) / 2 + lanes + i * step for i in range(columns)]
-    y = layout.bus + 0.16
-    cards = {}
-    for place in places:
-        top = y + (ZONE_HEAD if zones else 0.0)
-        placed = _stack(here[place], layout.columns, top, sizes.card_width, card_height)
-        cards.update(placed.cards)
-        if placed.more:
-            layout.more[place] = placed.more
-        bottom = top + placed.rows * (card_height + BETWEEN)
-        if zones:
-            inset = max(0.05, sizes.pad - 0.10)
-            layout.zones[place] = Box(x + inset, y, width - 2 * inset, bottom - y)
-        y = bottom + 0.10
-    rails = sum(home == name for home in homes.values())
-    layout.box = Box(x, sizes.top, width, y - sizes.top + 0.04 + rails * RAIL_STEP)
-    return layout, cards
+    gutter = GUTTER if any(card.name in voters for card in site_cards) else GUTTER / 2
+    pitch = gutter + sizes.card_width + GUTTER / 2
+    width = max(2 * sizes.padding + column_count * pitch, sizes.min_site_width)
+    left = x + (width - column_count * pitch) / 2 + gutter
+    site = SiteLayout(name, Box(x, top, width, 0), top + SITE_HEADER + 0.10)
+    y = site.mesh_y + 0.16
+    for place, place_cards in cards_by_place.items():
+        if not place_cards and place not in zones:
+            continue
+        place_top = y
+        y += ZONE_HEADER if place in zones else 0.0
+        for start in range(0, len(place_cards), column_count):
+            row = place_cards[start : start + column_count]
+            for column, card in enumerate(row):
+                site.cards[card.name] = Box(
+                    left + column * pitch, y, sizes.card_width, card_heights[card.name]
+                )
+            y += max(card_heights[card.name] for card in row) + CARD_GAP
+        if place in zones:
+            inset = max(0.05, sizes.padding - 0.10)
+            site.zones[place] = Box(x + inset, place_top, width - 2 * inset, y - place_top)
+        y += 0.10
+    min_height = 2.5 if len(topology.sites) > 1 else 0.0  # for the label of a link between sites
+    site.box = replace(site.box, height=max(min_height, y - top + 0.04 + rail_count * ROW_HEIGHT))
+    return site
 
 
-def _columns(count: int, rows: int) -> int:
-    """How many columns hold the cards in about as many rows; never more than four."""
-    return max(1, min(4, math.ceil(count / rows)))
+def _count_columns(cards: Sequence[Card], has_zones: bool) -> int:
+    """Return the columns needed for about two rows in a zone or four in a site. A pool counts as two cards."""
+    weight = sum(1 + card.is_pool for card in cards)
+    return max(1, min(_MAX_COLUMNS, len(cards), math.ceil(weight / (2 if has_zones else 4))))
 
 
-@dataclass(frozen=True)
-class _Stack:
-    cards: dict[str, Box]
-    rows: int
-    more: tuple[Box, tuple[str, ...]] | None
-
-
-def _stack(here: list[Machine], columns: list[float], top: float, width: float, height: float) -> _Stack:
-    """Cards row by row over the columns; what is too much is left to one last card."""
-    shown = here if len(here) <= MOST_CARDS else here[: MOST_CARDS - 1]
-    boxes = [
-        Box(columns[i % len(columns)], top + (i // len(columns)) * (height + BETWEEN), width, height)
-        for i in range(len(shown) + (len(shown) < len(here)))
-    ]
-    cards = {machine.name: box for machine, box in zip(shown, boxes, strict=False)}
-    more = (boxes[-1], tuple(m.name for m in here[len(shown) :])) if len(shown) < len(here) else None
-    return _Stack(cards, max(1, math.ceil(len(boxes) / len(columns))), more)
-
-
-def _spread(layout: SiteLayout, cards: dict[str, Box], height: float) -> dict[str, Box]:
-    """The cards of a site without zones, further apart where its neighbours make its frame taller."""
-    rows = sorted({box.y for box in cards.values()} | {box.y for box, _ in layout.more.values()})
-    slack = height - layout.box.height
-    if layout.zones or not rows or slack <= 0:
-        return cards
+def _stretch_site(site: SiteLayout, height: float) -> None:
+    """Give a site the height of the tallest one. Without zones, spread its rows over the extra space."""
+    slack = height - site.box.height
+    site.box = replace(site.box, height=height)
+    rows = sorted({box.y for box in site.cards.values()})
+    if site.zones or not rows:
+        return
     step = min(slack / len(rows), 0.45)
-    moved = {top: top + i * step + step / 2 for i, top in enumerate(rows)}
-    layout.more = {
-        place: (replace(box, y=moved[box.y]), hidden) for place, (box, hidden) in layout.more.items()
-    }
-    return {name: replace(box, y=moved[box.y]) for name, box in cards.items()}
+    new_y = {y: y + (index + 0.5) * step for index, y in enumerate(rows)}
+    site.cards = {name: replace(box, y=new_y[box.y]) for name, box in site.cards.items()}

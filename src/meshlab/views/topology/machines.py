@@ -1,159 +1,128 @@
-"""The machines in the picture of a topology: a card for each, with badges for what runs on it."""
+"""Draw the card of a machine, or of a pool with one square for each member."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import TYPE_CHECKING
+import math
+from collections import defaultdict
 
-from meshlab.model import Machine, State, Topology
-from meshlab.model.components import LoadBalancer
-from meshlab.model.profiles import PROFILES
-from meshlab.model.units import humanize_bytes
+from meshlab.model import Machine, State
 from meshlab.views import style
-from meshlab.views.topology.layout import BADGE_HEIGHT, Box
-from meshlab.views.topology.sheet import Sheet, short, text_width, tint
+from meshlab.views.topology.badges import BADGE_GAP, BADGE_POINTS, Badge
+from meshlab.views.topology.canvas import Canvas, tint
+from meshlab.views.topology.layout import Sizes
+from meshlab.views.topology.pools import Card, describe_hardware
+from meshlab.views.topology.shapes import Box, Grid, Rectangle
+from meshlab.views.topology.text import truncate, truncate_name
 
-if TYPE_CHECKING:
-    from meshlab.model.scheduling import Placement
-
-_NAMED_WORKLOADS = 3
-_PLAIN = "#e3e8ee"
-
-
-@dataclass(frozen=True)
-class Badge:
-    """One thing that runs on a machine: its name, and how it is drawn."""
-
-    text: str
-    fill: str
-    ink: str
-    hatch: str = ""
-
-    @property
-    def width(self) -> float:
-        return text_width(self.text, 7.0) + 0.14
+_BADGE_HEIGHT = 0.21
+_BADGE_PITCH = _BADGE_HEIGHT + 0.05
+_LEFT_MARGIN = 0.14
+_MAX_GRID_PITCH = 0.17
 
 
-def badge_rows(
-    topology: Topology,
-    machine: Machine,
-    states: Mapping[str, State],
-    card_width: float,
-    placement: Placement | None = None,
-) -> list[list[Badge]]:
-    """Gives a machine's badges, in rows that fit its card."""
-    labels = [
-        f"via {one.name}" for one in topology.get_components(LoadBalancer) if machine.name in one.targets
-    ]
-    labels += [f"on {machine.host}"] if machine.host else []
-    pods = placement.pods_on(machine.name) if placement else {}
-    names = [name for name in pods if not topology.workload(name).role]
-    labels += names if len(names) <= _NAMED_WORKLOADS else [f"{sum(pods[name] for name in names)} pods"]
-    plain = [Badge(short(label, card_width - 0.4, 7), _PLAIN, style.TEXT_COLOUR) for label in labels]
-    return _in_rows([*_badges(topology, machine, states), *plain], card_width - 0.22)
+def measure_card_height(card: Card, badge_row_count: int, sizes: Sizes) -> float:
+    """Return the height of a card in inches."""
+    grid_height = _measure_grid(card, sizes)[2] if card.is_pool else 0.0
+    return sizes.card_header + grid_height + badge_row_count * _BADGE_PITCH + 0.06
 
 
-def _badges(topology: Topology, machine: Machine, states: Mapping[str, State]) -> list[Badge]:
-    found = []
-    if any(machine.name in g.voters for g in topology.raft_groups if g.engine == "etcd"):
-        found.append(Badge("etcd", *style.BADGE_COLOURS["etcd"]))
-    if any(machine.name in s.members for s in topology.services if s.role == "api"):
-        found.append(Badge("API", *style.BADGE_COLOURS["api"]))
-    for workload in topology.workloads:
-        if machine.name not in workload.machines:
-            continue
-        if workload.role == "vault":
-            found.append(Badge("Vault", *style.BADGE_COLOURS["vault"]))
-            continue
-        state = states.get(workload.name)
-        name = PROFILES[workload.role].title
-        if state is None or state is State.UP:
-            found.append(Badge(name, *style.BADGE_COLOURS[workload.role]))
-        else:
-            look = style.get_state_style(state)
-            found.append(Badge(f"{name}: {state}", look.colour, look.text, look.hatch))
-    return found
+def _measure_grid(card: Card, sizes: Sizes) -> tuple[float, int, float]:
+    """Return the pitch, column count and height of a pool's squares."""
+    # The squares shrink so that a pool of eight times the size is only twice as tall.
+    pitch = min(_MAX_GRID_PITCH, 0.45 / math.cbrt(len(card.machines)))
+    columns = int((sizes.card_width - _LEFT_MARGIN - 0.06) / pitch)
+    return pitch, columns, math.ceil(len(card.machines) / columns) * pitch + 0.06
 
 
-def _in_rows(badges: list[Badge], width: float) -> list[list[Badge]]:
-    rows: list[list[Badge]] = []
-    left = 0.0
-    for badge in badges:
-        if not rows or badge.width > left:
-            rows.append([])
-            left = width
-        rows[-1].append(badge)
-        left -= badge.width + 0.06
-    return rows
-
-
-def draw_card(sheet: Sheet, machine: Machine, box: Box, rows: list[list[Badge]]) -> None:
-    """A machine's card: name, state, size, address, and its badges."""
-    state = sheet.states.get(machine.name)
-    look = style.get_state_style(state)
-    serving = state is None or state.serving
-    fill = style.BACKGROUND_COLOUR if state is None or state is State.UP else tint(look.colour, 0.25)
-    edge = style.MUTED_COLOUR if serving else look.colour
-    sheet.box(box, fill=fill, edge=edge, line=0.9 if serving else 1.8, z=3)
-    if state is not None:
-        strip = Box(box.x + 0.015, box.y + 0.05, 0.085, box.height - 0.10)
-        sheet.box(
-            strip,
-            fill=look.colour,
-            edge=style.BACKGROUND_COLOUR,
-            hatch=look.hatch,
-            line=0.3,
-            radius=0.02,
-            z=3.5,
-        )
-    left = box.x + 0.14
-    flagged = state if state is not State.UP else None
-    if sheet.layout.compact:
-        sheet.text(left, box.y + 0.16, short(machine.name, box.width - 0.2, 9.5), 8.5, bold=True)
-        begin = sheet.chip(box.right - 0.07, box.y + 0.35, flagged)
-        sheet.text(left, box.y + 0.36, short(machine.address, begin - left, 7), 7, colour=style.MUTED_COLOUR)
+def draw_card(canvas: Canvas, card: Card, badge_rows: list[list[Badge]]) -> None:
+    """Draw a card with its header and badges. A pool's outline shows the worst state of its members."""
+    box = canvas.layout.cards[card.name]
+    sizes = canvas.layout.sizes
+    states = [canvas.states.get(machine.name) for machine in card.machines]
+    worst_state = max(filter(None, states), key=lambda state: state.severity, default=None)
+    common_state = worst_state if len(set(states)) == 1 else None
+    colour = style.get_state_style(worst_state).colour
+    fill = style.BACKGROUND_COLOUR if common_state in (None, State.UP) else tint(colour, 0.25)
+    if worst_state is None or worst_state.serving:
+        canvas.add(Rectangle(box, fill, style.MUTED_COLOUR, 0.9, z=3))
     else:
-        _full_head(sheet, machine, box, left, flagged)
-    _draw_badges(sheet, rows, left, box.y + sheet.layout.sizes.card_head - 0.01)
+        canvas.add(Rectangle(box, fill, colour, 1.8, z=3))
+    if common_state is not None:
+        canvas.add_state_strip(Box(box.x + 0.015, box.y + 0.05, 0.085, box.height - 0.10), common_state, 3.5)
+    badges_y = box.y + sizes.card_header - 0.01
+    if card.is_pool:
+        _draw_pool_header(canvas, card, box)
+        badges_y += _draw_members(canvas, card, box.x + _LEFT_MARGIN, badges_y)
+        canvas.add_target(card.name, Box(box.x, box.y, box.width, sizes.card_header - 0.04))
+        canvas.add_target(card.name, box, primary=False)
+    else:
+        _draw_machine_header(canvas, card.machines[0], box, None if worst_state is State.UP else worst_state)
+        canvas.add_target(card.name, box)
+    _draw_badges(canvas, badge_rows, box.x + _LEFT_MARGIN, badges_y)
 
 
-def _full_head(sheet: Sheet, machine: Machine, box: Box, left: float, state: State | None) -> None:
-    begin = sheet.chip(box.right - 0.07, box.y + 0.16, state)
-    sheet.text(left, box.y + 0.16, short(machine.name, begin - left - 0.05, 10), 8.5, bold=True)
-    parts = [
-        machine.instance_type or (f"{machine.cores} cores" if machine.cores else ""),
-        humanize_bytes(machine.memory) if machine.memory else "",
-    ]
-    where = " · ".join(filter(None, [machine.address, "behind NAT" if machine.nat else ""]))
-    about = " · ".join(filter(None, parts))
-    sheet.text(left, box.y + 0.36, short(about, box.width - 0.2, 7), 7, colour=style.MUTED_COLOUR)
-    sheet.text(left, box.y + 0.52, short(where, box.width - 0.2, 7), 7, colour=style.MUTED_COLOUR)
+def _draw_machine_header(canvas: Canvas, machine: Machine, box: Box, state: State | None) -> None:
+    left = box.x + _LEFT_MARGIN
+    width = box.width - 0.2
+    if canvas.layout.compact:
+        canvas.add_text(left, box.y + 0.16, truncate_name(machine.name, width, 9.5), 8.5, bold=True)
+        chip_left = canvas.add_state_chip(box.right - 0.07, box.y + 0.35, state)
+        _draw_detail(
+            canvas, left, box.y + 0.36, describe_hardware(machine) or machine.address, chip_left - left
+        )
+        return
+    chip_left = canvas.add_state_chip(box.right - 0.07, box.y + 0.16, state)
+    canvas.add_text(
+        left, box.y + 0.16, truncate_name(machine.name, chip_left - left - 0.05, 10), 8.5, bold=True
+    )
+    address = " · ".join(filter(None, [machine.address, "behind NAT" if machine.nat else ""]))
+    _draw_detail(canvas, left, box.y + 0.36, describe_hardware(machine), width)
+    _draw_detail(canvas, left, box.y + 0.52, address, width)
 
 
-def _draw_badges(sheet: Sheet, rows: list[list[Badge]], left: float, y: float) -> None:
+def _draw_pool_header(canvas: Canvas, card: Card, box: Box) -> None:
+    left = box.x + _LEFT_MARGIN
+    canvas.add_text(left, box.y + 0.16, card.title, 8.5, bold=True)
+    _draw_detail(canvas, left, box.y + 0.36, card.hardware, box.width - 0.2)
+    if not canvas.layout.compact:
+        names = f"{card.machines[0].name} … {card.machines[-1].name}"
+        _draw_detail(canvas, left, box.y + 0.52, names, box.width - 0.2)
+
+
+def _draw_detail(canvas: Canvas, x: float, y: float, text: str, width: float) -> None:
+    canvas.add_text(x, y, truncate(text, width, 7), 7, colour=style.MUTED_COLOUR)
+
+
+def _draw_members(canvas: Canvas, card: Card, left: float, top: float) -> float:
+    """Draw a square in the colour of each member's state, and return the height used."""
+    pitch, columns, height = _measure_grid(card, canvas.layout.sizes)
+    size = 0.8 * pitch
+    margin = (pitch - size) / 2
+    corners_by_state = defaultdict(list)
+    for index, machine in enumerate(card.machines):
+        row, column = divmod(index, columns)
+        x = left + column * pitch
+        y = top + row * pitch
+        corners_by_state[canvas.states.get(machine.name)].append((x, y))
+        canvas.add_target(machine.name, Box(x - margin, y - margin, pitch, pitch))
+    for state, corners in corners_by_state.items():
+        canvas.add(Grid(tuple(corners), size, style.get_state_style(state).colour, style.MUTED_COLOUR))
+    return height
+
+
+def _draw_badges(canvas: Canvas, rows: list[list[Badge]], left: float, y: float) -> None:
     for row in rows:
         x = left
         for badge in row:
-            place = Box(x, y, badge.width, BADGE_HEIGHT)
-            line = 0.6 if badge.hatch else 0.0
-            sheet.box(place, fill=badge.fill, edge=style.TEXT_COLOUR, line=line, radius=0.05, z=4)
-            sheet.text(place.middle, y + BADGE_HEIGHT / 2, badge.text, 7, colour=badge.ink, ha="center")
-            x += badge.width + 0.06
-        y += BADGE_HEIGHT + 0.05
-
-
-def draw_more(sheet: Sheet, box: Box, hidden: tuple[str, ...]) -> None:
-    """The last card of a place with too many machines: how many are not drawn, and how many of those are not up."""
-    sheet.box(box, fill=style.BACKGROUND_COLOUR, edge=style.MUTED_COLOUR, dashed=True, z=3)
-    sheet.text(box.middle, box.y + box.height * 0.36, f"and {len(hidden)} more", 8.5, bold=True, ha="center")
-    bad = sum(sheet.states.get(name, State.UP) is not State.UP for name in hidden)
-    told = f"{bad} unhealthy" if bad else f"{hidden[0]} to {hidden[-1]}"
-    sheet.text(
-        box.middle,
-        box.y + box.height * 0.64,
-        short(told, 1.6, 6.5),
-        6.5,
-        colour=style.MUTED_COLOUR,
-        ha="center",
-    )
+            box = Box(x, y, badge.width, _BADGE_HEIGHT)
+            canvas.add(
+                Rectangle(box, badge.fill, style.TEXT_COLOUR, 0.6 if badge.outlined else 0.0, 0.05, z=4)
+            )
+            middle_y = y + _BADGE_HEIGHT / 2
+            canvas.add_text(
+                box.middle, middle_y, badge.text, BADGE_POINTS, colour=badge.text_colour, align="center"
+            )
+            if badge.target:
+                canvas.add_target(badge.target, box, primary=False)
+            x += badge.width + BADGE_GAP
+        y += _BADGE_PITCH

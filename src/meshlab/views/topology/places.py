@@ -1,140 +1,133 @@
-"""Sites and zones in the picture of a topology, and what stands above them: title, Omni, discovery."""
+"""Draw the title, the frames of sites and zones, and Omni and the discovery service above them."""
 
 from __future__ import annotations
 
-from meshlab.model import MachineGroup, State
+from dataclasses import replace
+
+from meshlab.model import MachineGroup, Site, State
 from meshlab.views import style
-from meshlab.views.topology.layout import Box, SiteLayout
-from meshlab.views.topology.sheet import Sheet, short, text_width, tint
+from meshlab.views.topology.canvas import Canvas, tint
+from meshlab.views.topology.layout import SITE_HEADER, ZONE_HEADER, SiteLayout
+from meshlab.views.topology.shapes import Box, Line, Rectangle
+from meshlab.views.topology.text import estimate_width, truncate, truncate_name
+
+_PROVIDER_GAP = 0.5
 
 
-def draw_title(sheet: Sheet) -> None:
-    """The name of the topology and how large it is."""
-    count = len(sheet.topology.machines)
-    sites = len(sheet.topology.sites)
-    title = f"{sheet.topology.name}: {count} machines in {sites} site{'s' if sites != 1 else ''}"
-    sheet.text(0.24, 0.24, title, 12, bold=True)
+def draw_title(canvas: Canvas) -> None:
+    """Draw the cluster's name and size."""
+    machine_count = len(canvas.topology.machines)
+    site_count = len(canvas.topology.sites)
+    size = f": {machine_count:,} machine{'s' * (machine_count != 1)} in {site_count} site{'s' * (site_count != 1)}"
+    name = truncate_name(canvas.topology.name, canvas.layout.width - 0.3 - estimate_width(size, 13), 13)
+    canvas.add_text(0.24, 0.24, name + size, 12, bold=True)
 
 
-def draw_site(sheet: Sheet, site: SiteLayout) -> None:
-    """A site's frame with its head: name, state, kind and network, what is in it; and the zones within."""
-    component = next(s for s in sheet.topology.sites if s.name == site.name)
-    fill, edge = style.SITE_COLOURS[component.place]
-    state = sheet.states.get(site.name)
-    sheet.box(site.box, fill=fill, edge=edge, line=1.6, radius=0.12)
+def describe_site_type(site: Site) -> str:
+    """Return what kind of place a site is, such as ``AWS region``."""
+    labels = {"aws-region": "AWS region", "cloud": f"{site.provider or 'cloud'} region"}
+    return labels.get(site.place, "data centre")
+
+
+def draw_site(canvas: Canvas, layout: SiteLayout) -> None:
+    """Draw a site's frame, its header and its zones."""
+    site = next(site for site in canvas.topology.sites if site.name == layout.name)
+    box = layout.box
+    fill, edge = style.SITE_COLOURS[site.place]
+    state = canvas.states.get(site.name)
+    canvas.add(Rectangle(box, fill, edge, 1.6, radius=0.12))
     if state is not None and not state.serving:
-        look = style.get_state_style(state)
-        strip = Box(site.box.x + 0.02, site.box.y + 0.12, 0.10, site.box.height - 0.24)
-        sheet.box(
-            strip,
-            fill=look.colour,
-            edge=style.BACKGROUND_COLOUR,
-            hatch=look.hatch,
-            line=0.3,
-            radius=0.02,
-            z=1.5,
-        )
-    y = site.box.y + 0.21
-    begin = sheet.chip(site.box.right - 0.18, y, state)
-    name = short(site.name, begin - site.box.x - 0.32, 12)
-    sheet.text(site.box.x + 0.22, y, name, 10.5, bold=True, colour=edge)
-    kinds = {"aws-region": "AWS region", "cloud": f"{component.provider} region".strip()}
-    kind = kinds.get(component.place, "data centre")
-    full = f"{kind} · {component.network}" if component.network else kind
-    if sheet.layout.compact:
-        note = full
-    else:
-        room = begin - site.box.x - 0.45 - text_width(name, 12)
-        kind = full if text_width(full, 7.5) <= room else short(kind, room, 7.5)
-        sheet.text(begin - 0.08, y, kind, 7.5, colour=style.MUTED_COLOUR, ha="right")
-        note = _site_note(sheet, site.name)
-    sheet.text(
-        site.box.x + 0.22, y + 0.22, short(note, site.box.width - 0.4, 7), 7, colour=style.MUTED_COLOUR
+        canvas.add_state_strip(Box(box.x + 0.02, box.y + 0.12, 0.10, box.height - 0.24), state, 1.5)
+    y = box.y + 0.21
+    chip_left = canvas.add_state_chip(box.right - 0.18, y, state)
+    name = truncate(site.name, chip_left - box.x - 0.32, 12)
+    canvas.add_text(box.x + 0.22, y, name, 10.5, bold=True, colour=edge)
+    site_type = describe_site_type(site)
+    subtitle = f"{site_type} · {site.network}" if site.network else site_type
+    if not canvas.layout.compact:
+        width = chip_left - box.x - 0.45 - estimate_width(name, 12)
+        label = subtitle if estimate_width(subtitle, 7.5) <= width else truncate(site_type, width, 7.5)
+        canvas.add_text(chip_left - 0.08, y, label, 7.5, colour=style.MUTED_COLOUR, align="right")
+        subtitle = _describe_site_contents(canvas, site.name)
+    canvas.add_text(
+        box.x + 0.22, y + 0.22, truncate(subtitle, box.width - 0.4, 7), 7, colour=style.MUTED_COLOUR
     )
-    for zone, box in site.zones.items():
-        _zone(sheet, zone, box, edge)
+    canvas.add_target(site.name, replace(box, height=SITE_HEADER))
+    canvas.add_target(site.name, box, primary=False)
+    for zone in layout.zones:
+        _draw_zone(canvas, layout, zone, edge)
 
 
-def _site_note(sheet: Sheet, name: str) -> str:
-    """The groups of a site and the latency inside it, in one line."""
-    notes = []
-    for group in sheet.topology.get_components(MachineGroup):
-        if group.machines and all(sheet.topology.machine(m).site == name for m in group.machines):
-            kind = "ASG" if group.technology == "autoscaling-group" else "pool"
-            notes.append(f"{kind} {group.name}")
-    places = {name, *(z.name for z in sheet.topology.zones if z.site == name)}
-    inside = [
-        link.latency.quantile(0.5) * 1000 for link in sheet.topology.links if {link.a, link.b} <= places
+def _describe_site_contents(canvas: Canvas, name: str) -> str:
+    """List a site's machine groups and its internal latency on one line."""
+    topology = canvas.topology
+    notes = [
+        f"{'ASG' if group.technology == 'autoscaling-group' else 'pool'} {group.name}"
+        for group in topology.get_components(MachineGroup)
+        if group.machines and all(topology.machine(machine).site == name for machine in group.machines)
     ]
-    if inside:
-        low = f"{min(inside):.3g}"
-        high = f"{max(inside):.3g}"
+    places = {name, *(zone.name for zone in topology.zones if zone.site == name)}
+    latencies_ms = [
+        link.latency.quantile(0.5) * 1000 for link in topology.links if {link.a, link.b} <= places
+    ]
+    if latencies_ms:
+        low = f"{min(latencies_ms):.3g}"
+        high = f"{max(latencies_ms):.3g}"
         notes.append(f"{low if low == high else f'{low}-{high}'} ms one way")
     return " · ".join(notes)
 
 
-def _zone(sheet: Sheet, name: str, box: Box, edge: str) -> None:
-    state = sheet.states.get(name)
-    down = state is not None and not state.serving
-    look = style.get_state_style(state)
-    sheet.box(box, fill="#fffaf0" if not down else "#f1eeee", edge=edge, line=0.9, dashed=True, radius=0.07)
-    if down:
-        strip = Box(box.x + 0.03, box.y + 0.07, 0.09, box.height - 0.14)
-        sheet.box(
-            strip,
-            fill=look.colour,
-            edge=style.BACKGROUND_COLOUR,
-            hatch=look.hatch,
-            line=0.3,
-            radius=0.02,
-            z=1.5,
-        )
-    begin = sheet.chip(box.right - 0.08, box.y + 0.15, state)
-    left = min(
-        (card.x for card in sheet.layout.cards.values() if box.x < card.x < box.right),
-        default=box.x + 0.16,
+def _draw_zone(canvas: Canvas, site: SiteLayout, name: str, edge: str) -> None:
+    box = site.zones[name]
+    state = canvas.states.get(name)
+    fill = "#fffaf0"
+    if state is not None and not state.serving:
+        fill = "#f1eeee"
+        canvas.add_state_strip(Box(box.x + 0.03, box.y + 0.07, 0.09, box.height - 0.14), state, 1.5)
+    canvas.add(Rectangle(box, fill, edge, 0.9, radius=0.07, dashed=True))
+    chip_left = canvas.add_state_chip(box.right - 0.08, box.y + 0.15, state)
+    left = min((card.x for card in site.cards.values()), default=box.x + 0.16)
+    canvas.add_text(
+        left, box.y + 0.15, truncate_name(name, chip_left - left - 0.06, 9), 8, colour=edge, bold=True
     )
-    sheet.text(left, box.y + 0.15, short(name, begin - left - 0.06, 9), 8, colour=edge, bold=True)
+    canvas.add_target(name, replace(box, height=ZONE_HEADER - 0.02))
+    canvas.add_target(name, box, primary=False)
 
 
-def draw_above(sheet: Sheet) -> None:
-    """Omni and the discovery service, and their faint threads to the sites."""
-    omni = sheet.topology.orchestrator
-    discovery = sheet.topology.discovery
-    parts = []
-    if omni:
-        hosted = "SaaS" if omni.hosted == "saas" else "self-hosted"
-        parts.append((omni.name, "Omni", f"{hosted} · manages {len(sheet.topology.machines)} machines"))
-    if discovery:
-        within = f"runs in {discovery.within}" if discovery.within else "KubeSpan peer discovery"
-        parts.append((discovery.name, "Discovery service", within))
-    width = sheet.layout.sizes.provider_width
-    height = sheet.layout.sizes.provider_height
-    y = 0.50
-    gap = 0.5
-    x = (sheet.layout.width - len(parts) * width - (len(parts) - 1) * gap) / 2
-    for k, (name, title, about) in enumerate(parts):
-        box = Box(x, y, width, height)
-        for site in sheet.layout.sites:
-            shift = (k - (len(parts) - 1) / 2) * 0.5
-            target = min(max(box.middle, site.box.x + 0.5), site.box.right - 0.5) + shift
-            start = min(max(target, box.x + 0.3), box.right - 0.3)
-            middle = box.bottom + 0.20 + 0.10 * k
-            path = [(start, box.bottom), (start, middle), (target, middle), (target, site.box.y)]
-            sheet.line(path, style.GRID_COLOUR, 1.1, dash=":", z=0.5)
-        state = sheet.states.get(name)
-        look = style.get_state_style(state)
-        serving = state is None or state.serving
-        fill = "#f4f2fa" if state in (None, State.UP) else tint(look.colour, 0.25)
-        sheet.box(
-            box,
-            fill=fill,
-            edge=style.MUTED_COLOUR if serving else look.colour,
-            line=1.0 if serving else 1.8,
-            z=3,
-        )
-        begin = sheet.chip(box.right - 0.08, y + 0.18, state if state is not State.UP else None)
-        sheet.text(x + 0.14, y + 0.18, short(title, begin - x - 0.2, 9), 9, bold=True)
-        if not sheet.layout.compact:
-            sheet.text(x + 0.14, y + 0.40, short(about, width - 0.24, 7), 7, colour=style.MUTED_COLOUR)
-        x += width + gap
+def draw_providers(canvas: Canvas) -> None:
+    """Draw Omni and the discovery service, each with a dotted line to every site."""
+    topology = canvas.topology
+    providers = []
+    if omni := topology.orchestrator:
+        hosting = "SaaS" if omni.hosted == "saas" else "self-hosted"
+        providers.append((omni.name, "Omni", f"{hosting} · manages {len(topology.machines)} machines"))
+    if discovery := topology.discovery:
+        subtitle = f"runs in {discovery.within}" if discovery.within else "KubeSpan peer discovery"
+        providers.append((discovery.name, "Discovery service", subtitle))
+    sizes = canvas.layout.sizes
+    pitch = sizes.provider_width + _PROVIDER_GAP
+    left = (canvas.layout.width - len(providers) * pitch + _PROVIDER_GAP) / 2
+    for index, (name, title, subtitle) in enumerate(providers):
+        box = Box(left + index * pitch, 0.50, sizes.provider_width, sizes.provider_height)
+        shift = (index - (len(providers) - 1) / 2) * 0.5
+        bend_y = box.bottom + 0.20 + 0.10 * index
+        for site in canvas.layout.sites:
+            end_x = min(max(box.middle, site.box.x + 0.5), site.box.right - 0.5) + shift
+            start_x = min(max(end_x, box.x + 0.3), box.right - 0.3)
+            points = ((start_x, box.bottom), (start_x, bend_y), (end_x, bend_y), (end_x, site.box.y))
+            canvas.add(Line(points, style.GRID_COLOUR, 1.1, ":", z=0.5))
+        _draw_provider(canvas, box, name, title, subtitle)
+
+
+def _draw_provider(canvas: Canvas, box: Box, name: str, title: str, subtitle: str) -> None:
+    state = canvas.states.get(name, State.UP)
+    colour = style.get_state_style(state).colour
+    fill = "#f4f2fa" if state is State.UP else tint(colour, 0.25)
+    edge, line_width = (style.MUTED_COLOUR, 1.0) if state.serving else (colour, 1.8)
+    canvas.add(Rectangle(box, fill, edge, line_width, z=3))
+    chip_left = canvas.add_state_chip(box.right - 0.08, box.y + 0.18, None if state is State.UP else state)
+    canvas.add_text(box.x + 0.14, box.y + 0.18, truncate(title, chip_left - box.x - 0.2, 9), 9, bold=True)
+    if not canvas.layout.compact:
+        label = truncate(subtitle, box.width - 0.24, 7)
+        canvas.add_text(box.x + 0.14, box.y + 0.40, label, 7, colour=style.MUTED_COLOUR)
+    canvas.add_target(name, box)

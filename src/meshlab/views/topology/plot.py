@@ -1,4 +1,4 @@
-"""The picture of a topology: sites and zones, machines and what runs on them, mesh, links and quorums."""
+"""Render the topology diagram with matplotlib, for reports and saved notebooks."""
 
 from __future__ import annotations
 
@@ -6,21 +6,15 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from meshlab.model import State, Topology
-from meshlab.model.failover import initial_placement
 from meshlab.views import style
-from meshlab.views.topology.layout import COMPACT, FULL, lay_out
-from meshlab.views.topology.links import draw_between_sites, draw_mesh_inside
-from meshlab.views.topology.machines import badge_rows, draw_card, draw_more
-from meshlab.views.topology.places import draw_above, draw_site, draw_title
-from meshlab.views.topology.services import draw_rails, draw_services, shown_services
-from meshlab.views.topology.sheet import Sheet
+from meshlab.views.topology.drawing import TopologyDrawer
+from meshlab.views.topology.shapes import Grid, Label, Line, Rectangle, Shape, VoterMarker
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-_WIDEST = 20.0
-"""Inches; a larger picture is scaled down."""
+_MAX_WIDTH_INCHES = 20.0
 
 
 def plot_topology(
@@ -30,53 +24,134 @@ def plot_topology(
     ax: Axes | None = None,
     compact: bool = False,
 ) -> Figure:
-    """Gives the picture of a topology, and of the state that it is in at one moment.
+    """Draw a topology and its state at one moment. Identical workers are grouped into pools.
 
     Parameters
     ----------
     timeline_state
-        The state of components by name (``timeline.states_at(t)``, say); those without one are drawn plain.
-        A state is told by colour, hatch and its word.
+        The state of each component by name. States are shown by colour, hatch and name; components without one
+        are drawn plain.
     ax
-        Axes to draw on; a figure of the right size is made where there are none.
+        Axes to draw on. By default a figure of the right size is created.
     compact
-        Omit hardware details so that the diagram fits beside a panel's controls at the same text size.
+        Omit details so that the diagram fits beside a panel's controls at the same text size.
     """
     from matplotlib.figure import Figure
 
-    states = dict(timeline_state or {})
-    sizes = COMPACT if compact else FULL
-    placement = initial_placement(topology) if topology.applications else None
-    badges = {m.name: badge_rows(topology, m, states, sizes.card_width, placement) for m in topology.machines}
-    fullest = max((len(rows) for rows in badges.values()), default=1)
-    cells = min(len(states.keys() & topology.service_names), len(shown_services(topology, states)) + 1)
-    layout = lay_out(topology, max(1, fullest), cells, sizes)
+    drawing = TopologyDrawer(topology, compact=compact).draw(timeline_state or {})
     if ax is None:
-        scale = min(1.0, _WIDEST / layout.width)
+        scale = min(1.0, _MAX_WIDTH_INCHES / drawing.width)
         figure = Figure(
-            figsize=(layout.width * scale, layout.height * scale), dpi=100, facecolor=style.BACKGROUND_COLOUR
+            figsize=(drawing.width * scale, drawing.height * scale),
+            dpi=100,
+            facecolor=style.BACKGROUND_COLOUR,
         )
         ax = figure.add_axes((0, 0, 1, 1))
     else:
         figure = ax.get_figure(root=True)  # type: ignore[assignment]
         box = ax.get_window_extent().transformed(figure.dpi_scale_trans.inverted())
-        scale = min(box.width / layout.width, box.height / layout.height)
-    ax.set_xlim(0, layout.width)
-    ax.set_ylim(layout.height, 0)
+        scale = min(box.width / drawing.width, box.height / drawing.height)
+    ax.set_xlim(0, drawing.width)
+    ax.set_ylim(drawing.height, 0)
     ax.set_aspect("equal")
     ax.set_axis_off()
-    sheet = Sheet(topology, states, layout, ax, scale)
-    draw_title(sheet)
-    for site in layout.sites:
-        draw_site(sheet, site)
-        draw_mesh_inside(sheet, site)
-    draw_between_sites(sheet)
-    draw_above(sheet)
-    for name, card in layout.cards.items():
-        draw_card(sheet, topology.machine(name), card, badges[name])
-    for site in layout.sites:
-        for more, hidden in site.more.values():
-            draw_more(sheet, more, hidden)
-    draw_rails(sheet)
-    draw_services(sheet)
+    for shape in drawing.shapes:
+        _add_shape(ax, shape, scale)
     return figure
+
+
+def _add_shape(ax: Axes, shape: Shape, scale: float) -> None:
+    """Add a shape to the axes. Sizes in points do not follow the axes, so they are multiplied by `scale`."""
+    match shape:
+        case Rectangle():
+            _add_rectangle(ax, shape, scale)
+        case Grid():
+            _add_grid(ax, shape, scale)
+        case Line():
+            _add_line(ax, shape, scale)
+        case VoterMarker():
+            _add_marker(ax, shape, scale)
+        case Label():
+            _add_label(ax, shape, scale)
+
+
+def _add_rectangle(ax: Axes, rectangle: Rectangle, scale: float) -> None:
+    from matplotlib.patches import FancyBboxPatch
+
+    box = rectangle.box
+    radius = rectangle.radius
+    patch = FancyBboxPatch(
+        (box.x + radius, box.y + radius),
+        box.width - 2 * radius,
+        box.height - 2 * radius,
+        boxstyle=f"round,pad={radius},rounding_size={radius}",
+        facecolor=rectangle.fill,
+        edgecolor=rectangle.edge,
+        linewidth=rectangle.line_width * scale,
+        linestyle=(0, (4, 3)) if rectangle.dashed else "solid",
+        hatch=rectangle.hatch or None,
+        zorder=rectangle.z,
+    )
+    ax.add_artist(patch)  # add_patch would also compute data limits, which is slow
+
+
+def _add_grid(ax: Axes, grid: Grid, scale: float) -> None:
+    from matplotlib.collections import PolyCollection
+
+    size = grid.size
+    squares = [((x, y), (x + size, y), (x + size, y + size), (x, y + size)) for x, y in grid.corners]
+    collection = PolyCollection(
+        squares, facecolors=grid.fill, edgecolors=grid.edge, linewidths=0.4 * scale, zorder=grid.z
+    )
+    ax.add_collection(collection, autolim=False)
+
+
+def _add_line(ax: Axes, line: Line, scale: float) -> None:
+    from matplotlib.lines import Line2D
+
+    xs, ys = zip(*line.points, strict=True)
+    artist = Line2D(
+        xs,
+        ys,
+        color=line.colour,
+        linewidth=line.width * scale,
+        linestyle=line.dash,
+        alpha=line.alpha,
+        zorder=line.z,
+        solid_capstyle="round",
+    )
+    ax.add_artist(artist)
+
+
+def _add_marker(ax: Axes, marker: VoterMarker, scale: float) -> None:
+    from matplotlib.lines import Line2D
+
+    artist = Line2D(
+        [marker.x],
+        [marker.y],
+        marker="x" if marker.crossed else "o",
+        markersize=6.5 * scale,
+        markerfacecolor=style.BACKGROUND_COLOUR,
+        markeredgecolor=marker.colour,
+        markeredgewidth=1.8 * scale,
+        zorder=marker.z,
+    )
+    ax.add_artist(artist)
+
+
+def _add_label(ax: Axes, label: Label, scale: float) -> None:
+    text = ax.text(
+        label.x,
+        label.y,
+        label.text,
+        fontsize=label.points * scale,
+        color=label.colour,
+        weight="bold" if label.bold else "normal",
+        ha=label.align,
+        va="center",
+        zorder=label.z,
+        clip_on=False,
+        parse_math=False,
+    )
+    if label.background:
+        text.set_bbox({"facecolor": label.background, "edgecolor": "none", "pad": 1.5 * scale})

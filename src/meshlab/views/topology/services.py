@@ -1,104 +1,132 @@
-"""What serves in the picture of a topology: the raft groups as rails under their voters, the row of services."""
+"""Draw Raft groups as rails that join their voters, and the lists of services and other components."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 from meshlab.model import RaftGroup, State, Topology
+from meshlab.model.components import LoadBalancer
 from meshlab.views import style
 from meshlab.views.shortlist import most_affected
-from meshlab.views.topology.layout import SiteLayout
-from meshlab.views.topology.sheet import Sheet, short, text_width
+from meshlab.views.topology.canvas import Canvas, measure_state_chip
+from meshlab.views.topology.layout import ROW_HEIGHT, SiteLayout
+from meshlab.views.topology.shapes import Box, Line, Rectangle, VoterMarker
+from meshlab.views.topology.text import estimate_width, truncate, truncate_name
+
+_MAX_LISTED_WORKLOADS = 9
+_MAX_LISTED_COMPONENTS = 12
 
 
-def draw_rails(sheet: Sheet) -> None:
-    """Each raft group as a rail under its voters: a ring at each voter, the quorum in words."""
-    for k, group in enumerate(sheet.topology.raft_groups):
-        boxes = [sheet.layout.cards[v] for v in group.voters if v in sheet.layout.cards]
-        home = _home(sheet, group.name)
-        y = home.rails[group.name] if home else sheet.layout.rails[group.name]
-        if not boxes:
+def draw_rails(canvas: Canvas) -> None:
+    """Draw each Raft group as a rail with a marker at every voter, labelled with its quorum."""
+    layout = canvas.layout
+    for index, group in enumerate(canvas.topology.raft_groups):
+        voters = [voter for voter in group.voters if voter in layout.cards]
+        if not voters:
             continue
+        site = _find_rail_site(canvas, group.name)
+        y = site.rails[group.name] if site else layout.rails[group.name]
         colour = style.BADGE_COLOURS["etcd" if group.engine == "etcd" else "vault"][0]
         lanes = []
-        for voter in group.voters:
-            if voter not in sheet.layout.cards:
-                continue
-            box = sheet.layout.cards[voter]
-            lane = box.x - 0.085 - 0.10 * (k % 2)
-            height = box.y + 0.38 + 0.28 * k % max(0.3, box.height - 0.5)
+        for voter in voters:
+            box = layout.cards[voter]
+            lane = box.x - 0.085 - 0.10 * (index % 2)
+            marker_y = box.y + 0.38 + 0.28 * index % max(0.3, box.height - 0.5)
             lanes.append(lane)
-            gone = sheet.states.get(voter)
-            lost = gone is not None and not gone.serving
-            sheet.line(
-                [(box.x, height), (lane, height), (lane, y)],
-                colour,
-                1.3,
-                z=2.5,
-                dash=":" if lost else "-",
-            )
-            sheet.ring(box.x, height, colour, lost)
-        sheet.line([(min(lanes), y), (max(lanes), y)], colour, 1.8, z=2.5)
-        word = _quorum(sheet, group)
-        beside = [
-            other
-            for other in sheet.topology.raft_groups
-            if _home(sheet, other.name) == _home(sheet, group.name)
-        ]
-        x = (
-            max(sheet.layout.cards[v].x for other in beside for v in other.voters if v in sheet.layout.cards)
-            + 0.04
+            is_lost = not canvas.states.get(voter, State.UP).serving
+            points = ((box.x, marker_y), (lane, marker_y), (lane, y))
+            canvas.add(Line(points, colour, 1.3, ":" if is_lost else "-", z=2.5))
+            canvas.add(VoterMarker(box.x, marker_y, colour, is_lost))
+        # The label starts right of the lanes of every group whose rail is next to this one.
+        label_x = 0.04 + max(
+            layout.cards[voter].x
+            for other in canvas.topology.raft_groups
+            if _find_rail_site(canvas, other.name) is site
+            for voter in other.voters
+            if voter in layout.cards
         )
-        sheet.line([(max(lanes), y), (x - 0.07, y)], colour, 1.8, z=2.5)
-        sheet.text(x, y, word, 7.5, colour=colour, bold=True)
-        state = sheet.states.get(group.name)
-        if state is not None and not sheet.layout.compact:
-            begin = x + text_width(word, 7.5) * 1.08 + 0.1
-            sheet.chip(begin + text_width(str(state), 6.5) + 0.13, y, state)
+        canvas.add(Line(((min(lanes), y), (label_x - 0.07, y)), colour, 1.8, z=2.5))
+        label = _describe_quorum(canvas, group)
+        canvas.add_text(label_x, y, label, 7.5, colour=colour, bold=True)
+        state = canvas.states.get(group.name)
+        if state is not None and not layout.compact:
+            chip_left = label_x + estimate_width(label, 7.5) * 1.08 + 0.1
+            canvas.add_state_chip(chip_left + measure_state_chip(state), y, state)
 
 
-def _quorum(sheet: Sheet, group: RaftGroup) -> str:
-    """What a raft group needs and, where the state of all its voters is known, what it has."""
+def _describe_quorum(canvas: Canvas, group: RaftGroup) -> str:
+    """State the quorum size and, if the state of every voter is known, how many are available."""
     count = len(group.voters)
-    known = [sheet.states[v] for v in group.voters if v in sheet.states]
-    if len(known) < count:
+    known_states = [canvas.states[voter] for voter in group.voters if voter in canvas.states]
+    if len(known_states) < count:
         return f"{group.name}: quorum {group.quorum} of {count}"
-    return f"{group.name}: {sum(s.serving for s in known)} of {count}, needs {group.quorum}"
+    return f"{group.name}: {sum(state.serving for state in known_states)} of {count}, needs {group.quorum}"
 
 
-def _home(sheet: Sheet, group: str) -> SiteLayout | None:
-    """The site that a raft group's rail is in; None where its voters are in several."""
-    return next((site for site in sheet.layout.sites if group in site.rails), None)
+def _find_rail_site(canvas: Canvas, group: str) -> SiteLayout | None:
+    """Return the site that contains a Raft group's rail, or None if its voters span sites."""
+    return next((site for site in canvas.layout.sites if group in site.rails), None)
 
 
-def shown_services(topology: Topology, states: Mapping[str, State]) -> list[str]:
-    """Return the services of known state to list, with only the worst of many workloads."""
+def select_services(topology: Topology, states: Mapping[str, State]) -> tuple[list[str], str]:
+    """Return the services to list, with only the worst of many workloads, and a note that counts the others."""
     severity = {name: states[name].severity for name in topology.service_names if name in states}
-    return most_affected(topology, severity, 9)
+    listed = most_affected(topology, severity, _MAX_LISTED_WORKLOADS)
+    omitted = [states[name] for name in severity if name not in listed]
+    down_count = sum(not state.serving for state in omitted)
+    return listed, f"{len(omitted)} more ({down_count} down)" if omitted else ""
 
 
-def draw_services(sheet: Sheet) -> None:
-    """Draw the state of each of `shown_services`, and count the others."""
-    known = shown_services(sheet.topology, sheet.states)
-    rest = [
-        sheet.states[name]
-        for name in sheet.topology.service_names
-        if name in sheet.states and name not in known
+def draw_services(canvas: Canvas, names: Sequence[str], omitted_note: str) -> None:
+    """List services with their states below the sites."""
+    column_width = canvas.layout.sizes.list_column_width
+    if names and not canvas.layout.compact:
+        canvas.add_text(0.24, canvas.layout.services_y + 0.16, "Services", 8, bold=True)
+    for index, name in enumerate(names):
+        x, y = _locate_list_entry(canvas, canvas.layout.services_y, index)
+        state = canvas.states[name]
+        chip_width = measure_state_chip(state) + 0.09
+        label = truncate(
+            name, max(column_width - chip_width - 0.1, estimate_width("kubernetes-api ", 7.5)), 7.5
+        )
+        canvas.add_text(x, y, label, 7.5)
+        right = x + estimate_width(label, 7.5) * 1.05 + chip_width
+        canvas.add_state_chip(right, y, state)
+        canvas.add_target(name, Box(x - 0.03, y - 0.12, right - x + 0.06, 0.24))
+    x, y = _locate_list_entry(canvas, canvas.layout.services_y, len(names))
+    canvas.add_text(x, y, omitted_note, 7.5, colour=style.MUTED_COLOUR)
+
+
+def select_other_components(
+    topology: Topology, states: Mapping[str, State], already_drawn: Collection[str], *, include_healthy: bool
+) -> list[str]:
+    """Return the links, hosts and load balancers that have no shape of their own. Unhealthy ones always count."""
+    components = (*topology.links, *topology.get_components(LoadBalancer), *topology.hosts)
+    names = [component.name for component in components if component.name not in already_drawn]
+    healthy_limit = _MAX_LISTED_COMPONENTS if include_healthy else 0
+    return [
+        name
+        for index, name in enumerate(names)
+        if index < healthy_limit or states.get(name, State.UP) is not State.UP
     ]
-    y = sheet.layout.services + 0.16
-    sizes = sheet.layout.sizes
-    if known and not sheet.layout.compact:
-        sheet.text(0.24, y, "Services", 8, bold=True)
-    for i in range(len(known) + bool(rest)):
-        row, column = divmod(i, sheet.layout.services_per_row)
-        x = sizes.service_indent + column * sizes.service_width
-        line = y + row * 0.27
-        if i == len(known):
-            text = f"{len(rest)} more ({sum(not state.serving for state in rest)} down)"
-            sheet.text(x, line, text, 7.5, colour=style.MUTED_COLOUR)
-            break
-        state = sheet.states[known[i]]
-        chip = 0.22 + text_width(str(state), 6.5)
-        name = short(known[i], max(sizes.service_width - chip - 0.1, text_width("kubernetes-api ", 7.5)), 7.5)
-        sheet.text(x, line, name, 7.5)
-        sheet.chip(x + text_width(name, 7.5) * 1.05 + chip, line, state)
+
+
+def draw_other_components(canvas: Canvas, names: Sequence[str]) -> None:
+    """List components as small boxes below the services."""
+    width = canvas.layout.sizes.list_column_width - 0.06
+    for index, name in enumerate(names):
+        x, y = _locate_list_entry(canvas, canvas.layout.components_y, index)
+        box = Box(x, y - 0.115, width, 0.23)
+        state = canvas.states.get(name, State.UP)
+        is_healthy = state is State.UP
+        edge = style.MUTED_COLOUR if is_healthy else style.get_state_style(state).colour
+        canvas.add(Rectangle(box, style.BACKGROUND_COLOUR, edge, 0.6 if is_healthy else 1.8, 0.05))
+        chip_left = canvas.add_state_chip(box.right - 0.04, y, None if is_healthy else state)
+        canvas.add_text(x + 0.07, y, truncate_name(name, chip_left - x - 0.09, 7), 7)
+        canvas.add_target(name, box)
+
+
+def _locate_list_entry(canvas: Canvas, top: float, index: int) -> tuple[float, float]:
+    sizes = canvas.layout.sizes
+    row, column = divmod(index, canvas.layout.list_columns)
+    return sizes.list_indent + column * sizes.list_column_width, top + 0.16 + row * ROW_HEIGHT

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from meshlab.model import State, Topology
+from meshlab.model.sanitize import join_truncated
 from meshlab.provision.guard.plan_evaluation import find_uncreated_components
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.effects import resolve_components, resolve_effects
@@ -35,6 +36,8 @@ def compute_expected_states(
 
 
 def describe_expected_states(states: Mapping[str, State]) -> str:
-    """Return alt text for the diagram of `states`."""
+    """Return the text alternative of the diagram of `states`."""
     unavailable = [f"{name} is {state}" for name, state in sorted(states.items()) if state is not State.UP]
-    return f"Expected state after the completed steps: {', '.join(unavailable) or 'everything is up'}"
+    return (
+        f"Expected state after the completed steps: {join_truncated(unavailable, 20) or 'everything is up'}"
+    )

@@ -7,6 +7,8 @@ from collections.abc import Callable, Sequence
 from functools import wraps
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from meshlab.reporting.html import render_message
+
 if TYPE_CHECKING:
     import ipywidgets as widgets
 
@@ -87,6 +89,28 @@ def synchronized(method: Method) -> Method:
             return method(self, *args, **kwargs)
 
     return cast("Method", wrapper)
+
+
+def build_split(controls: Sequence[widgets.Widget], diagram: widgets.Widget) -> widgets.Box:
+    """Put a column of controls beside the diagram, or above it when the page is narrow."""
+    import ipywidgets
+
+    column = ipywidgets.VBox(controls).add_class("meshlab-controls")
+    return ipywidgets.Box([column, diagram]).add_class("meshlab-split")
+
+
+def render_side_by_side(left: str, right: str) -> str:
+    """Return the static counterpart of `build_split` for two pieces of trusted HTML."""
+    return (
+        '<div style="display:flex;flex-wrap:wrap;gap:10px;align-items:flex-start">'
+        f'<div style="flex:0 1 440px">{left}</div><div>{right}</div></div>'
+    )
+
+
+def render_collapsed(summary: str, lines: Sequence[str]) -> str:
+    """Return lines of plain text that expand from a one-line summary, or nothing if there are none."""
+    body = "".join(f"<div>{render_message(line)}</div>" for line in lines)
+    return f"<details><summary>{render_message(summary)}</summary>{body}</details>" if lines else ""
 
 
 def set_if_changed(widget: Any, value: str) -> None:

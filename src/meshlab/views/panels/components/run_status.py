@@ -8,11 +8,13 @@ from html import escape
 from meshlab.provision.notices import describe_remaining_resources
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import format_seconds
+from meshlab.provision.run.billing import Billing
 from meshlab.provision.run.progress import format_step_status, prefix_title
 from meshlab.provision.run.status import RunStatus
 from meshlab.provision.run.stops import find_critical_sequences, irreversible_steps, next_steps
 from meshlab.provision.run.timelines import estimate_remaining_s
 from meshlab.provision.state.records import Record, RecordKind
+from meshlab.views.panels.components.panel import render_collapsed
 from meshlab.views.panels.components.steps import format_step_state
 
 MAX_LOG_LINES = 300
@@ -55,12 +57,7 @@ def describe_status(status: RunStatus) -> list[str]:
         suffix = f" (and {len(titles) - 1} more)" if len(titles) > 1 else ""
         return [headline, f"Now: {titles[0]}{suffix}"] if titles else [headline]
     if status.state in FAILURE_HEADLINES:
-        return [
-            headline,
-            status.text,
-            "Next step or Run all retries from here.",
-            *status.format_billing_notes(),
-        ]
+        return [headline, status.text, "Next step or Run all retries from here."]
     if not status.open:
         return (
             [headline, *describe_remaining_resources(status.plan)] if status.state == "done" else [headline]
@@ -69,8 +66,25 @@ def describe_status(status: RunStatus) -> list[str]:
         headline,
         *describe_next_step(status.plan, status.completed_steps),
         *(f"Warning: {text}" for text in status.warnings),
-        *status.format_billing_notes(),
     ]
+
+
+def get_idle_billing(status: RunStatus | None) -> Billing | None:
+    """Return what is billed while an unfinished run is stopped; None at other times."""
+    if status is None or status.state in ("running", "pausing"):
+        return None
+    return status.billing if status.open or status.state in FAILURE_HEADLINES else None
+
+
+def render_billing(billing: Billing) -> str:
+    """Render the monthly rate as one line, which expands to the resources and how to stop the charges."""
+    if not billing.charges:
+        return f"<div>{escape(billing.lines()[0])}</div>"
+    subject = "Real AWS would bill" if billing.emulated else "AWS is billing"
+    qualifier = "at least" if any(charge.unpriced for charge in billing.charges) else "about"
+    return render_collapsed(
+        f"{subject} {qualifier} {billing.usd_per_month:,.0f} USD per month", billing.lines()
+    )
 
 
 def describe_next_step(plan: Plan, completed_steps: Collection[str]) -> list[str]:

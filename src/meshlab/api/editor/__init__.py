@@ -1,0 +1,1 @@
+"""The design editor that `Cluster.widget` returns. Start with `panel`."""

@@ -1,0 +1,105 @@
+"""The editor's form for changing, copying or removing one component or pool."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+
+import ipywidgets as widgets
+
+from meshlab.api.editor.fields import Field, list_editable_components, list_fields
+from meshlab.model import Component, Machine, Topology
+from meshlab.views.topology.pools import group_machines
+
+_LABEL_STYLE = {"description_width": "120px"}
+
+
+class ComponentForm:
+    """A component picker, the fields of the chosen component, and Apply, Add a copy and Remove.
+
+    Each callback receives the chosen names: one component, or the machines of a pool. `on_apply` also receives the
+    values that the user has changed, by field key.
+    """
+
+    def __init__(
+        self,
+        on_apply: Callable[[Sequence[str], Mapping[str, str]], None],
+        on_copy: Callable[[Sequence[str]], None],
+        on_remove: Callable[[Sequence[str]], None],
+    ) -> None:
+        self._topology: Topology | None = None
+        self._choices: dict[str, Sequence[Component]] = {}
+        self._fields: list[Field] = []
+        self._text_boxes: list[widgets.Text] = []  # reused for each component
+        self.picker = widgets.Dropdown(description="Edit", style=_LABEL_STYLE, layout={"width": "auto"})
+        self.picker.observe(lambda _: self._show_fields(), names="value")
+        self._field_box = widgets.VBox()
+        self.apply_button = self._create_button("Apply", lambda names: on_apply(names, self._read_changes()))
+        self.copy_button = self._create_button("Add a copy", on_copy)
+        self.remove_button = self._create_button("Remove", on_remove)
+        buttons = widgets.HBox([self.apply_button, self.copy_button, self.remove_button])
+        self.widget = widgets.VBox([self.picker, self._field_box, buttons.add_class("meshlab-buttons")])
+
+    def _create_button(self, label: str, action: Callable[[Sequence[str]], None]) -> widgets.Button:
+        button = widgets.Button(description=label)
+        button.on_click(partial(self._on_click, action))
+        return button
+
+    def _on_click(self, action: Callable[[Sequence[str]], None], _button: widgets.Button) -> None:
+        if components := self._choices.get(self.picker.value):
+            action([component.name for component in components])
+
+    @property
+    def inputs(self) -> dict[str, widgets.Text]:
+        """The text box of each displayed field, by key."""
+        return {field.key: box for field, box in zip(self._fields, self._text_boxes, strict=False)}
+
+    def _read_changes(self) -> dict[str, str]:
+        inputs = self.inputs
+        return {
+            field.key: inputs[field.key].value
+            for field in self._fields
+            if inputs[field.key].value != field.value
+        }
+
+    def set_topology(self, topology: Topology) -> None:
+        """Offer the components of a design, keeping the choice if it still exists."""
+        self._topology = topology
+        pools = [card for card in group_machines(topology) if card.is_pool]
+        components = list_editable_components(topology)
+        self._choices = {pool.name: pool.machines for pool in pools}
+        self._choices |= {component.name: (component,) for component in components}
+        options = [
+            (f"{pool.title} in {pool.machines[0].place} ({pool.hardware})", pool.name) for pool in pools
+        ]
+        options += [(f"{component.name} ({component.kind})", component.name) for component in components]
+        preferred = [pool.name for pool in pools] + [worker.name for worker in topology.workers]
+        default = next(iter(preferred or self._choices), None)
+        chosen = self.picker.value if self.picker.value in self._choices else default
+        if tuple(options) != tuple(self.picker.options):
+            self.picker.options = options
+        self.picker.value = chosen
+        self._show_fields()
+
+    def choose(self, name: str) -> None:
+        """Show the fields of a component or pool, if it can be edited."""
+        if name in self._choices:
+            self.picker.value = name
+
+    def _show_fields(self) -> None:
+        components = self._choices.get(self.picker.value)
+        if self._topology is None or not components:
+            return
+        self._fields = list_fields(self._topology, components)
+        while len(self._text_boxes) < len(self._fields):
+            self._text_boxes.append(widgets.Text(style=_LABEL_STYLE, layout={"width": "auto"}))
+        is_pool = len(components) > 1
+        for field, box in zip(self._fields, self._text_boxes, strict=False):
+            box.description = field.label
+            box.placeholder = "differs or not set" if is_pool else "not set"
+            box.value = field.value
+        self._field_box.children = self._text_boxes[: len(self._fields)]
+        self.apply_button.disabled = not self._fields
+        self.copy_button.disabled = not isinstance(components[0], Machine)
+        self.copy_button.description = "Add one" if is_pool else "Add a copy"
+        self.remove_button.description = "Remove one" if is_pool else "Remove"

@@ -1,0 +1,396 @@
+"""The design editor: the failure panel and the what-if panel, with a form, a comparison, Undo and Save."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from html import escape
+from pathlib import Path
+from typing import Generic
+
+import ipywidgets as widgets
+
+from meshlab.api.comparison import DesignComparison, EvaluatedDesign
+from meshlab.api.design import Design
+from meshlab.api.editor.fields import DesignT, apply_fields, choose_copy_name
+from meshlab.api.editor.form import ComponentForm
+from meshlab.api.result import MAX_REPR_LENGTH, shorten
+from meshlab.model import InputError, MeshlabError, State
+from meshlab.model.data_files import data_file
+from meshlab.model.inputs import Inputs
+from meshlab.model.sanitize import join_truncated
+from meshlab.planning.whatif import Change, WhatIfEvaluator, WhatIfResult, apply_change
+from meshlab.reporting.html import render_message
+from meshlab.views.links import render_link
+from meshlab.views.panels.components.background import LatestRequestWorker
+from meshlab.views.panels.components.panel import STALE_CSS_CLASS, render_collapsed, synchronized
+from meshlab.views.panels.failures import FailurePanel
+from meshlab.views.panels.whatif import NO_CHANGES, WhatIfPanel, format_change
+from meshlab.views.state_badges import render_status
+from meshlab.views.whatif_tables import render_result
+
+_SIZE_KEYS = {"cores", "memory", "instance-type"}
+
+
+@dataclass(frozen=True)
+class _Revision(Generic[DesignT]):
+    """One state of the design: the edited cluster and its edits, then the worker and delay sliders on top of it."""
+
+    design: DesignT
+    edits: tuple[str, ...] = ()
+    sliders: Change = Change()
+
+
+@dataclass(frozen=True)
+class _Request:
+    """The inputs of the slow results."""
+
+    evaluator: WhatIfEvaluator
+    change: Change
+    horizon: float
+
+
+class DesignEditor(WhatIfPanel, Generic[DesignT]):
+    """Fail components by clicking, edit the design, compare it with the original, and save it.
+
+    The diagram and the service states update at once. The comparison and the what-if results follow in the
+    background. Nothing live is changed.
+
+    Parameters
+    ----------
+    cluster
+        The design to start from. It is not modified.
+    folder
+        Where `export` writes the capacity plan.
+    file
+        Where Save writes the spec; by default ``NAME-edited.yaml`` beside the original spec.
+    down, stopped
+        The failures to start with, as for `FailurePanel`.
+    show_sliders
+        Whether the what-if section starts expanded.
+
+    Attributes
+    ----------
+    original
+        The cluster before any edit.
+    failures
+        The `FailurePanel` with the diagram and the service states of the edited design.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> editor = DesignEditor(meshlab.reference())
+    >>> editor.edit(editor.cluster.add_machine("worker-4", like="worker-3"), "added worker-4")
+    >>> len(editor.cluster.workers)
+    4
+    >>> editor.undo()
+    >>> editor.cluster == editor.original
+    True
+    """
+
+    name = "meshlab-editor-panel"
+
+    def __init__(
+        self,
+        cluster: DesignT,
+        folder: Path | str = ".",
+        *,
+        file: Path | str | None = None,
+        down: Iterable[str] = (),
+        stopped: Mapping[str, Sequence[str]] | None = None,
+        show_sliders: bool = False,
+        seed: int = 0,
+    ) -> None:
+        super().__init__(cluster.topology, folder, design=Path(cluster.origin).name, seed=seed)
+        self.original = cluster
+        self.file = Path(file) if file else _propose_file(cluster)
+        self.failures = FailurePanel(cluster.topology, down, stopped=stopped)
+        self._show_sliders = show_sliders
+        self._history = [_Revision(cluster)]
+        self._cluster = cluster
+        self._replaceable_files: set[Path] = set()  # written by this editor, or confirmed by the user
+        self._worker: LatestRequestWorker[_Request, tuple[str, str]] = LatestRequestWorker(
+            self._render_results, self._display_results, self._lock, self._display_error
+        )
+
+    @property
+    def cluster(self) -> DesignT:
+        """The edited cluster, including the workers and inter-site delay that the sliders add."""
+        return self._cluster
+
+    @synchronized
+    def edit(self, cluster: DesignT, description: str = "edited in Python") -> None:
+        """Make `cluster` the edited design, as one step that Undo reverts.
+
+        Raises
+        ------
+        InputError
+            `cluster` is not a cluster.
+        """
+        _check_cluster(cluster)
+        self._history.append(_Revision(cluster, (*self._list_edits(), description)))
+        self._load_revision()
+
+    @synchronized
+    def undo(self) -> None:
+        """Revert the last change to the design, if there is one."""
+        if len(self._history) > 1:
+            self._history.pop()
+            self._load_revision()
+
+    def save(self, file: Path | str | None = None) -> Path:
+        """Write the edited spec to `file`, or to the editor's file, and return its path. See `Cluster.save`."""
+        path = self.cluster.save(self.file if file is None else file)
+        self._replaceable_files.add(path.resolve())
+        return path
+
+    def compare(self) -> DesignComparison:
+        """Return the original and the edited design side by side, at the sliders' growth, load and horizon."""
+        request = self._make_request()
+        return self._compare(request, request.evaluator(request.change, request.horizon))
+
+    def verdicts(self) -> list[tuple[str, State, str]]:
+        """Return (service, state, quorum margin or pod counts) for the edited design with the clicked failures."""
+        return self.failures.verdicts()
+
+    def regions(self) -> dict[str, str]:
+        return self.failures.regions()
+
+    def settle(self) -> bool:
+        """Wait until the comparison and the what-if results are displayed; return False on a timeout."""
+        return self._worker.wait_until_idle(600.0)
+
+    def _list_edits(self) -> tuple[str, ...]:
+        revision = self._history[-1]
+        return (
+            revision.edits
+            if revision.sliders == Change()
+            else (*revision.edits, format_change(revision.sliders))
+        )
+
+    def describe_changes(self) -> str:
+        """Describe the edits and the sliders' settings."""
+        settings = [] if self.change == Change() else [format_change(self.change)]
+        return ", ".join([*self._history[-1].edits, *settings]) or NO_CHANGES
+
+    def _set_change(self, change: Change) -> None:
+        """Record a move of the worker or delay slider. Consecutive moves are one step for Undo."""
+        self.change = change
+        if change.design == self._history[-1].sliders:
+            return
+        if self._history[-1].sliders != Change():
+            self._history.pop()
+        if change.design != Change():
+            self._history.append(replace(self._history[-1], sliders=change.design))
+        self._apply_revision()
+
+    def _load_revision(self) -> None:
+        revision = self._history[-1]
+        self.change = replace(
+            self.change, distance=revision.sliders.distance, workers=revision.sliders.workers
+        )
+        if revision.design.topology is not self.topology:
+            self.topology = revision.design.topology
+            is_original = revision.design is self.original
+            self.quick = (
+                self._baseline if is_original else WhatIfEvaluator(self.topology, seed=self.quick.seed)
+            )
+        self._apply_revision()
+        self._refresh()
+
+    def _apply_revision(self) -> None:
+        revision = self._history[-1]
+        self._cluster = revision.design
+        if revision.sliders != Change():
+            self._cluster = revision.design._with_topology(apply_change(self.topology, revision.sliders))
+        self.failures.set_topology(self._cluster.topology)
+        if self._container is not None:
+            self._form.set_topology(self._cluster.topology)
+            self._undo_button.disabled = len(self._history) == 1
+            self._show_message("")
+
+    @synchronized
+    def _make_request(self) -> _Request:
+        return _Request(self.quick, self.change, self.horizon)
+
+    def _compare(self, request: _Request, answer: WhatIfResult) -> DesignComparison:
+        original = self._baseline(Change(request.change.growth, request.change.load), request.horizon)
+        return DesignComparison(
+            [
+                EvaluatedDesign("original", self._baseline.topology, original),
+                EvaluatedDesign("edited", request.evaluator.design(request.change.design), answer),
+            ]
+        )
+
+    def _show_results(self) -> None:
+        self._comparison.add_class(STALE_CSS_CLASS)
+        self._results.add_class(STALE_CSS_CLASS)
+        self._worker.submit(self._make_request())
+
+    def _render_results(self, request: _Request) -> tuple[str, str]:
+        answer = request.evaluator(request.change, request.horizon)
+        comparison = self._compare(request, answer)
+        notes = render_collapsed(f"Notes on the comparison ({len(comparison.notes)})", comparison.notes)
+        return comparison.render_columns() + notes, render_result(answer, self.base)
+
+    def _display_results(self, results: tuple[str, str]) -> None:
+        self._comparison.value, self._results.value = results
+        self._comparison.remove_class(STALE_CSS_CLASS)
+        self._results.remove_class(STALE_CSS_CLASS)
+
+    def _display_error(self, error: Exception) -> None:
+        message = render_message(f"✖ The designs could not be compared: {error}")
+        self._display_results((render_status(message, is_error=True), ""))
+
+    def html(self) -> str:
+        """Return the static HTML shown in a saved notebook: the diagram and, after an edit, the comparison."""
+        if len(self._history) == 1:
+            return self.failures.html()
+        changes = f"<p>Changes: {escape(self.describe_changes())}</p>"
+        return changes + self.compare().render_columns() + self.failures.html()
+
+    def _build(self) -> Sequence[widgets.Widget]:
+        sliders, results = super()._build()
+        self._comparison = widgets.HTML("<p>Comparing the designs …</p>").add_class("meshlab-comparison-box")
+        self._message = widgets.HTML()
+        self._form = ComponentForm(self._apply_fields, self._copy_machine, self._remove_component)
+        self._form.set_topology(self.cluster.topology)
+        view = self.failures.build_view(
+            self._build_file_controls(),
+            self._comparison,
+            self._form.widget,
+            self._message,
+            inspect_label="edit",
+        )
+        diagram = self.failures.diagram
+        assert diagram is not None
+        diagram.observe(lambda change: self._on_selection(change["new"]), names="selected")
+        self._form.picker.observe(
+            lambda change: setattr(diagram, "selected", change["new"] or ""), names="value"
+        )
+        what_if = widgets.VBox([sliders, results], layout={"display": "none"})
+        what_if_toggle = widgets.ToggleButton(
+            description="What if growth or load changes?",
+            tooltip="show or hide the sliders, the detailed results and the export of the capacity plan",
+            layout={"width": "max-content"},
+        )
+        what_if_toggle.observe(
+            lambda change: setattr(what_if.layout, "display", "flex" if change["new"] else "none"),
+            names="value",
+        )
+        what_if_toggle.value = self._show_sliders
+        return [view, what_if_toggle, what_if]
+
+    def _build_file_controls(self) -> widgets.HBox:
+        self._undo_button = widgets.Button(
+            description="Undo", disabled=len(self._history) == 1, layout={"width": "70px", "flex": "none"}
+        )
+        self._undo_button.on_click(lambda _: self._undo_and_report())
+        self._file_input = widgets.Text(
+            str(self.file),
+            description="file",
+            style={"description_width": "30px"},
+            layout={"width": "auto", "flex": "1 1 auto"},
+        )
+        self._save_button = widgets.Button(description="Save", layout={"width": "70px", "flex": "none"})
+        self._save_button.on_click(lambda _: self._run_action(self._save_to_typed_file))
+        return widgets.HBox([self._undo_button, self._file_input, self._save_button])
+
+    @synchronized
+    def _on_selection(self, name: str) -> None:
+        self._form.choose(name)
+
+    @synchronized
+    def _run_action(self, action: Callable[[], str]) -> None:
+        """Run the action of a button, and show the HTML that it returns or its error."""
+        self._show_message("▶ Working …")
+        try:
+            self._show_message(action())
+        except MeshlabError as error:
+            self._show_message("<br>".join(map(render_message, f"✖ {error}".splitlines())), is_error=True)
+
+    def _show_message(self, markup: str, *, is_error: bool = False) -> None:
+        self._message.value = render_status(markup, is_error=is_error)
+
+    def _edit_and_report(self, cluster: DesignT, description: str, advice: str = "") -> str:
+        self.edit(cluster, description)
+        return render_message(f"● {description[0].upper()}{description[1:]}. {advice}")
+
+    def _apply_fields(self, names: Sequence[str], values: Mapping[str, str]) -> None:
+        def apply() -> str:
+            if not values:
+                return "Change a value, then press Apply."
+            subject = names[0] if len(names) == 1 else f"{len(names):,} workers"
+            changes = ", ".join(f"{key} {value.strip() or 'reset'}" for key, value in values.items())
+            has_own_price = getattr(self.cluster[names[0]], "monthly_cost", None) is not None
+            keeps_price = has_own_price and _SIZE_KEYS & values.keys() and "monthly-cost" not in values
+            advice = "The stated monthly price has not changed with the size." if keeps_price else ""
+            return self._edit_and_report(
+                apply_fields(self.cluster, names, values), f"changed {subject}: {changes}", advice
+            )
+
+        self._run_action(apply)
+
+    def _copy_machine(self, names: Sequence[str]) -> None:
+        def add_copy() -> str:
+            name = choose_copy_name(self.cluster, names[-1])
+            message = self._edit_and_report(self.cluster.add_machine(name, like=names[-1]), f"added {name}")
+            if len(names) == 1:
+                self._form.choose(name)
+            return message
+
+        self._run_action(add_copy)
+
+    def _remove_component(self, names: Sequence[str]) -> None:
+        self._run_action(
+            lambda: self._edit_and_report(self.cluster.remove(names[-1]), f"removed {names[-1]}")
+        )
+
+    def _undo_and_report(self) -> None:
+        def undo() -> str:
+            last_edits = self._list_edits()[-1:]
+            self.undo()
+            return render_message(f"● Undone: {last_edits[0]}.") if last_edits else ""
+
+        self._run_action(undo)
+
+    def _save_to_typed_file(self) -> str:
+        text = self._file_input.value.strip()
+        if not text:
+            raise InputError.single("Save", "the file name is empty", "type one, such as cluster.yaml")
+        try:
+            path = Path(text).expanduser()
+            needs_confirmation = path.is_file() and path.resolve() not in self._replaceable_files
+        except (OSError, RuntimeError, ValueError) as error:
+            raise InputError.single("Save", f"the file name cannot be used: {error}") from None
+        if needs_confirmation:
+            self._replaceable_files.add(path.resolve())
+            return escape(f"▲ {path} exists. Press Save again to replace it; its comments will be lost.")
+        self.file = self.save(path)
+        note = (
+            ""
+            if self.cluster.inputs == Inputs()
+            else " Tables and usage from with_inputs() are not part of it."
+        )
+        return f"● Saved {render_link(self.file)}.{note}"
+
+    def __repr__(self) -> str:
+        changes = join_truncated(self._list_edits()) or "no edits"
+        return shorten(
+            f"DesignEditor of {self.cluster.name} ({changes}). {self.failures.describe()}", MAX_REPR_LENGTH
+        )
+
+
+def _check_cluster(cluster: object) -> None:
+    if not isinstance(cluster, Design):
+        hint = "pass an edited copy, such as editor.cluster.update(...)"
+        raise InputError.single("edit()", f"expected a cluster, not {type(cluster).__name__}", hint)
+
+
+def _propose_file(cluster: Design) -> Path:
+    """Return a file beside the cluster's own spec, or else in the working directory."""
+    origin = Path(cluster.origin)
+    is_own_spec = origin.suffix in (".yaml", ".yml") and origin.is_file()
+    if is_own_spec and origin.parent != data_file("reference.yaml").parent:
+        return origin.with_name(f"{origin.stem}-edited.yaml")
+    return Path(f"{cluster.name}-edited.yaml")

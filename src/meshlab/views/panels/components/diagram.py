@@ -1,0 +1,162 @@
+"""The interactive topology diagram that all panels share. Python lays it out; `diagram.js` displays it."""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections.abc import Callable, Collection, Mapping
+from pathlib import Path
+from typing import Any
+
+import anywidget
+import traitlets
+
+from meshlab.model import State, Timeline, Topology
+from meshlab.model.sanitize import join_truncated, sanitize_text
+from meshlab.model.units import humanize_duration
+from meshlab.views.state_badges import STATE_SYMBOLS
+from meshlab.views.topology.details import describe_components
+from meshlab.views.topology.drawing import TopologyDrawer
+from meshlab.views.topology.svg import encode_drawing
+
+_ASSET_DIR = Path(__file__).parent
+_MAX_DESCRIBED_COMPONENTS = 12
+
+
+class Diagram(anywidget.AnyWidget):
+    """A diagram with hover details, zoom, search and keyboard navigation. It makes no network requests.
+
+    Parameters
+    ----------
+    on_toggle
+        Called with the name of a component that the user clicks in order to fail or restore it. Without it, a click
+        only inspects. With it, services are not listed, because the panel has a table of them.
+    inspect_label
+        The verb for selecting a component.
+
+    Attributes
+    ----------
+    selected
+        The component or pool that the user inspects; empty if there is none.
+    scene
+        What the browser displays: the drawing, its description, and the states.
+    """
+
+    _esm = (_ASSET_DIR / "diagram.js").read_text(encoding="utf-8")
+    _css = (_ASSET_DIR / "diagram.css").read_text(encoding="utf-8")
+    scene = traitlets.Dict().tag(sync=True)
+    details = traitlets.Dict().tag(sync=True)
+    failable: traitlets.List[str] = traitlets.List().tag(sync=True)
+    selected = traitlets.Unicode("").tag(sync=True)
+    inspect_label = traitlets.Unicode("inspect").tag(sync=True)
+
+    def __init__(
+        self,
+        topology: Topology,
+        *,
+        on_toggle: Callable[[str], None] | None = None,
+        inspect_label: str = "inspect",
+    ) -> None:
+        super().__init__(inspect_label=inspect_label)
+        self._on_toggle = on_toggle
+        self.set_topology(topology)
+        self.on_msg(self._on_browser_message)
+        self.add_class("meshlab-diagram")
+
+    def set_topology(self, topology: Topology) -> None:
+        """Change the design. Call `show` afterwards to draw it."""
+        can_fail = self._on_toggle is not None
+        self.drawer = TopologyDrawer(
+            topology, compact=True, list_services=not can_fail, list_healthy_components=can_fail
+        )
+        details = describe_components(self.drawer)
+        with self.hold_sync():
+            self.details = {name: list(map(sanitize_text, lines)) for name, lines in details.items()}
+            self.failable = [name for name in details if name in topology] if can_fail else []
+
+    def show(
+        self,
+        states: Mapping[str, State],
+        description: str,
+        *,
+        failed: Collection[str] = (),
+        causes: Mapping[str, str] | None = None,
+    ) -> None:
+        """Draw the given states.
+
+        `description` is the text alternative. `failed` names the components that the user has failed, and `causes`
+        explains states on hover.
+        """
+        self.scene = encode_drawing(self.drawer.draw(states)) | {
+            "description": description,
+            "states": {name: f"{STATE_SYMBOLS[state]} {state}" for name, state in states.items()},
+            "failed": sorted(failed),
+            "causes": {name: sanitize_text(cause) for name, cause in (causes or {}).items() if cause},
+        }
+
+    def _on_browser_message(self, _widget: object, message: Any, _buffers: object) -> None:
+        # The component may have been removed from the design since the browser sent this.
+        if self._on_toggle is not None and message.get("toggle") in self.failable:
+            self._on_toggle(message["toggle"])
+
+
+class TimelineDiagram(Diagram):
+    """The diagram with a slider that moves through a simulation or incident.
+
+    Attributes
+    ----------
+    time
+        The displayed moment, in seconds from the start of the timeline.
+    changes
+        The times at which a state changes. Buttons step through them.
+    """
+
+    time = traitlets.Float(0.0).tag(sync=True)
+    time_label = traitlets.Unicode("").tag(sync=True)
+    horizon = traitlets.Float(0.0).tag(sync=True)
+    changes: traitlets.List[float] = traitlets.List().tag(sync=True)
+
+    def __init__(self, topology: Topology, timeline: Timeline, time: float = 0.0) -> None:
+        super().__init__(topology)
+        self._draw_lock = threading.Lock()
+        self.set_timeline(timeline, time)
+        self.observe(lambda _: self._show_current_time(), names="time")
+
+    def set_timeline(self, timeline: Timeline, time: float = 0.0) -> None:
+        """Show another timeline of the same topology."""
+        self._timeline = timeline
+        intervals = [
+            interval for interval in timeline.intervals if interval.component in self.drawer.topology
+        ]
+        with self.hold_sync():
+            self.horizon = timeline.horizon
+            self.changes = sorted({0.0, *(interval.start for interval in intervals if interval.start > 0)})
+            self.time = time
+            self._show_current_time()
+
+    def _show_current_time(self) -> None:
+        with self._draw_lock:
+            # Intervals exclude their end, so the end of the slider shows the last instant before it.
+            time = min(self.time, math.nextafter(self._timeline.horizon, 0))
+            current = [
+                interval
+                for interval in self._timeline.intervals
+                if interval.start <= time < interval.end and interval.component in self.drawer.topology
+            ]
+            states = {interval.component: interval.state for interval in current}
+            self.time_label = humanize_duration(self.time)
+            self.show(
+                states,
+                f"At {self.time_label}: {describe_states(states)}",
+                causes={interval.component: interval.cause for interval in current},
+            )
+
+
+def describe_states(states: Mapping[str, State]) -> str:
+    """List the unhealthy components. Components without a state are not claimed to be healthy."""
+    unhealthy = [
+        f"{name} {STATE_SYMBOLS[state]} {state}" for name, state in states.items() if state is not State.UP
+    ]
+    if unhealthy:
+        return join_truncated(unhealthy, _MAX_DESCRIBED_COMPONENTS)
+    return "all components with a known state are up" if states else "no state is known"

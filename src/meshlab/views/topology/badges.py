@@ -1,0 +1,123 @@
+"""The badges on a card: what runs on its machines, and which members of a pool are unhealthy."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from meshlab.model import Machine, State, Topology
+from meshlab.model.components import LoadBalancer
+from meshlab.model.profiles import PROFILES
+from meshlab.views import style
+from meshlab.views.topology.pools import Card
+from meshlab.views.topology.text import estimate_width, truncate, truncate_name
+
+if TYPE_CHECKING:
+    from meshlab.model.scheduling import Placement
+
+BADGE_POINTS = 7.0
+BADGE_GAP = 0.06
+MAX_NAMED_MEMBERS = 5
+"""How many unhealthy members of a pool are named. The others are counted by state."""
+_MAX_NAMED_WORKLOADS = 3
+_PLAIN_FILL = "#e3e8ee"
+
+
+@dataclass(frozen=True)
+class Badge:
+    """A small coloured label. Clicking it acts on the component `target`, if there is one."""
+
+    text: str
+    fill: str
+    text_colour: str
+    outlined: bool = False
+    target: str = ""
+
+    @property
+    def width(self) -> float:
+        return estimate_width(self.text, BADGE_POINTS) + 0.14
+
+
+def arrange_badges(
+    topology: Topology,
+    card: Card,
+    states: Mapping[str, State],
+    card_width: float,
+    placement: Placement | None,
+) -> list[list[Badge]]:
+    """Return a card's badges in rows that fit its width."""
+    text_width = card_width - 0.4
+    badges = _list_unhealthy_members(card, states, text_width) if card.is_pool else []
+    if not card.is_mixed:
+        badges += _list_services(topology, card.machines[0], states)
+    badges += [
+        Badge(truncate(label, text_width, BADGE_POINTS), _PLAIN_FILL, style.TEXT_COLOUR)
+        for label in _list_plain_labels(topology, card, placement)
+    ]
+    rows: list[list[Badge]] = []
+    remaining_width = 0.0
+    for badge in badges:
+        if not rows or badge.width > remaining_width:
+            rows.append([])
+            remaining_width = card_width - 0.22
+        rows[-1].append(badge)
+        remaining_width -= badge.width + BADGE_GAP
+    return rows
+
+
+def _make_state_badge(text: str, state: State, target: str = "") -> Badge:
+    state_style = style.get_state_style(state)
+    return Badge(text, state_style.colour, state_style.text, True, target)
+
+
+def _list_unhealthy_members(card: Card, states: Mapping[str, State], width: float) -> list[Badge]:
+    names = [machine.name for machine in card.machines if states.get(machine.name, State.UP) is not State.UP]
+    if len(names) == len(card.machines) and len({states[name] for name in names}) == 1:
+        return [_make_state_badge(f"all {len(names):,} {states[names[0]]}", states[names[0]])]
+    names.sort(key=lambda name: -states[name].severity)
+    badges = []
+    for name in names[:MAX_NAMED_MEMBERS]:
+        suffix = f": {states[name]}"
+        label = truncate_name(name, width - estimate_width(suffix, BADGE_POINTS), BADGE_POINTS)
+        badges.append(_make_state_badge(label + suffix, states[name], name))
+    counts = Counter(states[name] for name in names[MAX_NAMED_MEMBERS:])
+    return badges + [_make_state_badge(f"{count:,} more {state}", state) for state, count in counts.items()]
+
+
+def _list_services(topology: Topology, machine: Machine, states: Mapping[str, State]) -> list[Badge]:
+    badges = []
+    if any(machine.name in group.voters for group in topology.raft_groups if group.engine == "etcd"):
+        badges.append(Badge("etcd", *style.BADGE_COLOURS["etcd"]))
+    if any(machine.name in service.members for service in topology.services if service.role == "api"):
+        badges.append(Badge("API", *style.BADGE_COLOURS["api"]))
+    for workload in topology.workloads:
+        if machine.name not in workload.machines:
+            continue
+        state = states.get(workload.name, State.UP)
+        title = PROFILES[workload.role].title
+        if workload.role == "vault":  # its state is on the rail of its Raft group
+            badges.append(Badge("Vault", *style.BADGE_COLOURS["vault"]))
+        elif state is State.UP:
+            badges.append(Badge(title, *style.BADGE_COLOURS[workload.role]))
+        else:
+            badges.append(_make_state_badge(f"{title}: {state}", state))
+    return badges
+
+
+def _list_plain_labels(topology: Topology, card: Card, placement: Placement | None) -> list[str]:
+    """List the card's load balancers, host and application pods."""
+    names = {machine.name for machine in card.machines}
+    balancers = topology.get_components(LoadBalancer)
+    labels = [f"via {balancer.name}" for balancer in balancers if names.issubset(balancer.targets)]
+    if card.machines[0].host and not card.is_mixed:
+        labels.append(f"on {card.machines[0].host}")
+    pods: Counter[str] = Counter()
+    if placement is not None:
+        for machine in card.machines:
+            pods.update(placement.pods_on(machine.name))
+    applications = [name for name in pods if not topology.workload(name).role]
+    if len(applications) <= _MAX_NAMED_WORKLOADS:
+        return labels + applications
+    return [*labels, f"{sum(pods[name] for name in applications):,} pods"]

@@ -1,0 +1,102 @@
+"""Turn a topology and the states of its components into the shapes of a diagram."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from meshlab.model import State, Topology
+from meshlab.model.failover import initial_placement
+from meshlab.views.topology.badges import arrange_badges
+from meshlab.views.topology.canvas import Canvas
+from meshlab.views.topology.layout import COMPACT, FULL, compute_layout
+from meshlab.views.topology.links import draw_site_links, draw_site_mesh, list_drawn_links
+from meshlab.views.topology.machines import draw_card, measure_card_height
+from meshlab.views.topology.places import draw_providers, draw_site, draw_title
+from meshlab.views.topology.pools import group_machines
+from meshlab.views.topology.services import (
+    draw_other_components,
+    draw_rails,
+    draw_services,
+    select_other_components,
+    select_services,
+)
+from meshlab.views.topology.shapes import Drawing
+
+
+class TopologyDrawer:
+    """Draws one topology in any state. Pools and pod placement are computed once.
+
+    Parameters
+    ----------
+    compact
+        Omit details so that the diagram fits beside a panel's controls at the same text size.
+    list_services
+        List the services whose state is known.
+    list_healthy_components
+        List hosts, load balancers and links within a site even when they are healthy, so that they can be clicked.
+    """
+
+    def __init__(
+        self,
+        topology: Topology,
+        *,
+        compact: bool = False,
+        list_services: bool = True,
+        list_healthy_components: bool = False,
+    ) -> None:
+        self.topology = topology
+        self.cards = group_machines(topology)
+        self.placement = initial_placement(topology) if topology.applications else None
+        self._sizes = COMPACT if compact else FULL
+        self._list_services = list_services
+        self._list_healthy_components = list_healthy_components
+        self._drawn_links = list_drawn_links(topology)
+
+    def draw(self, states: Mapping[str, State]) -> Drawing:
+        """Return the diagram. A component without a state is drawn plain."""
+        topology = self.topology
+        badge_rows = {
+            card.name: arrange_badges(topology, card, states, self._sizes.card_width, self.placement)
+            for card in self.cards
+        }
+        # The cards of single machines all have the same height.
+        machine_rows = max([1, *(len(badge_rows[card.name]) for card in self.cards if not card.is_pool)])
+        heights = {
+            card.name: measure_card_height(
+                card, len(badge_rows[card.name]) if card.is_pool else machine_rows, self._sizes
+            )
+            for card in self.cards
+        }
+        services, omitted_note = select_services(topology, states if self._list_services else {})
+        components = select_other_components(
+            topology, states, {*self._drawn_links, *services}, include_healthy=self._list_healthy_components
+        )
+        layout = compute_layout(
+            topology,
+            self.cards,
+            heights,
+            self._sizes,
+            service_count=len(services) + bool(omitted_note),
+            component_count=len(components),
+        )
+        canvas = Canvas(topology, states, layout)
+        draw_title(canvas)
+        for site in layout.sites:
+            draw_site(canvas, site)
+            draw_site_mesh(canvas, site)
+        draw_site_links(canvas)
+        draw_providers(canvas)
+        for card in self.cards:
+            draw_card(canvas, card, badge_rows[card.name])
+        draw_rails(canvas)
+        draw_services(canvas, services, omitted_note)
+        draw_other_components(canvas, components)
+        return canvas.finish()
+
+
+def mark_down(topology: Topology, failed: Iterable[str]) -> dict[str, State]:
+    """Return the state ``down`` for failed components and for the zones and machines within them."""
+    names = set(failed)
+    zones = [zone.name for zone in topology.zones if zone.site in names]
+    machines = [machine.name for name in sorted(names) for machine in topology.machines_in(name)]
+    return dict.fromkeys((*sorted(names), *zones, *machines), State.DOWN)

@@ -1,0 +1,222 @@
+"""Tests for the design editor and `meshlab.compare`, without a browser."""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pandas as pd
+import pytest
+from ipywidgets import Widget
+
+import meshlab
+from meshlab import Cluster, InputError, State
+from meshlab.api.editor import panel as editor_module
+from meshlab.api.editor.fields import choose_copy_name
+from meshlab.api.editor.panel import DesignEditor
+from meshlab.planning.whatif import WhatIfEvaluator
+from meshlab.views.panels import whatif
+from meshlab.views.panels.components.panel import STALE_CSS_CLASS
+from support.clock import WAIT_TIMEOUT_S
+from support.diagram import click, list_targets
+
+SAMPLES = 200
+
+
+@pytest.fixture(autouse=True)
+def few_samples(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[None]:
+    for module in (editor_module, whatif):
+        monkeypatch.setattr(module, "WhatIfEvaluator", partial(WhatIfEvaluator, samples=SAMPLES))
+    monkeypatch.chdir(tmp_path)
+    yield
+    for thread in threading.enumerate():
+        if thread.name == "meshlab-later":
+            thread.join(WAIT_TIMEOUT_S)
+    Widget.close_all()
+
+
+def open_editor(cluster: Cluster | None = None) -> DesignEditor[Cluster]:
+    editor = DesignEditor(cluster or meshlab.reference())
+    editor.widget()
+    return editor
+
+
+def submit(editor: DesignEditor[Cluster], name: str, values: dict[str, str]) -> None:
+    """Click a component in edit mode, type values and press Apply."""
+    editor.failures.diagram.selected = name
+    for key, value in values.items():
+        editor._form.inputs[key].value = value
+    editor._form.apply_button.click()
+
+
+def make_shop(workers: int = 3) -> Cluster:
+    cluster = meshlab.new_cluster("lab", workers=workers, cores=8, memory="16GiB", monthly_cost=40)
+    return cluster.add_workload("shop", replicas=6, memory="6GiB")
+
+
+def test_failure_is_fixed_compared_and_saved() -> None:
+    editor = open_editor(make_shop())
+    click(editor.failures.diagram, "worker-1")
+    assert editor.failures.states["shop"] is State.DEGRADED
+    editor._form.copy_button.click()
+    assert editor.failures.down == ("worker-1",) and editor.failures.states["shop"] is State.UP
+    assert "worker-4" in list_targets(editor.failures.diagram)
+    frame = editor.compare().to_frame()
+    assert frame.loc["original", "n_plus_one"] == "lost" != frame.loc["edited", "n_plus_one"]
+    assert frame["usd_per_month"].diff()["edited"] == pytest.approx(40)
+    designs = {"original": editor.original, "edited": editor.cluster}
+    pd.testing.assert_frame_equal(frame, meshlab.compare(designs, samples=SAMPLES).to_frame())
+    assert editor.settle() and editor._comparison.value.startswith(editor.compare().render_columns())
+    editor._save_button.click()
+    assert isinstance(editor.cluster, Cluster)
+    assert meshlab.load("lab-edited.yaml").to_dict() == editor.cluster.to_dict()
+
+
+def test_form_changes_only_the_typed_fields() -> None:
+    editor = open_editor()
+    submit(editor, "worker-3", {"memory": "128 GiB", "cores": "24", "disk:sda": "1TiB"})
+    submit(editor, "us-east-1--dc-1", {"latency": "12ms", "loss": "1%"})
+    submit(editor, "master-1", {"instance-type": "m6i.2xlarge", "place": "us-east-1b"})
+    submit(editor, "tron", {"machines": "worker-3, worker-1"})
+    cluster = editor.cluster
+    worker, old_worker = cluster.machine("worker-3"), editor.original.machine("worker-3")
+    assert (worker.memory, worker.cores, worker.disks[0].size) == (128 * 2**30, 24, 2**40)
+    assert worker.disks[1:] == old_worker.disks[1:]
+    link, old_link = cluster["us-east-1--dc-1"], editor.original["us-east-1--dc-1"]
+    assert link.latency.quantile(0.99) == pytest.approx(3 * old_link.latency.quantile(0.99))
+    assert (link.loss, link.bandwidth) == (0.01, old_link.bandwidth)
+    assert (cluster.machine("master-1").cores, cluster.machine("master-1").zone) == (8, "us-east-1b")
+    assert cluster.workload("tron").replicas == 2
+    for _ in range(5):
+        editor._undo_button.click()
+    assert editor.cluster is editor.original and editor._undo_button.disabled
+
+
+def test_pool_is_edited_as_a_whole() -> None:
+    editor = open_editor(make_shop(workers=6))
+    submit(editor, "pool:worker-1", {"memory": "32GiB"})
+    assert {worker.memory for worker in editor.cluster.workers} == {32 * 2**30}
+    editor._form.remove_button.click()
+    assert len(editor.cluster.workers) == 5
+    submit(editor, "shop", {"replicas": "9"})
+    assert editor.cluster.workload("shop").replicas == 9
+
+
+@pytest.mark.parametrize(
+    ("name", "key", "value"),
+    [
+        ("worker-1", "memory", "<b>lots</b>"),
+        ("worker-1", "cores", "-4"),
+        ("worker-1", "cores", "nan"),
+        ("worker-1", "place", "mars"),
+        ("worker-1", "disk:sda", ""),
+        ("us-east-1--dc-1", "latency", ""),
+        ("tron", "replicas", "5"),
+        ("tron", "machines", "worker-9"),
+    ],
+)
+def test_invalid_value_is_reported_and_changes_nothing(name: str, key: str, value: str) -> None:
+    editor = open_editor()
+    submit(editor, name, {key: value})
+    assert editor.cluster is editor.original
+    assert 'role="alert"' in editor._message.value and "<b>" not in editor._message.value
+    assert editor._form.inputs[key].value == value
+
+
+def test_removing_a_failed_machine_forgets_the_failure() -> None:
+    editor = open_editor(make_shop())
+    click(editor.failures.diagram, "worker-1")
+    editor._form.remove_button.click()
+    assert "worker-1" not in editor.cluster and editor.failures.down == ()
+
+
+def test_slider_changes_are_saved_and_undone_together() -> None:
+    editor = open_editor()
+    for workers in (1, 2):
+        editor._sliders[-1].value = workers
+    editor.set_sliders(growth=2.0)
+    assert len(meshlab.load(editor.save("more.yaml")).workers) == 5
+    submit(editor, "worker-5", {"memory": "256GiB"})
+    assert len(editor.cluster.workers) == 5 and editor._sliders[-1].value == 0
+    editor.undo()
+    assert editor._sliders[-1].value == 2
+    editor.undo()
+    assert editor.cluster is editor.original
+    assert (editor._sliders[-1].value, editor.change.growth) == (0, 2.0)
+
+
+def test_save_asks_before_replacing_a_file(tmp_path: Path) -> None:
+    spec = make_shop().save(tmp_path / "lab.yaml")
+    editor = open_editor(meshlab.load(spec))
+    assert editor.file == tmp_path / "lab-edited.yaml"
+    editor._form.copy_button.click()
+    editor._file_input.value = str(spec)
+    editor._save_button.click()
+    assert len(meshlab.load(spec).workers) == 3
+    editor._save_button.click()
+    assert len(meshlab.load(spec).workers) == 4
+
+
+@pytest.mark.parametrize("file", ["", ".", "missing/lab.yaml", "x" * 5000, "a\0b"], ids=range(5))
+def test_unusable_file_name_is_reported(file: str) -> None:
+    editor = open_editor(make_shop())
+    editor._file_input.value = file
+    editor._save_button.click()
+    assert 'role="alert"' in editor._message.value
+
+
+def test_click_does_not_wait_for_the_comparison(monkeypatch: pytest.MonkeyPatch) -> None:
+    editor = open_editor(make_shop())
+    assert editor.settle()
+    started, gate = threading.Event(), threading.Event()
+
+    def fail_slowly(_request: object) -> tuple[str, str]:
+        started.set()
+        gate.wait(WAIT_TIMEOUT_S)
+        raise InputError.single("prices.csv", "unreadable")
+
+    monkeypatch.setattr(editor._worker, "_compute", fail_slowly)
+    editor._form.copy_button.click()
+    assert started.wait(WAIT_TIMEOUT_S)
+    click(editor.failures.diagram, "worker-4")
+    assert editor.failures.down == ("worker-4",) and STALE_CSS_CLASS in editor._comparison._dom_classes
+    gate.set()
+    with pytest.raises(InputError):
+        editor.settle()
+    assert "prices.csv" in editor._comparison.value and "<table" not in editor._comparison.value
+
+
+def test_copy_continues_the_numbering() -> None:
+    cluster = make_shop().add_machine("node-09", like="worker-1").add_machine("gpu", like="worker-1")
+    names = [choose_copy_name(cluster, name) for name in ("worker-1", "node-09", "gpu")]
+    assert names == ["worker-4", "node-10", "gpu-2"]
+
+
+def test_comparison_agrees_with_the_other_analyses() -> None:
+    cluster = meshlab.reference()
+    row = (
+        meshlab.compare({"today": cluster}, growth=4, on="2030-01-01", samples=SAMPLES)
+        .to_frame()
+        .loc["today"]
+    )
+    downtime = cluster.availability().to_frame()["downtime_min_per_year"].sum()
+    assert row["downtime_min_per_year"] == pytest.approx(downtime)
+    assert row["usd_per_month"] == cluster.cost(samples=SAMPLES).total_usd_per_month
+    assert not row["fully_priced"]
+    assert row["n_plus_one"] == "ends" and row["n_plus_one_date"].year in (2030, 2031)
+
+
+def test_unknown_cost_is_missing_rather_than_zero() -> None:
+    comparison = meshlab.compare({"<bare>": meshlab.new_cluster("bare")}, samples=SAMPLES)
+    assert math.isnan(comparison.to_frame().loc["<bare>", "usd_per_month"])
+    assert "<bare>" not in comparison._repr_html_() + comparison.render_columns()
+
+
+@pytest.mark.parametrize("designs", [{}, None, ["a"], {"a": "cluster.yaml"}])
+def test_compare_rejects_anything_but_labelled_clusters(designs: Any) -> None:
+    with pytest.raises(InputError):
+        meshlab.compare(designs)
