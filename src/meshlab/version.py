@@ -1,3 +1,3 @@
-"""The version, apart so that no room needs the whole house for it."""
+"""The version, in its own module so that any package can import it."""
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"
