@@ -1,4 +1,4 @@
-"""The end-to-end demo: review, bring up, break and diagnose an emulated cluster, in a few minutes on one host.
+"""The end-to-end demo: simulate, bring up, break and diagnose an emulated cluster, in a few minutes on one host.
 
 The demo passes if the bring-up is verified and the powered-off machine is ranked as the most likely cause.
 """
@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from meshlab.model.extras import require_posix
 from meshlab.model.spec import data_file, load
 
 if TYPE_CHECKING:
@@ -67,12 +68,6 @@ def run(output: Path, log: LogCallback, status: LogCallback | None = None) -> De
     Leftovers from an earlier demo are removed first, even if it was killed. Only `output` remains afterwards.
     With `status`, which redraws a progress line, the bring-up reports phases instead of steps.
     """
-    from meshlab.emulate import lifecycle
-    from meshlab.incident.post_mortem import post_mortem
-    from meshlab.live.target import state_root
-    from meshlab.provision.bringup import plan_bringup
-    from meshlab.provision.run.interactive import run_interactively
-    from meshlab.provision.systems import verify
 
     def log_detail(text: str) -> None:
         if status is None or not text.startswith(("starting ", "powering on ")):
@@ -81,10 +76,23 @@ def run(output: Path, log: LogCallback, status: LogCallback | None = None) -> De
     timer = _PhaseTimer(log)
     spec = data_file("reference.yaml")
     output.mkdir(parents=True, exist_ok=True)
+    with timer.time_phase("simulate", f"Simulating the reference cluster as {FAILED_MACHINE} loses power"):
+        topology = load(spec)
+        for line in _simulate_power_loss(topology).splitlines():
+            log_detail(line)
+    require_posix("the rest of the demo")
+
+    # These imports take seconds on their first use, so they follow the first result.
+    from meshlab.emulate import lifecycle
+    from meshlab.incident.post_mortem import post_mortem
+    from meshlab.live.target import state_root
+    from meshlab.provision.bringup import plan_bringup
+    from meshlab.provision.run.interactive import run_interactively
+    from meshlab.provision.systems import verify
+
     state_dir = state_root() / "demo"
     lifecycle.down(state_dir)
-    with timer.time_phase("model", "Reviewing the reference cluster's design"):
-        topology = load(spec)
+    with timer.time_phase("model", "Reviewing the design"):
         finding_counts = _review(topology, output)
     try:
         with timer.time_phase("up", "Starting the emulator: AWS, Omni and three bare-metal machines"):
@@ -107,6 +115,23 @@ def run(output: Path, log: LogCallback, status: LogCallback | None = None) -> De
         with timer.time_phase("down", "Removing the emulated cluster"):
             lifecycle.down(state_dir)
     return _write_results(output, timer, finding_counts, verification, prediction, result)
+
+
+def _simulate_power_loss(topology: Topology) -> str:
+    """Return a table of the downtime that a real cluster would have if the machine led etcd and Vault."""
+    from meshlab.simulate import Fault, Scenario, simulate
+    from meshlab.views.text_table import text_table
+
+    leaders = {group.name: FAILED_MACHINE for group in topology.raft_groups}
+    scenario = Scenario("power loss", 120.0, (Fault.fail(FAILED_MACHINE, at=BASELINE_S),), initial=leaders)
+    prediction = simulate(topology, scenario, replicates=40, seed=0)
+    rows = [
+        [service, f"{outlook.p50:.1f}", f"{outlook.p95:.1f}"]
+        for service, outlook in prediction.services.items()
+        if outlook.p95 > 0
+    ]
+    title = f"Seconds of downtime if it leads etcd and Vault ({prediction.replicates} simulated runs)"
+    return text_table(title, ["service", "median", "95th percentile"], rows)
 
 
 def _review(topology: Topology, output: Path) -> dict[str, int]:

@@ -10,6 +10,21 @@ import pytest
 
 from fakes.fake_operations import make_fast_target
 from meshlab import demo, reference
+from meshlab.model import LiveError
+
+
+def test_simulation_is_shown_before_the_emulator_starts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail_to_start(*_: object, **__: object) -> None:
+        raise LiveError("no emulator")
+
+    monkeypatch.setattr("meshlab.emulate.lifecycle.up", fail_to_start)
+    messages: list[str] = []
+    with pytest.raises(LiveError, match="no emulator"):
+        demo.run(tmp_path, messages.append)
+    [(_, median_s, _)] = [line.split() for line in messages if line.split()[:1] == ["etcd"]]
+    assert 0.8 < float(median_s) < 2.1
 
 
 @pytest.mark.parametrize("failed_probes", [0, 2])
