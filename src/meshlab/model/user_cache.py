@@ -7,6 +7,13 @@ from pathlib import Path
 
 
 def get_user_cache_dir() -> Path:
-    """Return meshlab's cache directory (XDG Base Directory Specification). It may not exist yet."""
-    cache_home = os.environ.get("XDG_CACHE_HOME")
-    return (Path(cache_home) if cache_home else Path.home() / ".cache") / "meshlab"
+    """Return meshlab's folder in the platform's cache directory. It may not exist yet.
+
+    Earlier releases used ``~/.cache/meshlab`` on every platform. If that exists, it stays in use.
+    """
+    from platformdirs import user_cache_path
+
+    earlier = Path.home() / ".cache" / "meshlab"
+    if not os.environ.get("XDG_CACHE_HOME") and os.path.isdir(earlier):  # noqa: PTH112 - never raises
+        return earlier
+    return user_cache_path("meshlab", appauthor=False)

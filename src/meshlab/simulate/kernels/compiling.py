@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import os
 import sys
+import threading
 import time
 from collections.abc import Callable
+from contextlib import ExitStack, suppress
 from functools import cache, update_wrapper
 from hashlib import blake2b
 from pathlib import Path
@@ -18,6 +20,8 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 KERNELS_DIR = Path(__file__).parent
+MAX_COMPILE_WAIT_S = 300.0
+"""After waiting this long for another process's compilation, a process compiles the kernel itself."""
 
 
 @cache
@@ -53,9 +57,43 @@ def compiled(function: Callable[P, R]) -> Callable[P, R]:
     folder = get_cache_dir(Path(function.__code__.co_filename).parent)
     settings.CACHE_DIR = str(folder)
     try:
-        return _enable_fast_loading(_njit(_relocate_source(folder, function), cache=True, nogil=True))
+        kernel = _njit(_relocate_source(folder, function), cache=True, nogil=True)
+        return _compile_once(
+            _enable_fast_loading(kernel), folder / f"{function.__module__}.{function.__name__}.lock"
+        )
     finally:
         settings.CACHE_DIR = original_dir
+
+
+def _compile_once(kernel: Callable[P, R], lock_file: Path) -> Callable[P, R]:
+    """Make a process wait for another one that is compiling the same kernel, and then load its machine code.
+
+    numba holds its compiler lock between a cache miss and saving the result, so this takes the file lock at the
+    miss and releases it when the compilation ends.
+    """
+    dispatcher: Any = kernel
+    if not hasattr(dispatcher, "_cache"):  # NUMBA_DISABLE_JIT
+        return kernel
+    load = dispatcher._cache.load_overload
+    compile_signature = dispatcher.compile
+    locks = threading.local()
+
+    def load_or_lock(signature: object, context: object) -> object:
+        if (loaded := load(signature, context)) is not None:
+            return loaded
+        from filelock import FileLock
+
+        with suppress(OSError):  # the cache is not writable, or the other process is stopped
+            locks.stack.enter_context(FileLock(lock_file, timeout=MAX_COMPILE_WAIT_S))
+        return load(signature, context)
+
+    def compile_and_unlock(signature: object) -> object:
+        with ExitStack() as locks.stack:
+            return compile_signature(signature)
+
+    dispatcher._cache.load_overload = load_or_lock
+    dispatcher.compile = compile_and_unlock
+    return kernel
 
 
 def _enable_fast_loading(kernel: Callable[P, R]) -> Callable[P, R]:
