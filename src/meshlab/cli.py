@@ -5,6 +5,7 @@ Exit codes: 0 success; 1 a check failed; 2 invalid input; 3 a live system failed
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import platform
@@ -135,9 +136,18 @@ def _build_root_command() -> Callable[..., Any]:
     return typer.main.get_command(app)
 
 
+def _use_utf8_when_redirected() -> None:
+    """Replace the legacy code page that Windows uses for files and pipes: it lacks characters of meshlab's output."""
+    if sys.platform == "win32":
+        for stream in (sys.stdout, sys.stderr):
+            if isinstance(stream, io.TextIOWrapper):
+                stream.reconfigure(encoding="utf-8", errors=stream.errors)
+
+
 def main() -> None:
     """Run the command line. Invalid input produces a message and exit code 2, never a traceback."""
     ctrl_c.install()
+    _use_utf8_when_redirected()
     try:
         status = _build_root_command()(standalone_mode=False)
         if status == 130:  # Typer's exit status after Ctrl-C

@@ -7,6 +7,7 @@ release it twice, so that the command hangs or crashes (github.com/python/cpytho
 from __future__ import annotations
 
 import signal
+import sys
 import threading
 from collections.abc import Callable, Coroutine
 from types import FrameType
@@ -44,12 +45,15 @@ class InterruptHandler:
 
 
 def _retry_on_alarm(handler: InterruptHandler) -> None:
-    signal.signal(signal.SIGALRM, handler)
-    signal.setitimer(signal.ITIMER_REAL, RETRY_DELAY_S)
+    if sys.platform != "win32":
+        signal.signal(signal.SIGALRM, handler)
+        signal.setitimer(signal.ITIMER_REAL, RETRY_DELAY_S)
 
 
 def install() -> None:
-    """Install `InterruptHandler`, unless SIGINT already has a custom handler."""
+    """Install `InterruptHandler`, unless SIGINT already has a custom handler. Windows has no alarm signal."""
+    if sys.platform == "win32":
+        return
     is_main_thread = threading.current_thread() is threading.main_thread()
     if is_main_thread and signal.getsignal(signal.SIGINT) is signal.default_int_handler:
         signal.signal(signal.SIGINT, InterruptHandler())

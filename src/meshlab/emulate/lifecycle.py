@@ -28,6 +28,7 @@ from meshlab.emulate.running import Emulator, EmulatorConflict
 from meshlab.emulate.running import supervisor_pid as supervisor_pid
 from meshlab.live.target import Target
 from meshlab.model import LiveError, MeshlabError, Topology
+from meshlab.model.extras import require_posix
 from meshlab.model.spec import dump, load
 
 Progress = Callable[[str], None]
@@ -100,6 +101,7 @@ def up(
     LiveError
         Startup failed and was cleaned up. The message includes the tail of the supervisor log.
     """
+    require_posix("the emulator")
     topology = spec if isinstance(spec, Topology) else load(spec)
     requirements.check(topology, omni=mode == "omni")
     folder = (state or running.directory_for(topology)).absolute()

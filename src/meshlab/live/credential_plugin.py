@@ -31,7 +31,7 @@ class CredentialPlugin:
         self._settings = settings
         self._cluster = cluster
         command = as_string(settings.get("command"))
-        self._command = str(folder / command) if os.sep in command else command
+        self._command = str(folder / command) if "/" in command or os.sep in command else command
         self.token = Secret("", name="token")
         self.key = Secret("", name="client key")
         self.certificate = ""

@@ -11,6 +11,7 @@ import contextlib
 import errno
 import functools
 import socket
+import ssl
 from collections.abc import Callable, Coroutine
 from typing import Any
 
@@ -114,19 +115,22 @@ def abort(transport: asyncio.WriteTransport) -> None:
         transport.abort()
 
 
-async def attach_protocol(client_socket: socket.socket, protocol: asyncio.Protocol) -> asyncio.Transport:
-    """Connect a protocol to an accepted socket and return the transport."""
-    transport, _ = await asyncio.get_running_loop().connect_accepted_socket(lambda: protocol, client_socket)
+async def attach_protocol(
+    client_socket: socket.socket, protocol: asyncio.Protocol, tls: ssl.SSLContext | None = None
+) -> asyncio.Transport:
+    """Connect a protocol to an accepted socket and return the transport. With `tls`, complete a handshake first."""
+    loop = asyncio.get_running_loop()
+    transport, _ = await loop.connect_accepted_socket(lambda: protocol, client_socket, ssl=tls)
     assert isinstance(transport, asyncio.Transport)
     return transport
 
 
-async def open_streams(client_socket: socket.socket) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+async def open_streams(client_socket: socket.socket, tls: ssl.SSLContext | None = None) -> StreamPair:
     """Return a reader and a writer for an accepted socket."""
     reader = asyncio.StreamReader()
     writers: list[asyncio.StreamWriter] = []
     protocol = asyncio.StreamReaderProtocol(reader, lambda _, writer: writers.append(writer))
-    await attach_protocol(client_socket, protocol)
+    await attach_protocol(client_socket, protocol, tls)
     return reader, writers[0]
 
 

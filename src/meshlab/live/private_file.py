@@ -10,6 +10,11 @@ from pathlib import Path
 from meshlab.model.errors import InputError
 
 
+def open_private(path: str, flags: int) -> int:
+    """An ``opener`` for `open` that creates a file with mode 0600. On Windows, it inherits its folder's permissions."""
+    return os.open(path, flags, 0o600)
+
+
 def write(path: Path, text: str) -> None:
     """Replace a file atomically, with mode 0600. A symlink is replaced, not followed.
 
@@ -22,9 +27,9 @@ def write(path: Path, text: str) -> None:
         file_type = "a directory" if path.is_dir() else "not a regular file"
         raise InputError.single(path, f"the output path is {file_type}", "specify a file path")
     temporary_path = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
-    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
     try:
-        with os.fdopen(os.open(temporary_path, flags, 0o600), "w", encoding="utf-8") as file:
+        # Exclusive creation does not follow a symlink.
+        with open(temporary_path, "x", encoding="utf-8", newline="", opener=open_private) as file:
             file.write(text)
         temporary_path.replace(path)
     except OSError as error:

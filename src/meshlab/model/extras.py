@@ -1,10 +1,11 @@
-"""Map a missing module to the optional extra that installs it, using meshlab's package metadata."""
+"""Explain what a feature needs: an optional extra, found in meshlab's package metadata, or another platform."""
 
 from __future__ import annotations
 
 import json
 import re
 import shlex
+import sys
 from collections.abc import Iterator
 from importlib.util import find_spec
 from pathlib import Path
@@ -20,6 +21,22 @@ _EXTRA_REQUIREMENT_PATTERN = re.compile(r"""^(?P<package>[\w.-]+).*;.*\bextra ==
 
 class MissingExtra(MeshlabError):
     """An optional dependency is not installed. The message includes the install command."""
+
+
+class UnsupportedPlatform(MeshlabError):
+    """A feature does not run on Windows."""
+
+    def __init__(self, feature: str) -> None:
+        super().__init__(
+            f"{feature} needs Linux or macOS; on Windows, install meshlab in WSL 2. Modelling, import,"
+            " connect, triage and plan previews do not need it"
+        )
+
+
+def require_posix(feature: str) -> None:
+    """Raise `UnsupportedPlatform` on Windows. `feature` is the subject of the message."""
+    if sys.platform == "win32":
+        raise UnsupportedPlatform(feature)
 
 
 def require_modules(*modules: str) -> None:

@@ -195,7 +195,7 @@ def test_command_names_missing_extra(
     code, _, err = command_results[extra, name]
     assert code == 2, err
     assert f"is not installed; it is part of meshlab[{extra}]." in err
-    assert err.splitlines()[-1].startswith("  pip install ")
+    assert re.match("  (uv )?pip install ", err.splitlines()[-1])
     assert "Traceback" not in err
 
 

@@ -21,6 +21,7 @@ from meshlab.commands.output import (
     table,
     write_output,
 )
+from meshlab.model.extras import require_posix
 
 if TYPE_CHECKING:
     from meshlab.validation.experiment import Experiment
@@ -83,6 +84,7 @@ def validate(
     as_json: Json = False,
 ) -> None:
     """Compare the simulator with real local processes. Example: `meshlab validate etcd --repeats 20`"""
+    require_posix("meshlab validate")
     from meshlab.validation.options import build_experiment
     from meshlab.validation.runner import measure_real_system, with_simulation
     from meshlab.validation.tables import COLUMNS, format_notes, format_rows

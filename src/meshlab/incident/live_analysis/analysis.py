@@ -109,7 +109,8 @@ def stream_states(folder: Path) -> Iterator[AnalysisUpdate]:
 
 def stream_rankings(folder: Path) -> Iterator[AnalysisUpdate]:
     """Yield the current ranking of causes indefinitely."""
-    os.nice(RANKING_NICENESS)
+    if sys.platform != "win32":
+        os.nice(RANKING_NICENESS)
     topology = load(folder / TOPOLOGY_FILE)
     # The "embedded" profile means that the emulated cluster is being recorded, which has its own timings.
     embedded = read_json(folder / HEADER_FILE, "start a new recording")["about"].get("profile") == "embedded"

@@ -9,6 +9,7 @@ from __future__ import annotations
 import ipaddress
 import socket
 import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -97,9 +98,11 @@ class JumpHostAccess:
             "--",
             self._host,
         ]
+        # Windows has no `sh`. There, `ssh` is stopped by `close`, but outlives a killed process.
+        wrapper = [] if sys.platform == "win32" else ["sh", "-c", _EXIT_WITH_PARENT_SCRIPT, "sh"]
         try:
             process = subprocess.Popen(
-                ["sh", "-c", _EXIT_WITH_PARENT_SCRIPT, "sh", *ssh_command],
+                [*wrapper, *ssh_command],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.PIPE,

@@ -157,17 +157,14 @@ class TalosChannel(Channel):
         dial: Callable[[str], str] | None = None,
         fingerprint: str = "",
     ) -> None:
-        import grpc
-
         host, port = split_endpoint(endpoint)
         address = dial(host) if dial is not None else host
         name = host if config is not None else None
         self._tunnel = TlsTunnel(
             address, port, tls_context(config), name, connect_timeout_s=timeout_s, fingerprint=fingerprint
         )
-        channel = grpc.insecure_channel(
-            self._tunnel.target,
-            options=[
+        channel = self._tunnel.open_channel(
+            [
                 ("grpc.max_receive_message_length", rpc.MAX_MESSAGE_BYTES),
                 ("grpc.max_send_message_length", rpc.MAX_MESSAGE_BYTES),
                 ("grpc.default_authority", host),

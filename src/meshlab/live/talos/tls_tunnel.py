@@ -1,29 +1,27 @@
 """An OpenSSL tunnel for gRPC, whose TLS library rejects the Ed25519 certificates that Talos uses.
 
-gRPC sends plain HTTP/2 to a Unix socket in a private directory. Each connection to that socket is relayed over
-a TLS connection to the machine. All tunnels share one thread.
+gRPC connects to a private local endpoint (`tunnel_endpoint.py`). Each connection to it is relayed over a TLS
+connection to the machine. All tunnels share one thread.
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
-import shutil
 import socket
 import ssl
-import tempfile
 import threading
 import time
 import weakref
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 from meshlab.live.key_pair import load_key_pair
-from meshlab.live.listener import SocketListener, abort, open_streams, relay_streams
+from meshlab.live.listener import SocketListener, abort, relay_streams
 from meshlab.live.talos import pki
 from meshlab.live.talos.fingerprint import fingerprint
 from meshlab.live.talos.talosconfig import Talosconfig
+from meshlab.live.talos.tunnel_endpoint import ChannelOptions, TunnelEndpoint, create_endpoint
 
 
 def tls_context(config: Talosconfig | None) -> ssl.SSLContext:
@@ -50,7 +48,7 @@ class _SharedLoop:
     def get(cls) -> asyncio.AbstractEventLoop:
         with cls._lock:
             if cls._loop is None or cls._loop.is_closed():
-                loop = asyncio.new_event_loop()
+                loop = asyncio.SelectorEventLoop()  # the default loop of Windows has no `add_reader`
                 loop.set_exception_handler(lambda _loop, _context: None)
                 threading.Thread(target=loop.run_forever, name="talos-tls", daemon=True).start()
                 cls._loop = loop
@@ -87,7 +85,7 @@ class _TunnelState:
 
 
 class TlsTunnel:
-    """A Unix socket that is forwarded over TLS to one machine.
+    """A local endpoint that is forwarded over TLS to one machine.
 
     Parameters
     ----------
@@ -108,17 +106,20 @@ class TlsTunnel:
         connect_timeout_s: float = 10.0,
         fingerprint: str = "",
     ) -> None:
-        self._directory = tempfile.mkdtemp(prefix="meshlab-")
-        self._path = str(Path(self._directory) / "talos.sock")
+        self._endpoint = create_endpoint()
         self._state = _TunnelState(host, port, context, server_name, connect_timeout_s, fingerprint)
         loop = _SharedLoop.get()
-        loop.call_soon_threadsafe(_listen, self._state, _create_listening_socket(self._path))
-        self._finalizer = weakref.finalize(self, _close_tunnel, self._state, loop, self._directory)
+        loop.call_soon_threadsafe(_listen, self._state, self._endpoint)
+        self._finalizer = weakref.finalize(self, _close_tunnel, self._state, loop, self._endpoint)
 
     @property
     def target(self) -> str:
         """The gRPC target string."""
-        return f"unix:{self._path}"
+        return self._endpoint.target
+
+    def open_channel(self, options: ChannelOptions) -> Any:
+        """Return a gRPC channel through this tunnel."""
+        return self._endpoint.open_channel(options)
 
     @property
     def problem(self) -> str:
@@ -156,7 +157,7 @@ class TlsTunnel:
         self._finalizer()
 
 
-def _close_tunnel(state: _TunnelState, loop: asyncio.AbstractEventLoop, directory: str) -> None:
+def _close_tunnel(state: _TunnelState, loop: asyncio.AbstractEventLoop, endpoint: TunnelEndpoint) -> None:
     def stop() -> None:
         if state.listener is not None:
             state.listener.close()
@@ -164,26 +165,18 @@ def _close_tunnel(state: _TunnelState, loop: asyncio.AbstractEventLoop, director
 
     if loop.is_running():
         loop.call_soon_threadsafe(stop)
-    shutil.rmtree(directory, ignore_errors=True)
+    endpoint.remove_files()
 
 
-def _create_listening_socket(path: str) -> socket.socket:
-    """Create a socket that queues connections even before the event loop accepts them."""
-    server_socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    try:
-        server_socket.bind(path)
-        server_socket.listen()
-    except OSError:
-        server_socket.close()
-        raise
-    return server_socket
-
-
-def _listen(state: _TunnelState, listening_socket: socket.socket) -> None:
+def _listen(state: _TunnelState, endpoint: TunnelEndpoint) -> None:
     async def serve(client_socket: socket.socket, _: object) -> None:
-        await _relay_connection(state, *await open_streams(client_socket))
+        try:
+            streams = await endpoint.accept(client_socket)
+        except OSError:
+            return
+        await _relay_connection(state, *streams)
 
-    state.listener = SocketListener(listening_socket, serve)
+    state.listener = SocketListener(endpoint.listening_socket, serve)
 
 
 async def _relay_connection(

@@ -7,6 +7,7 @@ import os
 import re
 import select
 import stat
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import suppress
@@ -18,6 +19,11 @@ from meshlab.model.parsing.limits import TEXT_LIMITS, Limits, format_size_limit,
 
 STDIN = "-"
 _CHUNK_BYTES = 1 << 20
+# Without these flags, Windows would translate line ends, and other systems would block when they open a named pipe.
+if sys.platform == "win32":
+    _READ_FLAGS = os.O_RDONLY | os.O_BINARY
+else:
+    _READ_FLAGS = os.O_RDONLY | os.O_NONBLOCK
 _PROCESS_STREAM_PREFIXES = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
 _SPECIAL_FILE_TYPES = {
     stat.S_IFIFO: "a named pipe",
@@ -114,7 +120,7 @@ def suggest_path(path: Path) -> str:
 def _read_path(path: Path, name: str, limits: Limits) -> Iterator[bytes]:
     is_process_stream = name.startswith(_PROCESS_STREAM_PREFIXES)
     _require_regular_file(path.stat().st_mode, name, is_process_stream)
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
+    descriptor = os.open(path, _READ_FLAGS)
     file_stat = os.fstat(descriptor)
     if stat.S_ISFIFO(file_stat.st_mode) and is_process_stream:
         yield from _read_pipe(descriptor, name, limits)
@@ -154,7 +160,7 @@ def _read_pipe(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
     try:
         while True:
             wait_start = time.monotonic()
-            ready, _, _ = select.select([descriptor], [], [], max(0.0, limits.time - waited_s))
+            ready = _wait_until_readable(descriptor, max(0.0, limits.time - waited_s))
             waited_s += time.monotonic() - wait_start
             if not ready:
                 raise make_limit_error(name, f"reading timed out after {limits.time:g} s", "time")
@@ -167,6 +173,13 @@ def _read_pipe(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
             yield chunk
     finally:
         os.close(descriptor)
+
+
+def _wait_until_readable(descriptor: int, timeout_s: float) -> bool:
+    """Return whether a read will not block. Windows can wait only for sockets, so reads there have no time limit."""
+    if sys.platform == "win32":
+        return True
+    return bool(select.select([descriptor], [], [], timeout_s)[0])
 
 
 def _make_size_error(name: str, limits: Limits, message: str) -> InputError:

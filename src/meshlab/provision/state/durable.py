@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import secrets
+import sys
 from contextlib import suppress
 from pathlib import Path
 
 
 def write_durably(path: Path, data: bytes) -> None:
     """Write and sync a file with mode 0600. The caller must sync its directory."""
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     try:
         view = memoryview(data)
         while view:
@@ -46,7 +46,7 @@ def create_durably(path: Path, data: bytes, *, replace: bool = False) -> None:
 
 def sync(path: Path) -> None:
     """Flush a file's content, or a directory's entries, to disk."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    descriptor = os.open(path, os.O_RDONLY)
     try:
         _sync(descriptor)
     finally:
@@ -64,6 +64,8 @@ def make_folder(path: Path) -> None:
 def _sync(descriptor: int) -> None:
     """Flush a descriptor. On macOS, plain fsync does not flush the drive's cache; see fsync(2)."""
     os.fsync(descriptor)
-    if hasattr(fcntl, "F_FULLFSYNC"):
+    if sys.platform == "darwin":
+        import fcntl
+
         with suppress(OSError):  # not every file system has it
             fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)

@@ -7,7 +7,6 @@ transaction, and its in-flight steps are resolved as after any crash.
 from __future__ import annotations
 
 import atexit
-import fcntl
 import os
 import signal
 import struct
@@ -47,9 +46,11 @@ def _get_marker_path(journal: Path, pid: int) -> Path:
 
 def kill_hung_writer(journal: Path) -> bool:
     """Kill the process that holds the journal's write lock for a full second. Return whether there was one."""
+    if sys.platform == "win32":
+        return False
     try:
         # Never closed: closing it would drop the locks that SQLite itself holds on this file for this process.
-        descriptor = os.open(f"{journal}-shm", os.O_RDWR | os.O_CLOEXEC)
+        descriptor = os.open(f"{journal}-shm", os.O_RDWR)
     except OSError:
         return False
     writer = _find_writer_pid(descriptor)
@@ -66,6 +67,10 @@ def kill_hung_writer(journal: Path) -> bool:
 
 def _find_writer_pid(descriptor: int) -> int:
     """Return the pid that holds the write lock, or 0 if no other process does."""
+    if sys.platform == "win32":
+        return 0
+    import fcntl
+
     # struct flock: type, whence, start, length, pid on Linux; start, length, pid, type, whence on macOS.
     if sys.platform == "darwin":
         query = struct.pack("@qqihh", _WRITE_LOCK_OFFSET, 1, 0, fcntl.F_WRLCK, os.SEEK_SET)

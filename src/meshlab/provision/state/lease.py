@@ -6,8 +6,8 @@ replaced runner from writing.
 
 from __future__ import annotations
 
-import fcntl
 import os
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -15,6 +15,7 @@ from contextlib import contextmanager
 from types import TracebackType
 
 from meshlab.model import LiveError
+from meshlab.provision.state import file_lock
 from meshlab.provision.state.journal import Fenced, Journal, JournalError
 from meshlab.provision.state.workspace import Workspace
 
@@ -69,7 +70,7 @@ class Lease:
 
     def _acquire_lock(self, current_expiry: float) -> float:
         path = self._workspace.lock
-        self._lock_descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        self._lock_descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
         if not _try_lock(self._lock_descriptor, LOCK_RETRY_S):
             os.close(self._lock_descriptor)
             self._lock_descriptor = None
@@ -81,8 +82,8 @@ class Lease:
                 )
             # The lock's holder is hung and its lease has expired, so replace the lock file.
             replacement = path.with_suffix(".new")
-            self._lock_descriptor = os.open(replacement, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-            fcntl.flock(self._lock_descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            self._lock_descriptor = os.open(replacement, os.O_RDWR | os.O_CREAT, 0o600)
+            file_lock.lock(self._lock_descriptor, wait=False)
             replacement.replace(path)
         self._expires_at = self._clock() + self._lease_s
         return self._expires_at
@@ -143,7 +144,7 @@ def is_runner_alive(workspace: Workspace, clock: Callable[[], float] = time.mono
 @contextmanager
 def exclude_runners(workspace: Workspace) -> Iterator[None]:
     """Hold the cluster's lock without opening the journal. Raises `Busy` if a runner is active."""
-    descriptor = os.open(workspace.lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    descriptor = os.open(workspace.lock, os.O_RDWR | os.O_CREAT, 0o600)
     try:
         if not _try_lock(descriptor, 0.0):
             raise Busy("a runner is active on this cluster: stop it with `meshlab pause SPEC --stop`")
@@ -166,7 +167,7 @@ def _try_lock(descriptor: int, timeout_s: float) -> bool:
     deadline = time.monotonic() + timeout_s
     while True:
         try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            file_lock.lock(descriptor, wait=False)
         except OSError:
             if time.monotonic() >= deadline:
                 return False
@@ -177,12 +178,14 @@ def _try_lock(descriptor: int, timeout_s: float) -> bool:
 
 def is_lock_held(workspace: Workspace) -> bool:
     """Return whether a runner holds the cluster's lock, even if its lease has expired."""
+    if sys.platform == "win32":  # it has no runners
+        return False
     try:
-        descriptor = os.open(workspace.lock, os.O_RDWR | os.O_CLOEXEC)
+        descriptor = os.open(workspace.lock, os.O_RDWR)
     except (FileNotFoundError, NotADirectoryError):
         return False
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        file_lock.lock(descriptor, shared=True, wait=False)
     except OSError:
         return True
     else:

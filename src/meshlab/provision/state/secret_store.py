@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import base64
-import fcntl
 import json
 import os
+import sys
 import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -13,8 +13,10 @@ from pathlib import Path
 
 from meshlab.live.secret import Secret
 from meshlab.model import InputError, LiveError
+from meshlab.model.extras import require_posix
 from meshlab.model.formats import check_format
 from meshlab.model.parsing import read_bytes
+from meshlab.provision.state import file_lock
 from meshlab.provision.state.durable import replace_durably
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import COMPLETION_KINDS
@@ -180,17 +182,18 @@ class SecretStore:
     @contextmanager
     def _lock_for_writing(self) -> Iterator[None]:
         """Serialize read-modify-write cycles across threads and processes."""
+        require_posix(file_lock.CHANGING_A_CLUSTER)
         with self._lock:
             if self._workspace is not None:
                 self._workspace.create()
             try:
-                descriptor = os.open(self._path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+                descriptor = os.open(self._path.parent, os.O_RDONLY)
             except OSError as error:
                 raise SecretStoreError(
                     f"the secret store {self._path.name} cannot be written: {error}"
                 ) from error
             try:
-                fcntl.flock(descriptor, fcntl.LOCK_EX)
+                file_lock.lock(descriptor)
                 yield
             finally:
                 os.close(descriptor)
@@ -260,8 +263,8 @@ class SecretStore:
             replace_durably(key_file, os.urandom(KEY_BYTES))
         if not key_file.is_file():
             raise SecretStoreError(f"the key file {key_file.name} is not a regular file")
-        mode = key_file.stat().st_mode & 0o077
-        if mode:
+        # On Windows, the mode bits do not describe who can read a file.
+        if sys.platform != "win32" and key_file.stat().st_mode & 0o077:
             raise SecretStoreError(f"the key file {key_file.name} can be read by others: chmod 600 it")
         try:
             key = read_bytes(key_file)

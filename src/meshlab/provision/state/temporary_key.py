@@ -10,6 +10,7 @@ import logging
 import os
 import shlex
 import stat
+import sys
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import cache
@@ -116,6 +117,8 @@ def _read_copy(path: Path) -> bytes | None:
 
 def _read_trusted(path: Path) -> bytes | None:
     """Read a key if only this user can change both the file and its folder, and neither is a symbolic link."""
+    if sys.platform == "win32":  # ownership cannot be checked
+        return None
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
     with suppress(OSError), ExitStack() as stack:
         folder = os.open(path.parent, flags | os.O_DIRECTORY)
@@ -132,7 +135,8 @@ def _read_trusted(path: Path) -> bytes | None:
 
 def _is_writable_only_by_user(descriptor: int) -> bool:
     status = os.fstat(descriptor)
-    return status.st_uid == os.geteuid() and not status.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
+    is_owner = sys.platform != "win32" and status.st_uid == os.geteuid()
+    return is_owner and not status.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
 
 
 def _describe_unusable_key(workspace: Workspace, source: Path, destination: Path, *, trusted: bool) -> str:

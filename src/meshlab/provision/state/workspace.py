@@ -9,8 +9,10 @@ from pathlib import Path
 
 from meshlab.live.target import Target
 from meshlab.model.errors import InputError, MeshlabError
+from meshlab.model.extras import require_posix
 from meshlab.model.parsing import read_bytes
 from meshlab.provision.state.durable import create_durably, make_folder
+from meshlab.provision.state.file_lock import CHANGING_A_CLUSTER
 from meshlab.provision.state.journal import Journal
 
 
@@ -60,7 +62,10 @@ class Workspace:
         ------
         InputError
             The directory or the key folder cannot be created.
+        UnsupportedPlatform
+            On Windows.
         """
+        require_posix(CHANGING_A_CLUSTER)
         if self.target is None:
             return
         try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
@@ -201,12 +202,12 @@ def _defer_interrupts() -> Iterator[None]:
         return
     deferred: list[tuple[int, FrameType | None]] = []
     handler = signal.signal(signal.SIGINT, lambda number, frame: deferred.append((number, frame)))
-    can_mask = hasattr(signal, "pthread_sigmask")
-    original_mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT}) if can_mask else set()
+    if sys.platform != "win32":
+        original_mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
     try:
         yield
     finally:
-        if can_mask:
+        if sys.platform != "win32":
             signal.pthread_sigmask(signal.SIG_SETMASK, original_mask)
         signal.signal(signal.SIGINT, handler)
     if deferred and callable(handler):

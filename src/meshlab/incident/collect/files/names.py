@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import hashlib
 import re
+import sys
 import unicodedata
 from collections.abc import Iterable, Iterator
 from itertools import chain, count
 
 _UNSAFE_CHAR_PATTERN = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff\u2028\u2029\u202a-\u202e\u2066-\u2069]")
 """Control characters, surrogates, line separators and bidirectional overrides."""
+_WINDOWS_RESERVED_PATTERN = re.compile(
+    r'[<>:"\\|?*]|[. ]$|^(?=(?:CON|PRN|AUX|NUL|COM\d|LPT\d) *(?:\.|$))', re.I
+)
+"""What Windows treats as a separator, drive, stream or device, or rejects, in one segment of a path."""
 _MAX_SEGMENT_BYTES = 180
 _MAX_PATH_BYTES = 1_000
 
@@ -28,6 +33,8 @@ def sanitize_path(name: str) -> str:
     while ".." in segments:
         segments = segments[segments.index("..") + 1 :]
     segments = [_shorten(make_printable(segment), _MAX_SEGMENT_BYTES) for segment in segments]
+    if sys.platform == "win32":
+        segments = [_WINDOWS_RESERVED_PATTERN.sub("_", segment) for segment in segments]
     path = "/".join(segments) or "unnamed"
     if len(path.encode()) > _MAX_PATH_BYTES:
         path = f"{'/'.join(segments[:2])[:400]}/{_shorten(segments[-1], 100)}~{_hash_name(path)}"

@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from math import ceil
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, cast
 
 from meshlab.incident.collect.files.content_types import INCIDENT_METADATA_PATTERN
 from meshlab.incident.collect.files.names import FileNameAllocator, sanitize_path
@@ -126,7 +126,7 @@ class EvidenceFileStore:
             finally:
                 self._remaining_bytes = remaining_bytes
             file.seek(0)
-            yield file
+            yield cast("BinaryIO", file)  # on Windows, a wrapper with the same methods
 
     def write_copy(self, name: str, chunks: Iterable[bytes]) -> tuple[Path, str, int]:
         """Write a copy atomically and return its path, digest and size.

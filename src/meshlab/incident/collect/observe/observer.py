@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterable
@@ -182,7 +183,10 @@ class Observer:
         cores = os.cpu_count() or 1
         while not self._stop.wait(max(0.0, due - self.now)):
             delay_s = self.now - due
-            load = os.getloadavg()[0]
+            # Windows has no load average; there, only a late wake-up shows overload.
+            load = 0.0
+            if sys.platform != "win32":
+                load = os.getloadavg()[0]
             overloaded = load > cores and self.now - last_report >= LOAD_REPORT_INTERVAL_S
             if (delay_s > MAX_WAKE_DELAY_S or overloaded) and self._log is not None:
                 last_report = self.now
