@@ -1,7 +1,7 @@
 # Your cluster: edit this file, then check it with `meshlab review cluster.yaml`.
 # It starts as three control-plane nodes on EC2 and two bare-metal workers, joined by KubeSpan and managed by Omni.
-# All numbers are estimates: replace them with your own.
-# For Vault, workloads and more keys, see `meshlab show reference --format yaml`.
+# It runs Vault and four sample applications. All numbers are estimates: replace them with your own.
+# For more keys, see `meshlab show reference --format yaml`.
 meshlab: v1
 name: starter
 versions: {talos: v1.13.9, kubernetes: v1.36.3, cni: flannel}
@@ -52,6 +52,7 @@ machines:
     nat: true
     cores: 16
     memory: 64GiB
+    monthly-cost: 150  # USD; prices the fix when capacity runs out
     disks: [{name: sda, size: 480GB, medium: ssd, system: true}, {name: nvme0n1, size: 2TB}]
     fails: 0.08/y
     repair: {median: 8h, sigma: 1}
@@ -73,12 +74,44 @@ orchestrator: {name: omni, endpoint: "https://omni.example.com", fails: 2/y, rep
 # Availability is reported for these.
 raft-groups:
   - {name: etcd, engine: etcd, voters: &control-plane [cp-1, cp-2, cp-3]}
+  - {name: vault, engine: hashicorp, voters: *control-plane}
 services:
   - {name: kubernetes-api, role: api, members: *control-plane, needs: [etcd]}
   - {name: controller-manager, role: controller, members: *control-plane, needs: [kubernetes-api]}
   - {name: scheduler, role: controller, members: *control-plane, needs: [kubernetes-api]}
   - {name: mesh, role: mesh, members: [kubespan]}
   - {name: management, role: management, members: [omni]}
+
+# A bring-up deploys the workloads that have a `role`.
+workloads:
+  - name: vault-server
+    role: vault
+    group: vault
+    replicas: 3
+    machines: *control-plane
+    image: "openbao/openbao:2.7.2"
+    seal: shamir
+    cores: 0.5
+    memory: 1GiB
+    storage: 10GiB
+    audit-storage: 2GiB
+    snapshot-storage: 4GiB
+    snapshot-every: 6h
+
+# Sample applications, with their requests per pod. They are analysed but not deployed.
+# To read yours, use `meshlab init DIR --from-cluster`, or `--from` with your manifests.
+applications:
+  - {name: web, replicas: 4, cores: 0.5, memory: 2GiB, needs: [api]}
+  - {name: api, replicas: 4, cores: 1, memory: 6GiB, needs: [db]}
+  - {name: jobs, replicas: 2, cores: 1, memory: 4GiB, needs: [db]}
+  - {name: db, controller: statefulset, replicas: 2, machines: [worker-1, worker-2], cores: 2, memory: 12GiB, storage: 500GiB}
+
+# Sample growth of the requests; `low` and `high` give the uncertainty. `workload: "*"` would cover all workloads.
+growth:
+  - &growth {workload: web, quantity: memory-growth, low: 15, value: 25, high: 35, unit: "%/year"}
+  - {<<: *growth, workload: api}
+  - {<<: *growth, workload: jobs}
+  - {<<: *growth, workload: db}
 
 # Inbound rules; on EC2 they become a security group.
 firewalls:

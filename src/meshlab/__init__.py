@@ -1,7 +1,7 @@
 """Model, simulate, bring up and diagnose a hybrid Kubernetes cluster on Talos.
 
-Get a `Cluster` from `connect`, `load`, `import_design`, `new_cluster` or `reference`, and call its methods. Start a
-post-mortem with `load_incident`. Every result has ``to_frame()``. Names are imported on first use.
+Get a `Cluster` from `connect`, `load`, `import_design`, `new_cluster`, `starter` or `reference`, and call its methods.
+Start a post-mortem with `load_incident`. Every result has ``to_frame()``. Names are imported on first use.
 
 Examples
 --------
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from meshlab.api.comparison import compare
     from meshlab.api.incidents.incident import Incident
     from meshlab.api.incidents.loading import load_incident
-    from meshlab.api.loading import connect, import_design, load, new_cluster, reference
+    from meshlab.api.loading import connect, import_design, load, new_cluster, reference, starter
     from meshlab.api.result import Result
     from meshlab.api.saving import to_csv
     from meshlab.api.snapshots import Snapshot, load_snapshot
@@ -42,7 +42,7 @@ _EXPORTS = {
     "api.comparison": ("compare",),
     "api.incidents.incident": ("Incident",),
     "api.incidents.loading": ("load_incident",),
-    "api.loading": ("connect", "import_design", "load", "new_cluster", "reference"),
+    "api.loading": ("connect", "import_design", "load", "new_cluster", "reference", "starter"),
     "api.result": ("Result",),
     "api.saving": ("to_csv",),
     "api.snapshots": ("Snapshot", "load_snapshot"),
@@ -87,6 +87,7 @@ __all__ = [
     "new_cluster",
     "reference",
     "review",
+    "starter",
     "to_csv",
 ]
 

@@ -134,6 +134,23 @@ def reference() -> Cluster:
     return load(spec.reference())
 
 
+def starter() -> Cluster:
+    """Return the cluster that ``meshlab init`` writes, with synthetic sample usage that ends today.
+
+    It has three control-plane nodes on EC2 that run Vault, and two bare-metal workers with four applications.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> meshlab.starter().size_workers().status
+    'ends'
+    """
+    from meshlab.planning.reference_date import today
+    from meshlab.planning.sample_usage import build_sample_usage
+
+    return load(spec.data_file("starter.yaml")).with_inputs(usage=build_sample_usage(today()))
+
+
 @arguments.explain_call_errors
 def import_design(
     *files: str | Path,

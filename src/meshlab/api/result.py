@@ -76,21 +76,21 @@ class Result(ABC):
 
     def _repr_html_(self) -> str:
         from meshlab.reporting.html import render_message
+
+        return f"<p><strong>{render_message(self.title)}</strong></p>" + self._render_details(self.notes)
+
+    def _render_details(self, notes: Sequence[str]) -> str:
+        """Return the table and some notes as HTML."""
         from meshlab.views.tables import Prose, Sheet
 
         frame = self._display_frame()
-        notes = list(self.notes)
         if len(frame) > MAX_HTML_ROWS:
-            notes.insert(0, f"{len(frame) - MAX_HTML_ROWS} more rows are in .to_frame().")
+            notes = [f"{len(frame) - MAX_HTML_ROWS} more rows are in .to_frame().", *notes]
         cells = _format_frame(frame.head(MAX_HTML_ROWS))
         if cells.index.nlevels > 1:
             cells = cells.reset_index(list(range(1, cells.index.nlevels)))
         table = Sheet(cells.rename(columns=lambda name: str(name).replace("_", " ")))
-        return (
-            f"<p><strong>{render_message(self.title)}</strong></p>"
-            + (table._repr_html_() if len(frame) else "")
-            + (Prose(notes)._repr_html_() if notes else "")
-        )
+        return (table._repr_html_() if len(frame) else "") + (Prose(notes)._repr_html_() if notes else "")
 
     # Hidden from type checkers, which would otherwise accept any attribute name.
     if not TYPE_CHECKING:

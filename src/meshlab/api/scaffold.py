@@ -21,6 +21,8 @@ from meshlab.model.parsing import JSON_LIMITS, read_text
 from meshlab.model.snapshot.files import is_snapshot_source
 from meshlab.model.spec import data_file, parse, spec_file
 from meshlab.model.topology import Topology
+from meshlab.planning.reference_date import today
+from meshlab.planning.sample_usage import SAMPLE_USAGE_FILE, format_sample_usage
 from meshlab.simulate.scenario.bundled import bundled_files, inapplicable_scenarios
 
 if TYPE_CHECKING:
@@ -56,7 +58,7 @@ def init_project(directory: str | Path, *sources: str | Path) -> Project:
         The project folder; created if necessary.
     sources
         Design files to import, or one spec (a file or a bundled name) to copy unchanged. Without any, the folder's
-        own ``cluster.yaml`` is used, or else the starter spec.
+        own ``cluster.yaml`` is used, or else the starter spec. The starter comes with ``sample-usage.csv``.
 
     Raises
     ------
@@ -75,9 +77,12 @@ def init_project(directory: str | Path, *sources: str | Path) -> Project:
     folder = Path(directory).expanduser()
     text, topology = _choose_spec(folder / SPEC_FILE, sources)
     snapshot_paths = [os.path.relpath(source, folder) for source in sources if is_snapshot_source(source)]
-    return _create_project(
-        folder, topology, {SPEC_FILE: text}, {"LOGS": snapshot_paths[0]} if snapshot_paths else {}
-    )
+    files = {SPEC_FILE: text}
+    inputs = {"LOGS": snapshot_paths[0]} if snapshot_paths else {}
+    if text == read_text(data_file("starter.yaml")):
+        files[SAMPLE_USAGE_FILE] = format_sample_usage(today())
+        inputs["USAGE"] = SAMPLE_USAGE_FILE
+    return _create_project(folder, topology, files, inputs)
 
 
 def init_from_cluster(directory: str | Path, discover: Callable[[], DiscoveredCluster]) -> Project:

@@ -20,6 +20,7 @@ from meshlab.model.suggestions import suggest_names
 from meshlab.planning import tables
 from meshlab.planning.clients import RowSelector, build_row_selector
 from meshlab.planning.progress import Progress
+from meshlab.planning.sample_usage import SAMPLE_USAGE_FILE, SAMPLE_USAGE_NOTE
 from meshlab.planning.table_validation import COLUMNS, REQUIRED_COLUMNS, is_exchange_rate
 
 if TYPE_CHECKING:
@@ -132,6 +133,8 @@ def _read_usage(
         [time_series for source in sources for time_series in source.series], parse_selector(selector)
     )
     notes = [note for source in sources for note in source.notes]
+    if any(Path(time_series.file).name == SAMPLE_USAGE_FILE for time_series in series):
+        notes.append(SAMPLE_USAGE_NOTE)
     if prometheus:
         queried_usage = query_usage(
             Prometheus.coerce(prometheus).with_selector(selector), end, history, progress

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import date
-from typing import TYPE_CHECKING, Any
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, cast
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration
@@ -21,8 +22,11 @@ from meshlab.model.scope import (
 )
 from meshlab.planning.explore import Exploration, explore, formatting, parse_limits
 from meshlab.planning.explore.measures import DAYS_PER_MONTH
+from meshlab.planning.explore.pool_totals import PoolTotals, compute_pool_totals
 from meshlab.planning.explore.sizing import size_workers
+from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.progress import Progress
+from meshlab.planning.sample_usage import SAMPLE_USAGE_NOTE
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 from meshlab.views.progress_bar import NotebookProgressBar
 
@@ -233,9 +237,36 @@ class WorkerSizing(Table):
             **dict.fromkeys(("usd_per_month", "added_cores", "added_memory_gib"), float),
             "price_is_lower_bound": bool,
         }
-        super().__init__(
-            sizing.lines[0], build_frame(rows, columns), [f"{line}." for line in sizing.lines[1:]]
-        )
+        notes = (*sizing.lines[1:], *sizing.headroom.exception_lines, *describe_unused_inputs(cluster))
+        super().__init__(sizing.lines[0], build_frame(rows, columns), [f"{note}." for note in notes])
+
+    def plot(self, ax: Axes | None = None) -> Figure | Axes:
+        """Draw the demand and the capacity of the pool that runs out first, on `ax` or on a new figure."""
+        from meshlab.views.plots.pool_capacity import plot_pool_capacity
+
+        is_sample = SAMPLE_USAGE_NOTE in self._sizing.demand.topology.inputs.notes
+        return finish_plot(plot_pool_capacity(self._totals, ax, is_sample=is_sample), ax)
+
+    @cached_property
+    def _totals(self) -> PoolTotals | None:
+        return compute_pool_totals(self._sizing)
+
+    def _display_frame(self) -> pd.DataFrame:
+        frame = self.to_frame()
+        return frame if frame["price_is_lower_bound"].any() else frame.drop(columns="price_is_lower_bound")
+
+    def _repr_html_(self) -> str:
+        """Show the date and the fix, then the plot, and then the other changes and the notes."""
+        from meshlab.reporting.html import render_message
+
+        has_fix = self.fixed is not None  # its line is the first note
+        html = f"<p><strong>{render_message(self.title)}.</strong></p>"
+        if has_fix:
+            fix, _, effect = self.notes[0].partition(". This gives ")
+            html += f"<p><strong>{render_message(fix)}.</strong> This gives {render_message(effect)}</p>"
+        if self._totals is not None:
+            html += cast("Any", self.plot())._repr_mimebundle_()["text/html"]
+        return html + self._render_details(self.notes[1:] if has_fix else self.notes)
 
     def to_dict(self) -> dict[str, Any]:
         """Return the ``n_plus_one`` object of ``meshlab explore --json``."""

@@ -15,6 +15,7 @@ from meshlab.planning.progress import Progress
 from meshlab.planning.report import Signature, capacity_plan, compute_answers, document
 from meshlab.planning.report.chapters import actions
 from meshlab.planning.report.text import format_summary
+from meshlab.planning.sample_usage import SAMPLE_USAGE_NOTE
 from meshlab.reporting.html import render
 from meshlab.views.links import Links
 from meshlab.views.plots.plan_files import WrittenPlan, check_output, write_plans
@@ -99,6 +100,8 @@ class CapacityReport(Result):
     @property
     def notes(self) -> Sequence[str]:
         notes = [document.to_plain_text(line) for line in self._report.summary.details]
+        if SAMPLE_USAGE_NOTE in self._topology.inputs.notes:
+            notes.append(f"{SAMPLE_USAGE_NOTE}.")
         if assumed_count := sum(len(component.gaps) for component in self._topology):
             notes.append(f"Values assumed rather than specified: {assumed_count}. See cluster.gaps.")
         return tuple(notes)

@@ -1,0 +1,161 @@
+"""The total demand and capacity of a node pool over time, after its worst single loss. For plots only.
+
+The N+1 date comes from scheduling each pod, so it can be earlier than the day on which these totals cross.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import date
+from typing import TYPE_CHECKING
+
+import numpy as np
+
+from meshlab.model import Machine
+from meshlab.model.scheduling import Loss, allocatable
+from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
+from meshlab.planning.capacity.demand import RESOURCES
+from meshlab.planning.capacity.headroom import PoolHeadroom
+from meshlab.planning.explore.sizing import PoolSizing, Sizing
+
+if TYPE_CHECKING:
+    from numpy.typing import NDArray
+
+_QUANTILES = (0.05, MEDIAN, 0.95)
+_POINTS = 49
+
+
+@dataclass(frozen=True)
+class PoolTotals:
+    """One resource of one pool, in cores or bytes. Days count from `day`.
+
+    `loss` names the lost node, host or zone; it is empty if every loss takes the whole pool. `demand` maps
+    ``requests`` and ``measured use`` to three rows over `days`: growth at its 5th, 50th and 95th percentile.
+    `history` is the past use of the measured pods, on `history_days`.
+    """
+
+    pool: PoolHeadroom
+    resource: str
+    loss: str
+    day: date
+    days: NDArray[np.float64]
+    demand: dict[str, NDArray[np.float64]]
+    capacity: float
+    fixed_capacity: float | None
+    history_days: NDArray[np.float64]
+    history: NDArray[np.float64]
+
+
+def compute_pool_totals(sizing: Sizing) -> PoolTotals | None:
+    """Return the totals of the pool and resource that run out first; None if sizes or requests are unknown."""
+    if not sizing.pools or sizing.headroom.status == "unknown":
+        return None
+    pool = sizing.pools[0]
+    demand = sizing.demand
+    members = set(pool.headroom.machines) - set(demand.topology.not_ready)
+    losses = [loss for loss in sizing.losses if set() < members & set(loss.machines) < members]
+    resources = [pool.headroom.resource] if pool.headroom.resource in RESOURCES else RESOURCES
+    last_day = (sizing.end - sizing.day).days
+
+    def compute_load(resource: str, loss: Loss | None) -> float:
+        capacity = _sum_capacity(demand.topology.machines, members, loss, resource)
+        pods = _count_pods(demand, pool.headroom, loss)
+        bases = demand.get_growth(MEDIAN).bases
+        needed = max(_sum_demand(demand, pods, resource, basis, MEDIAN, last_day) for basis in bases)
+        return needed / capacity if capacity else 0.0
+
+    # Only the largest losses can be the worst, and trying every node of a large pool is slow.
+    losses.sort(key=lambda loss: _sum_capacity(demand.topology.machines, members, loss, resources[0]))
+    candidates = [(resource, loss) for resource in resources for loss in (losses[:5] or [None])]
+    resource, loss = max(candidates, key=lambda candidate: compute_load(*candidate))
+    if not compute_load(resource, loss):
+        return None
+    pods = _count_pods(demand, pool.headroom, loss)
+    days = np.linspace(0, last_day, _POINTS)
+    curves = {
+        basis: np.array(
+            [[_sum_demand(demand, pods, resource, basis, quantile, d) for d in days] for quantile in _QUANTILES]
+        )
+        for basis in demand.get_growth(MEDIAN).bases
+    }
+    return PoolTotals(
+        pool.headroom,
+        resource,
+        f"{loss.domain} {loss.name}" if loss else "",
+        sizing.day,
+        days,
+        curves,
+        _sum_capacity(demand.topology.machines, members, loss, resource),
+        _sum_fixed_capacity(demand, pool, members, loss, resource),
+        *_sum_history(demand, pods, resource),
+    )
+
+
+def _sum_capacity(machines: Iterable[Machine], members: set[str], loss: Loss | None, resource: str) -> float:
+    """Return what is allocatable on the members that the loss leaves; infinite if a size is unknown."""
+    remaining = (m for m in machines if m.name in members and not m.unschedulable)
+    return math.fsum(
+        allocatable(machine)[resource]
+        for machine in remaining
+        if loss is None or loss.name not in (machine.name, machine.host, machine.zone)
+    )
+
+
+def _sum_fixed_capacity(
+    demand: ClusterDemand, pool: PoolSizing, members: set[str], loss: Loss | None, resource: str
+) -> float | None:
+    if pool.fix is None or pool.is_optional:
+        return None
+    machines = pool.fix.apply_to_machines(demand.topology).machines
+    added_names = {machine.name for machine in machines if machine.name not in demand.topology}
+    capacity = _sum_capacity(machines, members | added_names, loss, resource)
+    return capacity if math.isfinite(capacity) else None
+
+
+def _count_pods(demand: ClusterDemand, pool: PoolHeadroom, loss: Loss | None) -> Counter[str]:
+    """Count the pods that the pool has to run after the loss, by workload."""
+    members = set(pool.machines)
+    lost = set(loss.machines if loss else ())
+    pods: Counter[str] = Counter()
+    for workload in demand.topology.all_workloads:
+        if workload.is_expendable:
+            continue
+        nodes = members - lost if workload.controller in ("daemonset", "static") else members
+        if workload.name in pool.pending:
+            nodes = nodes | {""}  # pods that have no node today
+        pods[workload.name] = sum(node in nodes for node in demand.placement.nodes[workload.name])
+    return pods - Counter({pinned.workload: pinned.pods for pinned in (loss.pinned if loss else ())})
+
+
+def _sum_demand(
+    demand: ClusterDemand, pods: Counter[str], resource: str, basis: str, quantile: float, days: float
+) -> float:
+    sizes = demand.get_check().get_sizes(basis, quantile, days)
+    workloads = demand.topology.all_workloads
+    counts = np.array([pods[workload.name] for workload in workloads], float)
+    replicas = np.array([max(workload.replicas, 1) for workload in workloads])
+    return float(getattr(sizes, resource) @ (counts * (1 + sizes.added_replicas / replicas)))
+
+
+def _sum_history(
+    demand: ClusterDemand, pods: Counter[str], resource: str
+) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
+    """Return the days and the summed use of the measured pods, over the period that all their series cover."""
+    measurements = [
+        measurement
+        for measurement in demand.topology.inputs.measurements
+        if measurement.resource == resource and pods[measurement.subject] and measurement.trend.fitted
+    ]
+    if not measurements:
+        return np.zeros(0), np.zeros(0)
+    start = max(measurement.times[0] for measurement in measurements)
+    end = min(measurement.times[-1] for measurement in measurements)
+    times = np.array([time for time in measurements[0].times if start <= time <= end])
+    total = np.zeros(len(times))
+    for measurement in measurements:
+        share = pods[measurement.subject] / max(demand.placement.running(measurement.subject), 1)
+        total += min(share, 1.0) * np.interp(times, measurement.times, measurement.values)
+    return times / 86_400 - (demand.day - date(1970, 1, 1)).days, total
