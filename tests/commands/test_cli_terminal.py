@@ -123,13 +123,7 @@ def launched_commands(monkeypatch: pytest.MonkeyPatch) -> list[list[str]]:
     from meshlab.commands import getting_started
 
     commands: list[list[str]] = []
-
-    class FakeProcess:
-        returncode = 0
-
-    monkeypatch.setattr(
-        getting_started.subprocess, "run", lambda command, **_: commands.append(command) or FakeProcess()
-    )
+    monkeypatch.setattr(getting_started, "run_server", lambda command, _: commands.append(command) or 0)
     return commands
 
 

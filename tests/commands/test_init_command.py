@@ -8,16 +8,18 @@ import os
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from command_line import CliResult
 
+from meshlab import load as load_cluster
+from meshlab import starter
 from meshlab.commands import getting_started
 from meshlab.importers import import_design
 from meshlab.model.spec import data_file, dump, load
 from meshlab.model.spec.write import to_spec_dict
+from meshlab.planning.sample_usage import SAMPLE_USAGE_NOTE
 from meshlab.review import review
 from meshlab.review.interface import is_specified
 from meshlab.simulate import load_scenario
@@ -137,11 +139,7 @@ def test_lab_offers_to_create_a_project(
     meshlab: Run, monkeypatch: pytest.MonkeyPatch, terminal: bool, reply: str, starts: bool
 ) -> None:
     started = []
-    monkeypatch.setattr(
-        getting_started.subprocess,
-        "run",
-        lambda args, **_: started.append(args) or SimpleNamespace(returncode=0),
-    )
+    monkeypatch.setattr(getting_started, "run_server", lambda command, _: started.append(command) or 0)
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     monkeypatch.setattr(sys, "stdin", io.StringIO(f"{reply}\n"))
     for stream in (sys.stdin, sys.stderr):
@@ -149,3 +147,20 @@ def test_lab_offers_to_create_a_project(
     result = meshlab("lab")
     assert (result.returncode, bool(started), bool(read_folder())) == (0 if starts else 2, starts, starts)
     assert "meshlab init" in " ".join(result.stderr.split())
+
+
+def test_the_starter_answers_with_a_date_a_plot_and_a_priced_fix(meshlab: Run) -> None:
+    assert "sample-usage.csv" in meshlab("init", "--json").document["created"]
+    assert 'USAGE = \\"../sample-usage.csv' in Path("notebooks/01-capacity-planning.ipynb").read_text("utf-8")
+    cluster = load_cluster("cluster.yaml").with_inputs(usage="sample-usage.csv")
+    assert cluster == starter() and cluster.inputs == starter().inputs
+    assert cluster.inputs.notes == (SAMPLE_USAGE_NOTE,)  # and none about unused series
+    sizing = cluster.size_workers()
+    assert (sizing.status, sizing.to_frame()["usd_per_month"].iloc[0]) == ("ends", pytest.approx(150, abs=1))
+    assert sizing.fixed.size_workers().status == "holds"
+    assert "<img" in sizing._repr_html_() and SAMPLE_USAGE_NOTE in sizing._repr_html_()
+    assert meshlab("capacity", "cluster.yaml", "--json").document["headroom"]["date"] == str(sizing.date)
+
+
+def test_other_specs_get_no_sample_usage(meshlab: Run) -> None:
+    assert "sample-usage.csv" not in meshlab("init", "--from", "reference", "--json").document["created"]

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import os
 import shlex
+import signal
 import subprocess
 import sys
-import tempfile
 from pathlib import Path
 from typing import Annotated
 
@@ -24,6 +24,7 @@ from meshlab.commands.output import (
 )
 from meshlab.model.errors import CheckFailed, MeshlabError
 from meshlab.model.extras import require_modules
+from meshlab.model.user_cache import get_user_cache_dir
 
 OFFLINE_OPTIONS = (
     "--LabApp.check_for_updates_class=jupyterlab.NeverCheckForUpdate",
@@ -67,7 +68,7 @@ def lab(
     if not notebooks.is_dir() and not can_offer:
         raise _missing_notebooks_error(notebooks)
     require_modules("jupyterlab")
-    if os.geteuid() == 0 and "--allow-root" not in extra_args:
+    if sys.platform != "win32" and os.geteuid() == 0 and "--allow-root" not in extra_args:
         raise MeshlabError(
             "JupyterLab refuses to run as root. Switch user, or run `meshlab lab --allow-root`, which gives"
             " root access to anyone who can use the server"
@@ -77,10 +78,25 @@ def lab(
     command = build_lab_command(notebooks, extra_args)
     if as_json:
         print(json.dumps({"command": command}))
-    with tempfile.TemporaryDirectory() as config:
-        raise typer.Exit(
-            subprocess.run(command, check=False, env=build_lab_environment(Path(config))).returncode
-        )
+    raise typer.Exit(run_server(command, build_lab_environment(get_user_cache_dir() / "jupyter")))
+
+
+def run_server(command: list[str], environment: dict[str, str]) -> int:
+    """Replace this process with JupyterLab, so that every signal reaches the server, which stops its kernels.
+
+    Windows cannot replace a process. There, the server is a child that shares the console, and its exit code is
+    returned.
+    """
+    sys.stdout.flush()
+    sys.stderr.flush()
+    if sys.platform == "win32":
+        with subprocess.Popen(command, env=environment) as server:
+            signal.signal(
+                signal.SIGINT, signal.SIG_IGN
+            )  # the server receives Ctrl-C too, and needs time to stop
+            return server.wait()
+    else:
+        os.execve(command[0], command, environment)
 
 
 def _offer_init(notebooks: Path) -> None:
@@ -104,8 +120,11 @@ def _missing_notebooks_error(notebooks: Path) -> MeshlabError:
 def build_lab_environment(config: Path) -> dict[str, str]:
     """Write `PAGE_CONFIG` under `config`, and return an environment that adds it to the user's Jupyter settings."""
     page_config_file = config / "labconfig" / "page_config.json"
-    page_config_file.parent.mkdir()
-    page_config_file.write_text(json.dumps(PAGE_CONFIG), encoding="utf-8")
+    try:
+        page_config_file.parent.mkdir(parents=True, exist_ok=True)
+        page_config_file.write_text(json.dumps(PAGE_CONFIG), encoding="utf-8")
+    except OSError:  # without the setting, JupyterLab only shows its news prompt
+        return dict(os.environ)
     existing_path = os.environ.get("JUPYTER_CONFIG_PATH")
     return {**os.environ, "JUPYTER_CONFIG_PATH": os.pathsep.join(filter(None, [str(config), existing_path]))}
 
