@@ -93,3 +93,14 @@ def test_failed_requests_are_shown_and_miss_a_latency_limit() -> None:
     assert "100 % fail" in format_design_row(result.today, result)
     assert "100 % of api-write" in format_scope_notes(result)[0]
     assert "max-latency api-write" in {miss.constraint for miss in result.today.missed_limits}
+
+
+@pytest.mark.parametrize("down", [["cp-1"], ["cp-1", "cp-2"]])
+def test_no_design_is_recommended_while_quorum_is_lost(down: list[str]) -> None:
+    cluster = meshlab.load("starter").remove("web", "jobs")
+    for name in down:
+        cluster = cluster.update(name, not_ready=True)
+    comparison = cluster.explore(masters=[3, 5], samples=SAMPLES)
+    has_quorum = len(down) == 1
+    assert (comparison.recommended is not None) == has_quorum
+    assert set(comparison.to_frame()["verdict"] == "rejected: quorum") == {not has_quorum}

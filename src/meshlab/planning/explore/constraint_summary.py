@@ -43,6 +43,8 @@ def summarise_constraints(exploration: Exploration) -> tuple[ConstraintSummary, 
     limits = exploration.limits
     unlimited = float("inf")
     descriptions = {"fits": "every workload fits on its machine"}
+    if any(violation.constraint == "quorum" for violation in exploration.today.missed_limits):
+        descriptions["quorum"] = "every Raft group has quorum today"
     if any(
         violation.constraint == "price"
         for design in exploration.designs

@@ -16,6 +16,7 @@ from meshlab.planning.explore.limits import (
     MINUTES_PER_YEAR,
     ConstraintViolation,
     Limits,
+    find_lost_quorums,
     find_violations,
 )
 from meshlab.planning.explore.measures import (
@@ -245,6 +246,7 @@ def explore(
         _validate_latency_limits(design_metrics[-1], limits)
         violations.append(
             (
+                *find_lost_quorums(topology),
                 *find_violations(design.topology, design_metrics[-1], limits, allowed_metrics, day),
                 *sizing.find_violations(design.topology),
             )

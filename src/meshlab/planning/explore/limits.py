@@ -150,6 +150,25 @@ def find_violations(
     return tuple(violations)
 
 
+def find_lost_quorums(topology: Topology) -> tuple[ConstraintViolation, ...]:
+    """Return a violation for each Raft group that has no quorum today, because its voters are NotReady.
+
+    It applies to every variant of the design too: a group without quorum cannot add or remove a member.
+    """
+    violations = []
+    for group in topology.raft_groups:
+        down = [voter for voter in group.voters if voter in topology.not_ready]
+        if len(down) > group.tolerance:
+            reason = (
+                f"{group.name} has no quorum today (NotReady: {', '.join(down)}); "
+                "restore it before changing the design, as `meshlab advise` describes"
+            )
+            ready_count = len(group.voters) - len(down)
+            missing_share = 1 - ready_count / group.quorum
+            violations.append(ConstraintViolation("quorum", ready_count, group.quorum, reason, missing_share))
+    return tuple(violations)
+
+
 _VARY_ARGUMENTS = (
     ("uplink", "uplink=1Gbps,10Gbps"),
     ("memory", "worker-memory=1x,1.5x"),
