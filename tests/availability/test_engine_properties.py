@@ -147,7 +147,7 @@ def test_worse_link_improves_no_service(seed):
 
 @pytest.mark.parametrize("failed", ["on-prem", "cloud--on-prem"])
 def test_losing_every_worker_is_an_outage_without_any_workload(failed):
-    cluster = meshlab.load("starter")
+    cluster = meshlab.load("starter").remove("web", "api", "jobs", "db")
     assert cluster.fail(failed).worker_outage
     assert cluster.fail(failed).worker_outage in cluster.fail(failed).title
     assert not cluster.fail("worker-1").worker_outage

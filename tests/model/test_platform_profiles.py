@@ -27,12 +27,16 @@ PROFILES = """profiles:
 
 @pytest.fixture
 def cluster():
-    return meshlab.load("starter").add_workload(
-        "db",
-        replicas=3,
-        image="mirror.example:5000/acme/db-server:2",
-        storage="1GiB",
-        storage_driver="longhorn",
+    return (
+        meshlab.load("starter")
+        .remove("web", "api", "jobs", "db")
+        .add_workload(
+            "db",
+            replicas=3,
+            image="mirror.example:5000/acme/db-server:2",
+            storage="1GiB",
+            storage_driver="longhorn",
+        )
     )
 
 

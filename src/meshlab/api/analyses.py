@@ -15,7 +15,7 @@ from meshlab.api.arguments import Duration
 from meshlab.api.methods.failures import FailureMethods
 from meshlab.api.methods.latency import LatencyMethods
 from meshlab.api.methods.planning import PlanningMethods
-from meshlab.model import InputError
+from meshlab.model import InputError, Topology
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from meshlab.api.analysis.report import CapacityReport
     from meshlab.api.analysis.review import Review
     from meshlab.api.result import Result
-    from meshlab.model import Component, Topology
+    from meshlab.model import Component
 
 
 class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
@@ -135,6 +135,8 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
         horizon_s = arguments.parse_duration("horizon", horizon)
         exploration = comparison.exploration if comparison else None
         against = arguments.check_mapping("against", against, "{'bigger': other_cluster}")
+        if not all(isinstance(design, Topology) for design in against.values()):
+            raise InputError.single("against", "each value must be a cluster", "{'bigger': other_cluster}")
         return CapacityReport(
             self._prepare_design(), files, horizon_s, against, exploration, samples=samples, seed=seed
         )

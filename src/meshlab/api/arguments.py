@@ -13,7 +13,8 @@ from numbers import Integral, Real
 from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
-from meshlab.model import Component, InputError, Topology
+from meshlab.model import Component, InputError, MeshlabError, Topology
+from meshlab.model.errors import CallError
 from meshlab.model.extras import require_modules, to_missing_extra_error
 from meshlab.model.suggestions import suggest_names
 from meshlab.model.units import UnitError, parse_with_unit
@@ -23,34 +24,62 @@ Duration = str | timedelta
 Names = str | Component | Iterable[str | Component]
 """One component or several, by name or as objects."""
 
+_CHECKED_TYPES = frozenset(
+    {"None", "str", "bool", "int", "float", "date", "Path", "Axes"}
+    | {"Comparison", "Component", "Prometheus", "Topology", "Workload"}
+)
+"""Class names that annotations use. They are compared as text, because most classes are imported lazily."""
 P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class CallError(InputError, TypeError):
-    """A call has an unknown, missing or surplus argument."""
-
-
 def explain_call_errors(function: Callable[P, T]) -> Callable[P, T]:
-    """Make a function raise `CallError`, with its parameters, if the arguments do not match its signature."""
+    """Make a function raise `CallError` if it fails because the arguments do not match its signature.
+
+    The signature is examined only after a failure, so any value that works is accepted and costs nothing.
+    """
 
     @wraps(function)
     def call(*args: P.args, **kwargs: P.kwargs) -> T:
         try:
             return function(*args, **kwargs)
-        except TypeError as error:
-            if error.__traceback__ and error.__traceback__.tb_next:  # raised inside the function
-                raise
-            raise _build_call_error(function, error, kwargs) from None
+        except (TypeError, AttributeError, ValueError) as error:
+            was_entered = error.__traceback__ and error.__traceback__.tb_next
+            if isinstance(error, TypeError) and not was_entered:
+                raise _build_call_error(function, error, kwargs) from None
+            if not isinstance(error, MeshlabError) and (problem := _find_wrong_type(function, args, kwargs)):
+                raise CallError.single(f"{function.__name__}()", problem) from None
+            raise
 
     return call
 
 
-def explain_method_call_errors(cls: type) -> None:
-    """Apply `explain_call_errors` to the public methods that a class defines."""
-    for name, member in list(vars(cls).items()):
+def explain_method_call_errors(cls: type, *bases: type) -> None:
+    """Apply `explain_call_errors` to the public methods that a class defines, or inherits from `bases`."""
+    members = {name: member for owner in (*bases, cls) for name, member in vars(owner).items()}
+    for name, member in members.items():
         if inspect.isfunction(member) and not (name.startswith("_") or inspect.iscoroutinefunction(member)):
             setattr(cls, name, explain_call_errors(member))
+
+
+def _find_wrong_type(function: Callable[..., Any], args: Iterable[Any], kwargs: Mapping[str, Any]) -> str:
+    """Describe the first argument that contradicts its annotation, if that lists only `_CHECKED_TYPES`."""
+    signature = inspect.signature(function)
+    try:
+        values = signature.bind(*args, **kwargs).arguments
+    except TypeError:  # a deprecated keyword
+        return ""
+    for name, value in values.items():
+        parameter = signature.parameters[name]
+        expected = str(parameter.annotation).split(" | ")
+        if parameter.kind is parameter.VAR_KEYWORD or not _CHECKED_TYPES.issuperset(expected):
+            continue
+        for item in value if parameter.kind is parameter.VAR_POSITIONAL else [value]:
+            actual = {"None"} if item is None else {cls.__name__ for cls in type(item).__mro__}
+            actual |= {"int", "float"} if isinstance(item, Real) else set()
+            if actual.isdisjoint(expected):
+                return f"{name} must be {' or '.join(expected)}, got {type(item).__name__}"
+    return ""
 
 
 def _build_call_error(function: Callable[..., Any], error: TypeError, keywords: Iterable[str]) -> InputError:
@@ -116,7 +145,7 @@ def parse_date(value: date | str | None) -> date:
     """Convert the `on` argument to a date; the default is today."""
     from meshlab.planning.reference_date import parse_date_option, today
 
-    if isinstance(value, date):
+    if isinstance(value, date) and isinstance(value.year, int):  # pandas' NaT is a date without a year
         return date(value.year, value.month, value.day)
     return parse_date_option("on", str(value or "")) or today()
 

@@ -11,8 +11,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
 from meshlab.api import arguments, edits, saving
-from meshlab.api.result import build_frame, finish_plot, format_name_list, raise_missing_attribute, shorten
+from meshlab.api.listings import Components, Records
+from meshlab.api.result import finish_plot, format_name_list, raise_missing_attribute, shorten
 from meshlab.model import Component, InputError, Topology, UnknownComponent
+from meshlab.model.topology import C
+from meshlab.planning.tables import find_table_files
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -28,6 +31,12 @@ def get_topology_fields(topology: Topology) -> dict[str, Any]:
     return {field.name: getattr(topology, field.name) for field in dataclass_fields(Topology) if field.init}
 
 
+def _describe_design(topology: Topology) -> tuple[object, ...]:
+    """Return the spec and the files that it uses, in a form that does not depend on where it is saved."""
+    table_files = [[file.resolve() for file in find_table_files(topology, key)] for key in edits.TABLE_KEYS]
+    return edits.relocate_files(topology, Path()), table_files
+
+
 class Design(Topology):
     """A topology with validated edits. Every edit returns a new object; see `Cluster`."""
 
@@ -35,15 +44,25 @@ class Design(Topology):
         super().__init_subclass__(**options)
         arguments.explain_method_call_errors(cls)
 
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "components", Components(self.components))
+        object.__setattr__(self, "drawn", Records(self.drawn))
+        super().__post_init__()
+
+    def _collect(self, components: Iterable[C]) -> tuple[C, ...]:
+        return Components(components)
+
     @cached_property
     def topology(self) -> Topology:
         """The same design as a plain `Topology`, without any live binding."""
-        return Topology(**get_topology_fields(self))
+        return Topology(
+            **get_topology_fields(self) | {"components": tuple(self.components), "drawn": tuple(self.drawn)}
+        )
 
     @cached_property
     def _validated_topology(self) -> Topology:
         """The topology after validation, which `with_component` and `dataclasses.replace` bypass."""
-        edits.validate_spec(self.to_dict(), self.name)
+        edits.validate_spec(edits.to_spec(self.topology), self.name)
         return self.topology
 
     @property
@@ -51,7 +70,7 @@ class Design(Topology):
         """The values that were assumed rather than specified, each with its component and field."""
         from meshlab.importers.interface import Imported
 
-        return Imported.from_topology(self).gaps
+        return Records(Imported.from_topology(self).gaps)
 
     def _with_topology(self, topology: Topology) -> Self:
         """Return a copy with another design, keeping the binding and the tables from `with_inputs`."""
@@ -113,8 +132,6 @@ class Design(Topology):
         >>> len(meshlab.reference().add_site("dc-2", network="10.41.0.0/24").sites)
         3
         """
-        if isinstance(fields.get("zones"), (list, tuple)):
-            fields["zones"] = [{"name": z} if isinstance(z, str) else z for z in fields["zones"]]
         return self._with_topology(
             edits.add(self.topology, "sites", {"name": name, **fields}, None, f"add_site({name!r})")
         )
@@ -272,7 +289,7 @@ class Design(Topology):
         return self._with_topology(edits.remove(self.topology, arguments.resolve_names(self, *components)))
 
     def save(self, file: str | Path) -> Path:
-        """Write the spec as YAML and return its path.
+        """Write the spec as YAML and return its path. `meshlab.load` reads it back as an equal cluster.
 
         Parameters
         ----------
@@ -294,13 +311,13 @@ class Design(Topology):
         from meshlab.model.spec import dump
 
         path = arguments.check_path("file", file)
-        spec = edits.relocate_table_paths(self.to_dict(), self.origin, path.parent)
+        spec = edits.relocate_files(self.topology, path.parent)
         text = dump(edits.validate_spec(spec, self.name, str(path)), compact=True)
         saving.replace_file(path, text.encode())
         return path
 
     def to_dict(self) -> dict[str, Any]:
-        """Return the spec as plain data, which `meshlab.load` accepts.
+        """Return the spec as plain data, which `meshlab.load` accepts. File names start from the working directory.
 
         Examples
         --------
@@ -308,7 +325,7 @@ class Design(Topology):
         >>> meshlab.reference().to_dict()["machines"][0]["memory"]
         '16GiB'
         """
-        return edits.to_spec(self.topology)
+        return edits.relocate_files(self.topology, Path())
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per machine. A size that the spec does not give is NaN.
@@ -319,20 +336,7 @@ class Design(Topology):
         >>> float(meshlab.reference().to_frame()["memory_gib"].sum())
         752.0
         """
-        rows = []
-        for machine in self._validated_topology.machines:
-            labels = (
-                machine.name,
-                machine.role,
-                machine.site,
-                machine.zone,
-                machine.address,
-                machine.instance_type,
-            )
-            sizes = (machine.cores, machine.memory / 2**30, sum(disk.size for disk in machine.disks) / 2**30)
-            rows.append((*labels, *(size or None for size in sizes)))
-        text_columns = dict.fromkeys(("machine", "role", "site", "zone", "address", "instance_type"), str)
-        return build_frame(rows, {**text_columns, "cores": float, "memory_gib": float, "disk_gib": float})
+        return Components(self._validated_topology.machines).to_frame()
 
     def to_networkx(self, view: str = "network") -> nx.Graph[str]:
         """Return the cluster as a new networkx graph.
@@ -411,9 +415,15 @@ class Design(Topology):
         return [component.name for component in self]
 
     def __eq__(self, other: object) -> bool:
+        """Compare the designs. The file name, the binding and the data from `with_inputs` are not part of one."""
         if not isinstance(other, Topology):
             return NotImplemented
-        return get_topology_fields(self) == get_topology_fields(other)
+        if get_topology_fields(self) == get_topology_fields(other):
+            return True
+        try:
+            return hash(self) == hash(other) and _describe_design(self) == _describe_design(other)
+        except InputError:  # `with_component` accepted a value that no spec can hold
+            return False
 
     __hash__ = Topology.__hash__
 
@@ -424,4 +434,4 @@ class Design(Topology):
             return raise_missing_attribute(self, name)
 
 
-arguments.explain_method_call_errors(Design)
+arguments.explain_method_call_errors(Design, Topology)

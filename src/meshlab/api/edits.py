@@ -13,33 +13,36 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
-from datetime import timedelta
 from itertools import chain
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from meshlab.model import Component, InputError, Machine, Topology, UnknownComponent
+from meshlab.api.spec_values import to_yaml_value as to_yaml_value
+from meshlab.model import InputError, Link, Machine, Topology, UnknownComponent, Zone
+from meshlab.model.components import Application
 from meshlab.model.instances import get_instance_size
 from meshlab.model.spec import build
 from meshlab.model.spec.checks import run_spec_checks
 from meshlab.model.spec.profile_file import read_profiles
 from meshlab.model.spec.repair import SchemaRecovery
+from meshlab.model.spec.schema import ApplicationSpec, WorkloadSpec
 from meshlab.model.spec.source_map import YamlSourceMap
+from meshlab.model.spec.talos_options import relocate_patch_paths
 from meshlab.model.spec.write import to_spec_dict
+from meshlab.planning.tables import find_table_files
 
 Entry = dict[str, Any]
 
 SETTINGS_SECTIONS = {"versions": "versions", "networks": "networks", "settings": "control-plane"}
 """Sections that are not components, by the name of their `Topology` attribute."""
 TABLE_KEYS = ("prices", "growth", "requirements")
+_SECTIONS_WITHOUT_COMPONENTS = ("drawn", "left-out", "profiles", "patches", "extensions")
 _REFERENCE_KEYS = (
     *("site", "zone", "host", "between", "discovery", "within", "group", "needs", "leader", "part-of"),
     *("voters", "members", "machines", "targets", "sources", "destinations"),
 )
 """Spec keys whose values name other components, and so follow a rename."""
-_FREE_FORM_MAPPINGS = ("labels", "node-selector", "selector", "extended-resources")
-"""Mappings whose keys are the user's text, in which an underscore is not a dash."""
 _RESERVED_ADDRESS_COUNT = 4
 """AWS reserves the first four addresses of a subnet; elsewhere gateways usually have them."""
 
@@ -84,37 +87,26 @@ def to_spec(topology: Topology) -> Entry:
     return spec
 
 
-def relocate_table_paths(spec: Entry, origin: str, folder: Path) -> Entry:
-    """Return the spec with its table file names relative to the folder in which it will be saved."""
-    files = {key: spec[key] for key in TABLE_KEYS if isinstance(spec.get(key), str)}
-    return spec | {
-        key: os.path.relpath(Path(origin).parent / name, folder)
-        for key, name in files.items()
-        if not name.startswith(("/", "~"))
-    }
+def relocate_files(topology: Topology, folder: Path) -> Entry:
+    """Return the spec document with its file names relative to another folder.
+
+    A table that applies because it is beside the spec is named too, unless the spec has rows of that kind.
+    """
+    spec = relocate_patch_paths(to_spec(topology), topology.origin, folder)
+    for key in TABLE_KEYS:
+        files = find_table_files(topology, key)
+        stated = spec.get(key, "")
+        if len(files) == 1 and isinstance(stated, str) and not stated.startswith(("/", "~")):
+            spec[key] = _get_relative_name(files[0], folder)
+    return spec
 
 
-def to_yaml_value(value: Any) -> Any:
-    """Convert Python arguments to what YAML holds: dashed keys, lists, names and plain numbers."""
-    if isinstance(value, Component):
-        return value.name
-    if isinstance(value, timedelta):
-        return f"{value.total_seconds()}s"
-    if isinstance(value, Mapping):
-        keys = {key: str(key).replace("_", "-") for key in value}
-        return {
-            keys[key]: dict(item)
-            if keys[key] in _FREE_FORM_MAPPINGS and isinstance(item, Mapping)
-            else to_yaml_value(item)
-            for key, item in value.items()
-        }
-    if hasattr(value, "tolist"):
-        return to_yaml_value(value.tolist())
-    if isinstance(value, (set, frozenset)):
-        return sorted(map(to_yaml_value, value))
-    if isinstance(value, (list, tuple, Iterator)):
-        return [to_yaml_value(item) for item in value]
-    return value
+def _get_relative_name(file: Path, folder: Path) -> str:
+    resolved_file = file.parent.resolve() / file.name
+    try:
+        return Path(os.path.relpath(resolved_file, folder.resolve())).as_posix()
+    except ValueError:  # on another Windows drive
+        return str(resolved_file)
 
 
 def add(topology: Topology, section: str, fields: Entry, template_name: str | None, context: str) -> Topology:
@@ -170,8 +162,8 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
     """Change fields of a component or of a settings section; a new name is applied to all references."""
     context = f"update({name!r})"
     spec = to_spec(topology)
-    changes = to_yaml_value(fields)
     if name not in topology:
+        changes = to_yaml_value(fields)
         if name in SETTINGS_SECTIONS:
             set_fields(spec.setdefault(SETTINGS_SECTIONS[name], {}), changes)
         elif name == topology.name:
@@ -181,6 +173,18 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
         return validate_spec(spec, context, topology.origin)
     component = topology[name]
     entry = _find_entry(spec, name)
+    if isinstance(component, Application):  # its class also has the fields of Vault and blockchain nodes
+        unused_keys = WorkloadSpec.model_fields.keys() - ApplicationSpec.model_fields.keys()
+        fields = {k: v for k, v in fields.items() if k not in unused_keys or v != getattr(component, k)}
+    changes = to_yaml_value(fields, component)
+    if isinstance(component, Link) and {"a", "b"} & changes.keys():
+        changes["between"] = [changes.pop("a", component.a), changes.pop("b", component.b)]
+    if isinstance(component, Zone) and changes.get("site") == component.site:
+        del changes["site"]  # a spec nests a zone in its site
+    if isinstance(component, Machine) and changes.get("site") == component.site:
+        changes.setdefault("zone", component.zone or None)
+    if isinstance(component, Machine) and "zone" in changes and not changes["zone"]:
+        changes.setdefault("site", component.site)
     set_fields(entry, changes)
     has_moved = isinstance(component, Machine) and (entry.get("zone") or entry.get("site")) != component.place
     if has_moved and "address" not in changes:
@@ -230,15 +234,11 @@ def remove(topology: Topology, names: tuple[str, ...]) -> Topology:
 
 
 def _iter_entries(spec: Entry) -> Iterator[Entry]:
-    """Yield the entry of every component.
-
-    The sections ``drawn`` (edges of an imported diagram), ``left-out`` (what an import omitted) and ``profiles`` hold
-    none.
-    """
+    """Yield the entry of every component."""
     for section, value in spec.items():
         if section in ("overlay", "discovery", "orchestrator"):
             yield value
-        elif isinstance(value, list) and section not in ("drawn", "left-out", "profiles", *TABLE_KEYS):
+        elif isinstance(value, list) and section not in (*_SECTIONS_WITHOUT_COMPONENTS, *TABLE_KEYS):
             for entry in value:
                 yield entry
                 yield from entry.get("zones", ())

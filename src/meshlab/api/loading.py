@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.api import arguments, edits
 from meshlab.api.cluster import Cluster
 from meshlab.api.design import get_topology_fields
+from meshlab.api.listings import Records
 from meshlab.model import InputError, Machine, Topology, spec
 from meshlab.model.snapshot import Snapshot
 from meshlab.views.progress_bar import NotebookProgressBar
@@ -187,14 +188,17 @@ def import_design(
     'lab'
     """
     from meshlab import importers
+    from meshlab.importers.partial_spec import PartialSpec
 
+    if not isinstance(extra_specs, list | tuple) or not all(isinstance(s, PartialSpec) for s in extra_specs):
+        raise InputError.single("extra_specs", "must be a list of PartialSpec objects")
     files = files if path is None else (path, *files)
     if not files and not extra_specs:
         raise InputError.single("import_design", "pass at least one file")
     imported = importers.import_design(
         *map(_expand_home, files), element_kinds=element_kinds, extra_specs=extra_specs
     )
-    return Cluster(**get_topology_fields(imported.topology), questions=imported.questions)
+    return Cluster(**get_topology_fields(imported.topology), questions=Records(imported.questions))
 
 
 @arguments.explain_call_errors

@@ -55,6 +55,10 @@ class InputError(MeshlabError):
         return cls([Problem(str(file), line, 0, message, hint)])
 
 
+class CallError(InputError, TypeError):
+    """A call has an unknown, missing or surplus argument."""
+
+
 class CheckFailed(MeshlabError):
     """A check failed, such as drift detection or verification."""
 

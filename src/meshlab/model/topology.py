@@ -57,7 +57,7 @@ class UnknownComponent(MeshlabError):
 
     def __init__(self, name: str, known: Iterable[str], noun: str = "component") -> None:
         known_names = list(known)
-        close_matches = get_close_matches(name, known_names, n=1)
+        close_matches = get_close_matches(str(name), known_names, n=1)
         if close_matches:
             hint = f"did you mean {close_matches[0]!r}?"
         elif 0 < len(known_names) <= 20:  # A longer list would bury the message.
@@ -110,22 +110,34 @@ class Topology:
         if len(self._by_name) != len(self.components):
             raise ValueError("two components of a topology have the same name")
 
+    def __hash__(self) -> int:
+        """Hash the names only, because a `Cluster` equals any topology with the same spec."""
+        return hash((self.name, frozenset(self._by_name)))
+
     def __getitem__(self, name: str) -> Component:
         try:
             return self._by_name[name]
-        except KeyError:
+        except (KeyError, TypeError):
+            if isinstance(name, Component):
+                return self[name.name]
             raise UnknownComponent(name, self._by_name) from None
 
     def __contains__(self, name: object) -> bool:
-        return name in self._by_name
+        if isinstance(name, Component):
+            return name.name in self._by_name
+        return isinstance(name, str) and name in self._by_name
 
     def __iter__(self) -> Iterator[Component]:
         return iter(self.components)
 
+    def _collect(self, components: Iterable[C]) -> tuple[C, ...]:
+        """Return components as a tuple. A `Cluster` returns one that displays as a table."""
+        return tuple(components)
+
     def get_components(self, cls: type[C]) -> tuple[C, ...]:
         """Return the components of one kind, in spec order. Applications are a kind of their own."""
         instances = (component for component in self.components if isinstance(component, cls))
-        return tuple(
+        return self._collect(
             instance for instance in instances if cls is not Workload or not isinstance(instance, Application)
         )
 
@@ -153,11 +165,11 @@ class Topology:
 
     @cached_property
     def control_plane(self) -> tuple[Machine, ...]:
-        return tuple(machine for machine in self.machines if machine.role == "control-plane")
+        return self._collect(machine for machine in self.machines if machine.role == "control-plane")
 
     @cached_property
     def workers(self) -> tuple[Machine, ...]:
-        return tuple(machine for machine in self.machines if machine.role == "worker")
+        return self._collect(machine for machine in self.machines if machine.role == "worker")
 
     @cached_property
     def not_ready(self) -> tuple[str, ...]:
@@ -206,17 +218,17 @@ class Topology:
     @cached_property
     def workloads(self) -> tuple[Workload, ...]:
         """Vault and the blockchain nodes. Provisioning deploys only these."""
-        return tuple(workload for workload in self.all_workloads if workload.is_managed)
+        return self._collect(workload for workload in self.all_workloads if workload.is_managed)
 
     @cached_property
     def applications(self) -> tuple[Workload, ...]:
         """The ordinary workloads, which are analysed but not deployed."""
-        return tuple(workload for workload in self.all_workloads if not workload.is_managed)
+        return self._collect(workload for workload in self.all_workloads if not workload.is_managed)
 
     @cached_property
     def all_workloads(self) -> tuple[Workload, ...]:
         """Every workload, with or without a profile."""
-        return tuple(component for component in self.components if isinstance(component, Workload))
+        return self._collect(component for component in self.components if isinstance(component, Workload))
 
     @cached_property
     def overlay(self) -> Overlay | None:
@@ -275,8 +287,8 @@ class Topology:
         """Return the machines in a site, zone, host or group. A machine name returns that machine."""
         component = self[place]
         if isinstance(component, MachineGroup):
-            return tuple(self.machine(name) for name in component.machines)
-        return tuple(self._machines_by_place.get(place, ()))
+            return self._collect(self.machine(name) for name in component.machines)
+        return self._collect(self._machines_by_place.get(component.name, ()))
 
     @cached_property
     def _machines_by_place(self) -> dict[str, list[Machine]]:
@@ -326,7 +338,7 @@ class Topology:
         UnknownComponent
             A name is not in the topology.
         """
-        removed_names = {name for name in names if self[name]}
+        removed_names = {self[name].name for name in names}
         removed_names |= {z.name for z in self.zones if z.site in removed_names}
         removed_names |= {m.name for m in self.machines if {m.host, m.zone, m.site} & removed_names}
         removed_names |= {link.name for link in self.links if {link.a, link.b} & removed_names}

@@ -14,7 +14,9 @@ if TYPE_CHECKING:
     from meshlab.planning.usage.series import Usage
 
 SAMPLE_USAGE_FILE = "sample-usage.csv"
-SAMPLE_USAGE_NOTE = f"The usage is a synthetic sample ({SAMPLE_USAGE_FILE}), not a measurement; supply your own"
+SAMPLE_USAGE_NOTE = (
+    f"The usage is a synthetic sample ({SAMPLE_USAGE_FILE}), not a measurement; supply your own"
+)
 _HISTORY_DAYS = 90
 _STEP_HOURS = 6
 _NOISE = 0.01

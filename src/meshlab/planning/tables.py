@@ -127,23 +127,26 @@ def load_disk_table() -> dict[tuple[str, str], RangeRow]:
     return {(keys["medium"], keys["quantity"]): row for keys, row in _load_range_rows("disks.csv")}
 
 
+def find_table_files(topology: Topology, kind: str) -> list[Path]:
+    """Return the file of one kind of table that the spec names, or else the files beside the spec."""
+    name = getattr(topology.tables, kind)
+    spec_path = Path(topology.origin)
+    if name and isinstance(name, str):
+        return [spec_path.parent / name]
+    if not spec_path.is_file() or spec_path.parent.samefile(data_file(BUNDLED_FILES[kind]).parent):
+        return []
+    paths = (spec_path.parent / name for name in dict.fromkeys((BUNDLED_FILES[kind], f"{kind}.csv")))
+    return [path for path in paths if path.is_file()]
+
+
 def load_user_tables(topology: Topology | None, kind: str) -> tuple[CsvTable, ...]:
     """Return the user's tables of one kind, in rising precedence: next to the spec, in the spec, by option."""
     if topology is None:
         return ()
     path_or_rows = getattr(topology.tables, kind)
-    spec_path = Path(topology.origin)
-    user_tables = []
-    if path_or_rows and isinstance(path_or_rows, str):
-        user_tables.append(_load_table(spec_path.parent / path_or_rows, kind))
-    else:
-        if spec_path.is_file() and not spec_path.parent.samefile(data_file(BUNDLED_FILES[kind]).parent):
-            adjacent_paths = (
-                spec_path.parent / name for name in dict.fromkeys((BUNDLED_FILES[kind], f"{kind}.csv"))
-            )
-            user_tables += [_load_table(path, kind) for path in adjacent_paths if path.is_file()]
-        if path_or_rows:
-            user_tables.append(_build_inline_table(path_or_rows, kind, topology.origin))
+    user_tables = [_load_table(path, kind) for path in find_table_files(topology, kind)]
+    if path_or_rows and not isinstance(path_or_rows, str):
+        user_tables.append(_build_inline_table(path_or_rows, kind, topology.origin))
     return (
         *user_tables,
         *(table for name, table in topology.inputs.tables if name == kind),

@@ -84,7 +84,7 @@ def test_each_bundled_scenario_applies_or_has_a_reason(nodes: int) -> None:
     ],
 )
 def test_selectors(selector: str, names: str) -> None:
-    assert select(selector, load("starter")) == tuple(names.split())
+    assert select(selector, load("starter").without("vault", "vault-server")) == tuple(names.split())
 
 
 def test_all_fills_one_side_of_a_partition() -> None:

@@ -58,7 +58,7 @@ class CapacityReport(Result):
     ) -> None:
         samples, seed = arguments.check_sampling(samples, seed)
         self._topology = topology
-        self.files = tuple(Path(file).expanduser() for file in files)
+        self.files = tuple(arguments.check_path("file", file) for file in files)
         for path in self.files:
             try:
                 path.parent.mkdir(parents=True, exist_ok=True)

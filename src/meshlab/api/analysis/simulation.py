@@ -42,17 +42,21 @@ HOUR_S = 3600.0
 
 def build_scenario(
     topology: Topology,
-    scenario: Scenario | str | Path | None,
+    scenario: Scenario | str | Path | Mapping[str, Any] | None,
     fail: Names = (),
-    duration: Duration | None = None,
-    at: Duration | None = None,
-    horizon: Duration | None = None,
+    duration: Duration | float | None = None,
+    at: Duration | float | None = None,
+    horizon: Duration | float | None = None,
     leaders: Mapping[str, str] | None = None,
 ) -> Scenario:
     """Build the scenario that the arguments of `Cluster.simulate` describe."""
     names = resolve_failure_targets(topology, () if fail is None else fail)
     if (scenario is None) == (not names):
         raise InputError.single("simulate", "pass either a scenario or fail=", "see cluster.scenarios()")
+    duration = None if isinstance(duration, float) and duration == math.inf else duration
+    duration, at, horizon = (
+        f"{time}s" if isinstance(time, float) else time for time in (duration, at, horizon)
+    )
     if scenario is None:
         start_s = 60.0 if at is None else arguments.parse_duration("at", at, allow_zero=True)
         duration_s = math.inf if duration is None else arguments.parse_duration("duration", duration)
@@ -65,6 +69,8 @@ def build_scenario(
         raise InputError.single(
             "simulate", "duration= and at= apply to fail= only", "a scenario sets its own fault times"
         )
+    elif isinstance(scenario, Mapping):
+        scenario = load_scenario(scenario, topology)
     elif not isinstance(scenario, (Scenario, str, Path)) or (
         scenario in topology and not Path(str(scenario)).exists()
     ):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration, Names
@@ -65,18 +65,19 @@ class FailureMethods(AnalysedDesign):
         >>> "lose-zone" in meshlab.reference().scenarios()
         True
         """
+        from meshlab.api.listings import Scenarios
         from meshlab.simulate.scenario.bundled import bundled_scenarios
 
-        return bundled_scenarios(self._validated_topology)
+        return Scenarios(bundled_scenarios(self._validated_topology))
 
     def simulate(
         self,
-        scenario: Scenario | str | Path | None = None,
+        scenario: Scenario | str | Path | Mapping[str, Any] | None = None,
         *,
         fail: Names = (),
-        duration: Duration | None = None,
-        at: Duration | None = None,
-        horizon: Duration | None = None,
+        duration: Duration | float | None = None,
+        at: Duration | float | None = None,
+        horizon: Duration | float | None = None,
         leaders: Mapping[str, str] | None = None,
         replicates: int = 100,
         seed: int = 0,
@@ -90,11 +91,12 @@ class FailureMethods(AnalysedDesign):
         Parameters
         ----------
         scenario
-            A `Scenario`, a scenario file, or a name from `scenarios`. Pass this or `fail`.
+            A `Scenario`, a scenario file or its content as a dict, or a name from `scenarios`. Pass this or `fail`.
         fail
             Components that fail together.
         duration, at
             How long they stay down (``"20m"``; by default permanently), and when they fail (default ``"1m"``).
+            A float, such as a fault's ``lasts``, is in seconds.
         horizon
             Simulated time. The default is the scenario's; with `fail`, it leaves at least four hours for
             recovery, or one hour after a permanent failure.

@@ -77,7 +77,10 @@ def compute_pool_totals(sizing: Sizing) -> PoolTotals | None:
     days = np.linspace(0, last_day, _POINTS)
     curves = {
         basis: np.array(
-            [[_sum_demand(demand, pods, resource, basis, quantile, d) for d in days] for quantile in _QUANTILES]
+            [
+                [_sum_demand(demand, pods, resource, basis, quantile, d) for d in days]
+                for quantile in _QUANTILES
+            ]
         )
         for basis in demand.get_growth(MEDIAN).bases
     }

@@ -5,6 +5,7 @@ The horizon is the length of the simulated period.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
@@ -45,6 +46,8 @@ def check_scenario(scenario: Scenario, topology: Topology) -> None:
 
 def check_faults(scenario: Scenario, topology: Topology) -> Iterator[ScenarioIssue]:
     """Yield the issues with the horizon and the faults, in order."""
+    if math.isnan(scenario.horizon):
+        yield ScenarioIssue(SCENARIO_INDEX, "horizon", "the horizon (simulated time) is not a number")
     if scenario.horizon > MAX_HORIZON_S:
         yield ScenarioIssue(
             SCENARIO_INDEX,
@@ -114,6 +117,9 @@ def _check_process_target(index: int, fault: Fault, topology: Topology) -> Itera
 
 
 def _check_ranges(index: int, fault: Fault, scenario: Scenario) -> Iterator[ScenarioIssue]:
+    for key, seconds in (("at", fault.at), ("for", fault.lasts), ("latency", fault.latency)):
+        if math.isnan(seconds):
+            yield ScenarioIssue(index, key, f"`{key}` is not a number")
     if fault.at < 0:
         yield ScenarioIssue(index, "at", f"the fault's start time is negative: {humanize_duration(fault.at)}")
     if fault.at >= scenario.horizon:

@@ -2,26 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import os
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import timedelta
 from itertools import product
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
+from meshlab.model.components import Component
 from meshlab.model.data_files import data_file
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.formats import check_format
 from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text
 from meshlab.model.spec.bundled import file_or_bundled
 from meshlab.model.suggestions import suggest_names
+from meshlab.model.topology import Topology
 from meshlab.model.units import UnitError, humanize_duration, parse_with_unit
-from meshlab.simulate.scenario.checks import ScenarioIssue, check_faults, check_initial_leaders
+from meshlab.simulate.scenario.checks import (
+    ScenarioIssue,
+    check_faults,
+    check_initial_leaders,
+    check_scenario,
+)
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.simulate.scenario.scenario import FOREVER, Fault, Scenario
 from meshlab.simulate.scenario.selectors import InvalidSelector, NoMatch, is_selector, select
 
 if TYPE_CHECKING:
     from meshlab.model.spec.source_map import YamlSourceMap
-    from meshlab.model.topology import Topology
 
 _TOP_LEVEL_KEYS = ("name", "horizon", "faults", "leaders", "meshlab")
 _FAULT_KEYS = {
@@ -44,13 +52,14 @@ def bundled_files() -> dict[str, Path]:
     return dict(sorted((file.stem, file) for file in data_file("scenarios").glob("*.yaml")))
 
 
-def load_scenario(path: str | Path, topology: Topology) -> Scenario:
+def load_scenario(path: str | Path | Mapping[str, Any] | Scenario, topology: Topology) -> Scenario:
     """Load a scenario and resolve its role selectors against a cluster.
 
     Parameters
     ----------
     path
-        A scenario file, or the name of a bundled scenario such as ``"lose-zone"``.
+        A scenario file, the same content as a dict, the name of a bundled scenario such as ``"lose-zone"``, or a
+        `Scenario` to check.
     topology
         The cluster that the scenario will run on.
 
@@ -67,8 +76,35 @@ def load_scenario(path: str | Path, topology: Topology) -> Scenario:
     >>> load_scenario("lose-master", reference()).faults[0].targets
     ('master-1',)
     """
+    from meshlab.model.spec.source_map import YamlSourceMap
+
+    given: Any = path
+    if not isinstance(cast("object", topology), Topology):
+        raise InputError.single("topology", f"must be a cluster, got {type(topology).__name__}")
+    if isinstance(path, Scenario):
+        check_scenario(path, topology)
+        return path
+    if isinstance(path, Mapping):
+        return _ScenarioParser(YamlSourceMap("scenario", None), "scenario", topology).parse_document(
+            _to_plain_data(path)
+        )
+    if not isinstance(given, str | os.PathLike) or "\0" in str(path):
+        raise InputError.single(
+            "path", f"must be a file, a scenario name or a dict, got {type(path).__name__}"
+        )
     file = file_or_bundled(path, bundled_files(), "scenario")
     return parse_scenario(read_text(file, YAML_LIMITS), topology, str(path))
+
+
+def _to_plain_data(value: Any) -> Any:
+    """Convert Python values to what a scenario file holds."""
+    if isinstance(value, Mapping):
+        return {str(key): _to_plain_data(item) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [_to_plain_data(item) for item in value]
+    if isinstance(value, timedelta):
+        return f"{value.total_seconds()}s"
+    return value.name if isinstance(value, Component) else value
 
 
 def parse_scenario(text: str, topology: Topology, file: str = "<scenario>") -> Scenario:

@@ -5,15 +5,47 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from datetime import timedelta
+from numbers import Real
 from types import MappingProxyType
 from typing import Any, Literal
 
+from meshlab.model.components import Component
+from meshlab.model.errors import CallError, InputError
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_duration
+from meshlab.model.units import Dimension, UnitError, humanize_duration, parse_with_unit
 from meshlab.simulate.scenario.kinds.interface import KUBELET, Effects
 from meshlab.simulate.scenario.kinds.table import KINDS
 
 FOREVER = math.inf
+Time = float | str | timedelta
+"""Seconds, a duration with its unit such as ``"5m"``, or a `datetime.timedelta`."""
+Name = str | Component
+_TIME_FIELDS = ("at", "lasts", "latency", "rewind_s", "timeout", "delay")
+
+
+def _to_number(argument: str, value: Any, dimension: Dimension) -> Any:
+    if isinstance(value, int | float) and not isinstance(value, bool):
+        return value
+    if isinstance(value, timedelta) and dimension == "duration":
+        return value.total_seconds()
+    if isinstance(value, Real) and not isinstance(value, bool | float):
+        return float(value)
+    try:
+        return parse_with_unit(str(value), dimension)
+    except UnitError as error:
+        raise InputError.single(argument, str(error)) from None
+
+
+def _to_name(value: object) -> str:
+    return value.name if isinstance(value, Component) else str(value)
+
+
+def _to_names(value: object) -> tuple[str, ...]:
+    """Return one name, or flatten a collection of them."""
+    if isinstance(value, str) or not isinstance(value, Iterable):
+        return (_to_name(value),)
+    return tuple(name for item in value for name in _to_names(item))
 
 
 @dataclass(frozen=True)
@@ -25,7 +57,8 @@ class Fault:
     kind
         The fault kind, as written in scenario files: ``"fail"``, ``"partition"`` and so on.
     at, lasts
-        Start time and duration, in seconds. By default the fault is never repaired.
+        Start time and duration, in seconds. By default the fault is never repaired. Every time may also be given
+        with its unit (``"5m"``) or as a `datetime.timedelta`, and every name as a component.
     targets
         The name of the affected component, as a tuple.
     groups
@@ -49,6 +82,8 @@ class Fault:
     --------
     >>> Fault.fail("master-1", at=300, lasts=600).until
     900
+    >>> Fault.fail("master-1", at="5m", lasts="10m").until
+    900.0
     """
 
     kind: str
@@ -66,85 +101,104 @@ class Fault:
     parallel: int = 1
     delay: float = 0.0
 
+    def __post_init__(self) -> None:
+        """Convert values with units to numbers, and components to their names."""
+        values: dict[str, Any] = {
+            name: _to_number(name, getattr(self, name), "duration") for name in _TIME_FIELDS
+        }
+        values |= {
+            "loss": _to_number("loss", self.loss, "share"),
+            "targets": _to_names(self.targets),
+            "groups": tuple(map(_to_names, self.groups)),
+            "machine": _to_name(self.machine),
+        }
+        for name, value in values.items():
+            object.__setattr__(self, name, value)
+
     @classmethod
-    def fail(cls, component: str, at: float, lasts: float = FOREVER, machine: str = "") -> Fault:
+    def _create(cls, *args: Any, **kwargs: Any) -> Fault:
+        """Call the constructor with the wider types that `__post_init__` converts."""
+        return cls(*args, **kwargs)
+
+    @classmethod
+    def fail(cls, component: Name, at: Time, lasts: Time = FOREVER, machine: Name = "") -> Fault:
         """Take a component down, or with `machine` only its process on that machine."""
-        return cls("fail", at, (component,), lasts, machine=machine)
+        return cls._create("fail", at, (component,), lasts, machine=machine)
 
     @classmethod
     def partition(
         cls,
-        *groups: tuple[str, ...],
-        at: float,
-        lasts: float = FOREVER,
+        *groups: Name | Iterable[Name],
+        at: Time,
+        lasts: Time = FOREVER,
         direction: Literal["both", "forward"] = "both",
     ) -> Fault:
         """Block traffic between every pair of groups. A group is a tuple of site, zone or machine names."""
-        return cls("partition", at, (), lasts, tuple(tuple(g) for g in groups), direction)
+        return cls._create("partition", at, (), lasts, groups, direction)
 
     @classmethod
     def degrade(
-        cls, a: str, b: str, at: float, latency: float = 0.0, loss: float = 0.0, lasts: float = FOREVER
+        cls, a: Name, b: Name, at: Time, latency: Time = 0.0, loss: float | str = 0.0, lasts: Time = FOREVER
     ) -> Fault:
         """Add `latency` (seconds, each direction) and packet `loss` (0 to 1) between `a` and `b`."""
-        return cls("degrade", at, (), lasts, ((a,), (b,)), "both", latency, loss)
+        return cls._create("degrade", at, (), lasts, ((a,), (b,)), "both", latency, loss)
 
     @classmethod
-    def restart(cls, component: str = "", at: float | None = None, machine: str = "") -> Fault:
+    def restart(cls, component: Name = "", at: Time | None = None, machine: Name = "") -> Fault:
         """Reboot a machine gracefully, or restart a component's process on `machine`."""
         return cls._on_process("restart", component, at, 0.0, machine)
 
     @classmethod
-    def lose_disk(cls, machine: str, at: float, lasts: float = FOREVER) -> Fault:
+    def lose_disk(cls, machine: Name, at: Time, lasts: Time = FOREVER) -> Fault:
         """Fail a data disk. `lasts` is the replacement time; by default it is sampled from the parameters."""
-        return cls("lose-disk", at, (machine,), lasts)
+        return cls._create("lose-disk", at, (machine,), lasts)
 
     @classmethod
-    def stall_disk(cls, machine: str, at: float, lasts: float = FOREVER) -> Fault:
+    def stall_disk(cls, machine: Name, at: Time, lasts: Time = FOREVER) -> Fault:
         """Block disk writes on a machine that otherwise keeps running."""
-        return cls("stall-disk", at, (machine,), lasts)
+        return cls._create("stall-disk", at, (machine,), lasts)
 
     @classmethod
-    def fill(cls, group: str, at: float, lasts: float = FOREVER) -> Fault:
+    def fill(cls, group: Name, at: Time, lasts: Time = FOREVER) -> Fault:
         """Make etcd exceed its quota and reject writes. `lasts` is the time to compact, defragment and disarm."""
-        return cls("fill", at, (group,), lasts)
+        return cls._create("fill", at, (group,), lasts)
 
     @classmethod
     def pause(
-        cls, component: str = "", at: float | None = None, lasts: float = FOREVER, machine: str = ""
+        cls, component: Name = "", at: Time | None = None, lasts: Time = FOREVER, machine: Name = ""
     ) -> Fault:
         """Freeze a machine, or only a component's process on `machine`."""
         return cls._on_process("pause", component, at, lasts, machine)
 
     @classmethod
-    def _on_process(cls, kind: str, component: str, at: float | None, lasts: float, machine: str) -> Fault:
+    def _on_process(cls, kind: str, component: Name, at: Time | None, lasts: Time, machine: Name) -> Fault:
         """Return a fault of a component on a machine, or of the whole machine if only `machine` is given."""
         if at is None or not (component or machine):
-            raise TypeError(f"Fault.{kind}() requires `at` and a component or machine")
-        return cls(kind, at, (component or machine,), lasts, machine=machine if component else "")
+            raise CallError.single(f"Fault.{kind}()", "requires `at` and a component or machine")
+        return cls._create(kind, at, (component or machine,), lasts, machine=machine if component else "")
 
     @classmethod
-    def halt(cls, chain: str, at: float, lasts: float = FOREVER) -> Fault:
+    def halt(cls, chain: Name, at: Time, lasts: Time = FOREVER) -> Fault:
         """Stop block production across a blockchain. The cluster's own nodes stay healthy."""
-        return cls("halt", at, (chain,), lasts)
+        return cls._create("halt", at, (chain,), lasts)
 
     @classmethod
-    def drain(cls, machine: str, at: float, lasts: float = FOREVER, timeout: float = FOREVER) -> Fault:
+    def drain(cls, machine: Name, at: Time, lasts: Time = FOREVER, timeout: Time = FOREVER) -> Fault:
         """Cordon a node and evict its pods within their disruption budgets. It is uncordoned after `lasts`."""
-        return cls("drain", at, (machine,), lasts, timeout=timeout)
+        return cls._create("drain", at, (machine,), lasts, timeout=timeout)
 
     @classmethod
     def rolling_reboot(
         cls,
-        *targets: str,
-        at: float,
+        *targets: Name,
+        at: Time,
         parallel: int = 1,
-        timeout: float = FOREVER,
+        timeout: Time = FOREVER,
         on_timeout: Literal["stop", "reboot"] = "stop",
-        delay: float = 0.0,
+        delay: Time = 0.0,
     ) -> Fault:
         """Drain, reboot and uncordon machines in turn. A target is a machine, group, host, zone or site."""
-        return cls(
+        return cls._create(
             "rolling-reboot",
             at,
             targets,
@@ -158,15 +212,15 @@ class Fault:
     @classmethod
     def rolling_upgrade(
         cls,
-        *targets: str,
-        at: float,
+        *targets: Name,
+        at: Time,
         parallel: int = 1,
-        timeout: float = FOREVER,
+        timeout: Time = FOREVER,
         on_timeout: Literal["stop", "reboot"] = "stop",
-        delay: float = 0.0,
+        delay: Time = 0.0,
     ) -> Fault:
         """Like `rolling_reboot`, but each machine first installs a Talos image."""
-        return cls(
+        return cls._create(
             "rolling-upgrade",
             at,
             targets,
@@ -207,8 +261,18 @@ class Scenario:
     initial: Mapping[str, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "faults", tuple(self.faults))
-        object.__setattr__(self, "initial", MappingProxyType(dict(self.initial)))
+        given: Any = self.faults
+        faults = tuple(given) if isinstance(given, Iterable) else (given,)
+        if not all(isinstance(fault, Fault) for fault in faults):
+            hint = "use Fault.fail(...) and the like, or load_scenario() for dicts"
+            raise InputError.single("faults", "must be a list of Fault objects", hint)
+        try:
+            initial = {_to_name(group): _to_name(leader) for group, leader in dict(self.initial).items()}
+        except (TypeError, ValueError):
+            raise InputError.single("initial", "must be a dict such as {'etcd': machine}") from None
+        object.__setattr__(self, "horizon", _to_number("horizon", self.horizon, "duration"))
+        object.__setattr__(self, "faults", faults)
+        object.__setattr__(self, "initial", MappingProxyType(initial))
 
     def __hash__(self) -> int:
         return hash((self.name, self.horizon, self.faults, tuple(sorted(self.initial.items()))))

@@ -18,12 +18,15 @@ _FIX_COLOUR = "#007a58"
 _CAPTION = "Totals. The date comes from scheduling each pod, so it can precede the crossing."
 
 
-def plot_pool_capacity(totals: PoolTotals | None, ax: Axes | None = None, *, is_sample: bool = False) -> Figure:
+def plot_pool_capacity(
+    totals: PoolTotals | None, ax: Axes | None = None, *, is_sample: bool = False
+) -> Figure:
     """Draw the totals, or state that there are none. `is_sample` labels the usage as synthetic."""
     from matplotlib import dates
     from matplotlib.figure import Figure
 
-    ax = ax or Figure(figsize=(10, 3.4), layout="constrained").add_subplot()
+    if ax is None:
+        ax = Figure(figsize=(10, 3.4), layout="constrained").add_subplot()
     if totals is None:
         ax.set_axis_off()
         ax.set_title("No forecast: it needs the sizes of the nodes and the requests of the pods", fontsize=10)
@@ -33,12 +36,18 @@ def plot_pool_capacity(totals: PoolTotals | None, ax: Axes | None = None, *, is_
     ax.axhline(totals.capacity / scale, color=_LIMIT_COLOUR, lw=1.6, label="allocatable")
     if totals.fixed_capacity is not None:
         ax.axhline(
-            totals.fixed_capacity / scale, color=_FIX_COLOUR, lw=1.6, ls="-.", label="allocatable with the fix"
+            totals.fixed_capacity / scale,
+            color=_FIX_COLOUR,
+            lw=1.6,
+            ls="-.",
+            label="allocatable with the fix",
         )
     if end := totals.pool.date:
         ax.axvline(cast("Any", end), color=style.TEXT_COLOUR, lw=1.2, ls=":", label=f"N+1 ends: {end}")
     condition = f"if {totals.loss} is lost" if totals.loss else "with every node up"
-    ax.set_title(f"{noun} of pool {totals.pool.name} {condition}"[:110], loc="left", fontsize=11, parse_math=False)
+    ax.set_title(
+        f"{noun} of pool {totals.pool.name} {condition}"[:110], loc="left", fontsize=11, parse_math=False
+    )
     ax.set_xlabel(_CAPTION, loc="left", fontsize=8, color=style.MUTED_COLOUR)
     ax.set_ylabel(unit)
     ax.set_ylim(0, 1.05 * ax.get_ylim()[1])
