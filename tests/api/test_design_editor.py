@@ -40,7 +40,7 @@ def few_samples(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Non
 
 
 def open_editor(cluster: Cluster | None = None) -> DesignEditor[Cluster]:
-    editor = DesignEditor(cluster or meshlab.reference())
+    editor = (cluster or meshlab.reference()).widget()
     editor.widget()
     return editor
 
@@ -73,7 +73,7 @@ def test_failure_is_fixed_compared_and_saved() -> None:
     assert editor.settle() and editor._comparison.value.startswith(editor.compare().render_columns())
     editor._save_button.click()
     assert isinstance(editor.cluster, Cluster)
-    assert meshlab.load("lab-edited.yaml").to_dict() == editor.cluster.to_dict()
+    assert meshlab.load("lab-edited.yaml") == editor.cluster
 
 
 def test_form_changes_only_the_typed_fields() -> None:
@@ -147,6 +147,15 @@ def test_slider_changes_are_saved_and_undone_together() -> None:
     editor.undo()
     assert editor.cluster is editor.original
     assert (editor._sliders[-1].value, editor.change.growth) == (0, 2.0)
+
+
+def test_capacity_widget_keeps_its_inputs_and_saves_extra_workers() -> None:
+    cluster = meshlab.reference().with_inputs(prices=[{"item": "omni", "price": "1200 USD/year"}])
+    editor = cluster.capacity(growth=2.0, horizon="12mo", samples=SAMPLES).widget()
+    editor.set_sliders(workers=2)
+    assert (editor.change.growth, editor.months) == (2.0, 12)
+    assert editor.compare().to_frame()["fully_priced"].all()
+    assert len(meshlab.load(editor.save()).workers) == 5
 
 
 def test_save_asks_before_replacing_a_file(tmp_path: Path) -> None:

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration
-from meshlab.api.methods.base import AnalysedDesign
 from meshlab.api.result import Result, build_frame, format_name_list
 from meshlab.model import InputError, Topology
 from meshlab.model.scope import compute_scope
@@ -26,6 +25,7 @@ if TYPE_CHECKING:
 _USAGE = "pass a dict such as {'today': cluster, 'bigger': bigger}"
 
 
+@arguments.explain_call_errors
 def compare(
     designs: Mapping[str, Topology],
     *,
@@ -73,7 +73,8 @@ def compare(
     day = arguments.parse_date(on)
     evaluated = []
     for label, design in designs.items():
-        topology = design._prepare_design() if isinstance(design, AnalysedDesign) else design
+        # A `Cluster` is validated, and a bound one adds its running workloads. A plain topology is used as it is.
+        topology = design._prepare_design() if hasattr(design, "_prepare_design") else design
         result = WhatIfEvaluator(topology, samples=samples, seed=seed, day=day)(change, horizon_s)
         evaluated.append(EvaluatedDesign(label, topology, result))
     return DesignComparison(evaluated)

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import date, timedelta
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
+from meshlab.api.design import Design, get_topology_fields
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import Topology
 from meshlab.model.errors import LiveError
@@ -44,13 +45,13 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
+    from meshlab.api.editor.panel import DesignEditor
     from meshlab.live.aws.session import AwsSession
     from meshlab.model.scheduling.redundancy import Loss
     from meshlab.planning.capacity.headroom import Headroom
     from meshlab.planning.explore.sizing import Sizing
     from meshlab.planning.progress import Progress
     from meshlab.planning.tables import RangeRow
-    from meshlab.views.panels.whatif import WhatIfPanel
 
 MAX_MACHINES_WITH_FIX = 100
 """For a larger cluster, the search for a fix takes longer than the forecast, so only `size_workers` runs it."""
@@ -73,9 +74,11 @@ class Capacity(Result):
         samples: int,
         seed: int,
         progress: Progress | None = None,
+        cluster: Design | None = None,
     ) -> None:
         samples, seed = arguments.check_sampling(samples, seed)
         self._topology = topology
+        self._cluster = cluster  # gives the editor's designs their type and binding
         self._horizon_s = horizon
         self._growth_factor = growth
         self._progress = progress
@@ -415,12 +418,15 @@ class Capacity(Result):
             raise UnknownComponent(str(component), measured_components, "measured component")
         return finish_plot(plot_runouts(self._runouts, self._horizon_s, ax), ax)
 
-    def widget(self, folder: str | Path = ".") -> WhatIfPanel:
-        """Return sliders for growth, load, distance and worker count. Its export button writes to `folder`."""
-        from meshlab.views.panels.whatif import SECONDS_PER_MONTH, WhatIfPanel
-
+    def widget(self, folder: str | Path = ".") -> DesignEditor[Design]:
+        """Return the design editor of `Cluster.widget` with its sliders shown. It exports the plan to `folder`."""
         arguments.require_widgets()
-        panel = WhatIfPanel(self._topology, folder, design=Path(self._topology.origin).name, seed=self._seed)
+        from meshlab.api.editor.panel import DesignEditor
+        from meshlab.views.panels.whatif import SECONDS_PER_MONTH
+
+        fields = get_topology_fields(self._topology)
+        design = Design(**fields) if self._cluster is None else replace(self._cluster, **fields)
+        panel = DesignEditor(design, folder, show_sliders=True, seed=self._seed)
         panel.set_sliders(
             growth=self._growth_factor, months=max(1, round(self._horizon_s / SECONDS_PER_MONTH))
         )

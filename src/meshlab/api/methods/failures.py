@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Self
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration, Names
+from meshlab.api.design import get_topology_fields
 from meshlab.api.methods.base import AnalysedDesign
 
 if TYPE_CHECKING:
@@ -16,6 +18,7 @@ if TYPE_CHECKING:
     from meshlab.api.analysis.availability import Availability
     from meshlab.api.analysis.failures import SteadyState
     from meshlab.api.analysis.simulation import Simulation
+    from meshlab.api.editor.panel import DesignEditor
     from meshlab.parameters import Parameters
     from meshlab.simulate import Scenario
 
@@ -54,6 +57,46 @@ class FailureMethods(AnalysedDesign):
             design,
             resolve_failure_targets(self._with_topology(design), *components),
             self._observe_state(design),
+        )
+
+    def widget(self, folder: str | Path = ".", *, file: str | Path | None = None) -> DesignEditor[Self]:
+        """Return the design editor: fail components by clicking, edit, compare with the original, and save.
+
+        Its ``cluster`` attribute is the edited cluster. On a bound cluster it starts from the observed state, and
+        changes nothing live. Needs the ``lab`` extra.
+
+        Parameters
+        ----------
+        folder
+            Where its export button writes the capacity plan.
+        file
+            Where Save writes the spec; by default ``NAME-edited.yaml`` beside the original spec.
+
+        Raises
+        ------
+        InputError
+            The design is not valid.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> editor = meshlab.reference().widget()
+        >>> editor.set_sliders(workers=1)
+        >>> len(editor.cluster.workers)
+        4
+        """
+        arguments.require_widgets()
+        from meshlab.api.analysis.failures import SteadyState
+        from meshlab.api.editor.panel import DesignEditor
+
+        design = self._prepare_design()
+        state = SteadyState(design, (), self._observe_state(design))
+        return DesignEditor(
+            replace(self, **get_topology_fields(design)),
+            arguments.check_path("folder", folder),
+            file=None if file is None else arguments.check_path("file", file),
+            down=state.down,
+            stopped=state.stopped,
         )
 
     def scenarios(self) -> dict[str, Scenario]:
