@@ -20,6 +20,7 @@ from typing import Any
 
 from meshlab.emulate import requirements
 from meshlab.emulate.aws.cloud import AwsCloud
+from meshlab.emulate.aws.existing_network import create_existing_networks
 from meshlab.emulate.aws.instances import EmulatedInstance, PowerHooks
 from meshlab.emulate.aws.settings import AwsSettings
 from meshlab.emulate.kubernetes.system_manifests import build_cni_placeholder
@@ -166,6 +167,7 @@ class EmulatedCluster:
             )
         progress("starting the AWS emulator")
         await self.cloud.start()
+        await create_existing_networks(self.cloud.backend, self.topology)
         self.cloud.credentials.save(self.state)
         progress("starting Omni")
         await self.start_omni()

@@ -150,6 +150,11 @@ class AwsCloud:
         """The instances and their states."""
         return self._instances
 
+    @property
+    def backend(self) -> MotoBackend:
+        """The store of all resources. Calls to it bypass permissions, faults and the request log."""
+        return self._backend
+
     async def start(self) -> None:
         """Start moto if needed, listen on a free port of 127.0.0.1 and set ``endpoint``."""
         from aiohttp import web

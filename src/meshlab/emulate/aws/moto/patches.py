@@ -3,6 +3,10 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import patch
+
+ID_TAG = "meshlab:emulated-id"
+"""A VPC or subnet that is created with this tag gets its value as ID."""
 
 
 def apply_patches() -> None:
@@ -14,6 +18,27 @@ def apply_patches() -> None:
     _patch_modify_instance_attribute()
     _patch_elastic_ip_resource_type()
     _patch_remove_missing_role()
+    _patch_network_ids()
+
+
+def _patch_network_ids() -> None:
+    """Let the emulator choose the IDs of an existing VPC and its subnets, which a spec states in advance."""
+    from moto.ec2.responses.subnets import Subnets
+    from moto.ec2.responses.vpcs import VPCs
+
+    def wrap(create: Any, generator: str) -> Any:
+        def patched_create(response: Any) -> Any:
+            for specification in response._get_param("TagSpecifications", []):
+                for tag in specification.get("Tags", ()):
+                    if tag["Key"] == ID_TAG:
+                        with patch(generator, return_value=tag["Value"]):
+                            return create(response)
+            return create(response)
+
+        return patched_create
+
+    VPCs.create_vpc = wrap(VPCs.create_vpc, "moto.ec2.models.vpcs.random_vpc_id")  # type: ignore[method-assign]
+    Subnets.create_subnet = wrap(Subnets.create_subnet, "moto.ec2.models.subnets.random_subnet_id")  # type: ignore[method-assign]
 
 
 def _patch_remove_missing_role() -> None:

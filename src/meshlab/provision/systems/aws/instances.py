@@ -55,9 +55,10 @@ def get_recorded_ids(context: OperationContext) -> set[str]:
 
 
 def _get_created_ids(context: OperationContext) -> set[str]:
-    """Return all AWS resource ids in the journal, including those from before a destroy."""
+    """Return the AWS resource ids in the journal, also from before a destroy, except those of an existing network."""
     rows = context.journal.records() if context.journal else []
-    return {str(row.data.get("id", "")) for row in rows if row.step.startswith("aws/")}
+    aws_rows = [row for row in rows if row.step.startswith("aws/") and not row.data.get("existing")]
+    return {str(row.data.get("id", "")) for row in aws_rows}
 
 
 def _get_disk_key_arn(step: Step, context: OperationContext) -> str | None:

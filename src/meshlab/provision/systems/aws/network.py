@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 from meshlab.provision.systems.aws.calls import (
     AwsOperation,
     expect_recent_resources,
+    find_cluster_resources,
     ignore_not_found,
     translate_aws_errors,
 )
@@ -40,6 +41,23 @@ class VpcOperation(AwsOperation):
                 "needs-you",
             )
         yield from ()
+
+    def probe(self, context: OperationContext) -> Probe:
+        if self.step.intent != "remove" and context.journal:
+            results = [
+                row.data for row in context.journal.read_step_history(self.step.id) if "id" in row.data
+            ]
+            if results and results[-1].get("existing") and self._has_security_group(context):
+                raise StepFailed(
+                    f"the cluster is in the existing VPC {results[-1]['id']}, and cannot move to a new one: restore"
+                    " `vpc-id`, or destroy the cluster first",
+                    "needs-you",
+                )
+        return super().probe(context)
+
+    def _has_security_group(self, context: OperationContext) -> bool:
+        with translate_aws_errors(self.step.title):
+            return bool(find_cluster_resources(context, "security-group"))
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         from meshlab.live.aws.network import create_vpc

@@ -21,6 +21,7 @@ from meshlab.provision.systems.aws.calls import (
     find_cluster_resources,
     translate_aws_errors,
 )
+from meshlab.provision.systems.aws.existing_network import CHECK_ID, check_network, list_network_ids
 from meshlab.provision.systems.aws.volume import parse_volume_settings
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Found, Probe, StepFailed
@@ -152,14 +153,20 @@ class _AccountChecks:
 
     def list_checks(self) -> dict[str, Callable[[], CheckResult]]:
         addresses = int(self.settings.get("addresses", 0))
+        network_checks: dict[str, Callable[[], CheckResult]] = {
+            "aws.quota.vpcs": partial(self.check_resource_quota, "vpcs", "vpc", 1),
+            "aws.quota.gateways": partial(self.check_resource_quota, "gateways", "internet-gateway", 1),
+        }
+        if network := self.settings.get("network"):
+            needs_dns = bool(self.settings["name"])
+            network_checks = {CHECK_ID: partial(check_network, self.context, network, needs_dns=needs_dns)}
         return {
             "aws.zones": self.check_zones,
             "aws.image": self.check_image,
             **({"aws.storage": self.check_storage} if "instance_store" in self.settings else {}),
             "aws.quota.vcpus": self.check_vcpu_quota,
             "aws.quota.addresses": partial(self.check_resource_quota, "addresses", "elastic-ip", addresses),
-            "aws.quota.vpcs": partial(self.check_resource_quota, "vpcs", "vpc", 1),
-            "aws.quota.gateways": partial(self.check_resource_quota, "gateways", "internet-gateway", 1),
+            **network_checks,
         }
 
     def check_zones(self) -> CheckResult:
@@ -297,7 +304,11 @@ class _AccountChecks:
         settings = self.settings
         launch = None
         statements = build_statements(
-            settings.get("rights", ()), cluster, self.aws.region, settings.get("name", "")
+            settings.get("rights", ()),
+            cluster,
+            self.aws.region,
+            settings.get("name", ""),
+            list_network_ids(settings.get("network", {})),
         )
         statements.append(build_lease_statement(cluster, self.aws.region))
         if self.check_image().status == "pass":

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -14,7 +14,7 @@ from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Cost, Effect, Step
-from meshlab.provision.systems.aws import addresses, instances, network, preflight, scaling
+from meshlab.provision.systems.aws import addresses, existing_network, instances, network, preflight, scaling
 from meshlab.provision.systems.aws.access import auto_unseal, keys
 from meshlab.provision.systems.aws.access.auto_unseal import add_auto_unseal_steps, get_unseal_resource_name
 from meshlab.provision.systems.aws.access.keys import DISK_KEY_STEP_ID, KEY_DELETION_DAYS, add_disk_key_step
@@ -39,9 +39,10 @@ from meshlab.provision.systems.aws.volume import (
 
 OPERATIONS = {
     operation.name: operation
-    for module in (preflight, network, keys, auto_unseal, instances, addresses, scaling)
+    for module in (preflight, network, existing_network, keys, auto_unseal, instances, addresses, scaling)
     for operation in module.OPERATIONS
 }
+_EXISTING_OPERATIONS = frozenset(operation.name for operation in existing_network.OPERATIONS)
 INSTANCE_START_DURATION = StepDuration(25.0, 0.4, 1.0)
 TERMINATE_DURATION = StepDuration(45.0, 0.4, 1.0)
 
@@ -64,7 +65,17 @@ def add_aws_steps(builder: PlanBuilder) -> None:
         return
     _validate_machines(builder.cloud_machines)
     preflight_index = len(builder.steps)
-    _add_network_steps(builder, _add_preflight_step(builder))
+    existing = existing_network.build_network_settings(
+        builder, _get_aws_site(builder), _get_used_zones(builder)
+    )
+    preflight_step = _add_preflight_step(builder, existing)
+    if existing:
+        vpc = existing_network.add_existing_network_steps(builder, existing, preflight_step)
+        if name := get_managed_dns_name(builder):
+            add_endpoint_step(builder, name, vpc)
+    else:
+        vpc = _add_network_steps(builder, preflight_step)
+    _add_security_group_step(builder, vpc)
     _add_machine_steps(builder)
     scaling.add_group_steps(builder)
     # The preflight step lists the permissions of all AWS steps.
@@ -81,8 +92,9 @@ def build_plan_policy(plan: Plan, region: str) -> dict[str, Any]:
     """Return the IAM policy needed to run a plan, limited to the region and to the cluster's tag or name."""
     dns_operations = (addresses.EndpointZone.name, addresses.RemoveFromEndpoint.name)
     name = next((step.settings["name"] for step in plan if step.operation in dns_operations), "")
+    existing_ids = [step.settings["id"] for step in plan if step.operation in _EXISTING_OPERATIONS]
     return build_policy_document(
-        build_statements(collect_iam_actions(plan, OPERATIONS), plan.cluster, region, name)
+        build_statements(collect_iam_actions(plan, OPERATIONS), plan.cluster, region, name, existing_ids)
     )
 
 
@@ -111,7 +123,7 @@ def _list_instance_store_needs(builder: PlanBuilder) -> list[dict[str, Any]]:
     ]
 
 
-def _add_preflight_step(builder: PlanBuilder) -> str:
+def _add_preflight_step(builder: PlanBuilder, existing: Mapping[str, Any]) -> str:
     machines = builder.cloud_machines
     return builder.add(
         "aws/preflight",
@@ -127,6 +139,7 @@ def _add_preflight_step(builder: PlanBuilder) -> str:
             "machines": len(machines),
             "addresses": sum(machine.elastic_ip for machine in machines),
             "name": get_managed_dns_name(builder),
+            **({"network": existing} if existing else {}),
             **(
                 {"instance_store": requirements}
                 if (requirements := _list_instance_store_needs(builder))
@@ -136,8 +149,8 @@ def _add_preflight_step(builder: PlanBuilder) -> str:
     )
 
 
-def _add_network_steps(builder: PlanBuilder, preflight_step: str) -> None:
-    topology = builder.topology
+def _add_network_steps(builder: PlanBuilder, preflight_step: str) -> str:
+    """Add the steps that create the VPC, subnets and routes. Return the id of the VPC's step."""
     machines = builder.cloud_machines
     site = _get_aws_site(builder)
     vpc = builder.add(
@@ -207,6 +220,10 @@ def _add_network_steps(builder: PlanBuilder, preflight_step: str) -> None:
         settings={"part": "routes", "subnets": subnets},
         natural_key="client token; tag meshlab:part=routes",
     )
+    return vpc
+
+
+def _add_security_group_step(builder: PlanBuilder, vpc: str) -> None:
     builder.add(
         "aws/security-group",
         "aws.security-group",
@@ -217,7 +234,7 @@ def _add_network_steps(builder: PlanBuilder, preflight_step: str) -> None:
         vpc,
         settings={
             "part": "control-plane",
-            "description": f"control plane of {topology.name}",
+            "description": f"control plane of {builder.topology.name}",
             "rules": build_ingress_rules(builder),
             "egress": build_egress_rules(builder),
         },
@@ -267,7 +284,7 @@ def _add_machine_steps(builder: PlanBuilder) -> None:
             AWS_CALL_DURATION,
             template,
             key,
-            "aws/routes",
+            *([] if _get_aws_site(builder).vpc_id else ["aws/routes"]),
             f"aws/subnet-{machine.zone}",
             *(["omni/join-token"] if builder.mode == "omni" else []),
             settings={
@@ -316,14 +333,17 @@ def _validate_machines(machines: tuple[Machine, ...]) -> None:
 
 
 def _build_creation_steps(builder: PlanBuilder) -> dict[str, Step]:
-    """Return the creation steps by id, including Elastic IPs and a DNS zone that an earlier spec may have had."""
+    """Return the creation steps by id, including Elastic IPs and a DNS zone that an earlier spec may have had.
+
+    An existing VPC and its subnets are left out, so that no removal step is derived for them.
+    """
     creation_builder = PlanBuilder(builder.topology, builder.target, mode=builder.mode)
     add_aws_steps(creation_builder)
     for machine in creation_builder.cloud_machines:
         add_elastic_ip_step(creation_builder, machine)
     if creation_builder.cloud_machines:
         add_endpoint_step(creation_builder, get_managed_dns_name(creation_builder), "aws/vpc")
-    return {step.id: step for step in creation_builder.steps}
+    return {step.id: step for step in creation_builder.steps if step.operation not in _EXISTING_OPERATIONS}
 
 
 def add_aws_removal_steps(builder: PlanBuilder) -> None:

@@ -10,7 +10,8 @@ from meshlab.review.interface import join_names
 
 def require_supported_design(builder: PlanBuilder) -> None:
     """Raise `CannotPlan` if instances need a NAT gateway, or an Auto Scaling group cannot be created as specified."""
-    if private_machines := [machine.name for machine in builder.cloud_machines if not machine.public_address]:
+    private_machines = [machine.name for machine in builder.cloud_machines if not machine.public_address]
+    if private_machines and not _is_within_existing_vpc(builder.topology):
         raise CannotPlan(
             f"{join_names(private_machines)} cannot reach registries or peers without a public IP: meshlab creates no"
             " NAT gateway, and KubeSpan cannot connect two sites that are both behind NAT. Set"
@@ -35,6 +36,12 @@ def require_supported_design(builder: PlanBuilder) -> None:
             raise CannotPlan(
                 f"Auto Scaling group {group.name} can hold only EC2 instances: remove {join_names(non_ec2)}"
             )
+
+
+def _is_within_existing_vpc(topology: Topology) -> bool:
+    """Return whether all machines are in an existing VPC, which may have its own NAT gateway."""
+    sites = {site.name for site in topology.sites if site.vpc_id}
+    return all(machine.site in sites for machine in topology.machines)
 
 
 def list_scaling_groups(topology: Topology, *, provisioned: bool = False) -> list[str]:

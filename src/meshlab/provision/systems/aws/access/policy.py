@@ -127,14 +127,35 @@ def build_lease_statement(cluster: str, region: str) -> IamStatement:
 
 
 def build_statements(
-    actions: Collection[str], cluster: str, region: str, name: str = ""
+    actions: Collection[str], cluster: str, region: str, name: str = "", existing_ids: Collection[str] = ()
 ) -> list[IamStatement]:
     """Return statements that allow these actions, limited to the cluster's resources where IAM supports that.
 
-    `name` is the endpoint's DNS name, if the plan creates a record for it.
+    `name` is the endpoint's DNS name, if the plan creates a record for it. `existing_ids` are the VPC and
+    subnets that the cluster uses without owning them.
     """
-    return [
-        statement for statement in _build_all_statements(actions, cluster, region, name) if statement.actions
+    statements = list(_build_all_statements(actions, cluster, region, name))
+    if existing_ids:
+        statements = _allow_existing_network(statements, actions, region, existing_ids)
+    return [statement for statement in statements if statement.actions]
+
+
+def _allow_existing_network(
+    statements: list[IamStatement], actions: Collection[str], region: str, ids: Collection[str]
+) -> list[IamStatement]:
+    """Add a statement for each kind of existing resource. They lack the cluster's tag, so they are named by id."""
+    uses = {
+        "vpc": ("UseExistingVpc", ("ec2:CreateSecurityGroup", "ec2:DescribeVpcAttribute")),
+        "subnet": ("UseExistingSubnets", ("ec2:RunInstances",)),
+    }
+    return statements + [
+        IamStatement(
+            name,
+            _filter_actions(actions, *patterns),
+            tuple(f"arn:aws:ec2:{region}:*:{kind}/{id}" for id in ids if id.startswith(f"{kind}-")),
+        )
+        for kind, (name, patterns) in uses.items()
+        if any(id.startswith(f"{kind}-") for id in ids)
     ]
 
 
