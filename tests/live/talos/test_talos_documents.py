@@ -10,13 +10,11 @@ import pytest
 from fakes.talos_site import shared_bundle
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
+from meshlab.live.talos.config_layout.folding import CONTROL_PLANE_ROLE, REPLACED_FIELDS, list_replacing_kinds
 from meshlab.live.talos.config_schema.documents import (
-    CONTROL_PLANE_ROLE,
     OMNI_KINDS,
-    REPLACED_FIELDS,
     adapt_cluster_patches,
     adapt_patch,
-    list_replacing_kinds,
     split_kubernetes_cas,
     split_v1alpha1,
 )

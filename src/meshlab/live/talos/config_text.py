@@ -13,7 +13,7 @@ import yaml
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
-from meshlab.live.talos.config_schema.documents import find_document_key
+from meshlab.live.talos.config_layout.folding import find_document_key
 from meshlab.model.errors import LiveError
 
 # Go accepts tabs between tokens, as libyaml does and the pure Python parser does not.

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from typing import Any, Literal
 
 from meshlab.live.secret import Secret
-from meshlab.live.talos.config_schema.documents import fold_documents
-from meshlab.live.talos.config_schema.key_paths import read_path
+from meshlab.live.talos.config_layout.folding import fold_documents
+from meshlab.live.talos.config_layout.key_paths import read_path
 from meshlab.live.talos.pki import CertificateAndKey
 
 

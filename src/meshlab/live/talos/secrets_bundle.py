@@ -13,8 +13,8 @@ from typing import Any, Literal, get_args
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
-from meshlab.live.talos.config_schema.documents import fold_documents
-from meshlab.live.talos.config_schema.key_paths import read_path
+from meshlab.live.talos.config_layout.folding import fold_documents
+from meshlab.live.talos.config_layout.key_paths import read_path
 from meshlab.live.talos.pki import CertificateAndKey
 from meshlab.model.errors import MeshlabError
 

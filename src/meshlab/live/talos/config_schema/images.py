@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from meshlab.live.talos.config_schema.key_paths import write_path
+from meshlab.live.talos.config_layout.key_paths import write_path
 
 
 class KubernetesImage(NamedTuple):

@@ -10,13 +10,9 @@ from urllib.parse import urlsplit
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
+from meshlab.live.talos.config_layout.folding import CONTROL_PLANE_KINDS, iter_conflicts, list_replacing_kinds
+from meshlab.live.talos.config_layout.key_paths import read_path
 from meshlab.live.talos.config_schema import keys, values
-from meshlab.live.talos.config_schema.documents import (
-    CONTROL_PLANE_KINDS,
-    iter_conflicts,
-    list_replacing_kinds,
-)
-from meshlab.live.talos.config_schema.key_paths import read_path
 from meshlab.live.talos.config_schema.minors import TalosMinor, explain_version_mismatch, get_minor
 from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.talos.settings import TALOS_VERSION

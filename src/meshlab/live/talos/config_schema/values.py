@@ -8,8 +8,8 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+from meshlab.live.talos.config_layout.key_paths import read_path
 from meshlab.live.talos.config_schema import selector
-from meshlab.live.talos.config_schema.key_paths import read_path
 from meshlab.model import units
 
 ValueCheck = Callable[[Any], str]

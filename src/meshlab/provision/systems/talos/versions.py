@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from meshlab.live.talos.config_schema.documents import find_document_key
+from meshlab.live.talos.config_layout.folding import find_document_key
 from meshlab.live.talos.config_schema.images import KUBERNETES_IMAGES
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
