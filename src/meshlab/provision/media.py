@@ -11,6 +11,7 @@ from meshlab.live import private_file, yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import InputError, LiveError, Topology
+from meshlab.model.spec.talos_options import list_cluster_extensions
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
@@ -74,7 +75,7 @@ def write_media(topology: Topology, target: Target, folder: Path, run: Callable[
         raise LiveError(f"{topology.name} has no valid Omni join token yet: see `meshlab status`")
     arguments = join_settings[0].reveal()
     expires = join_settings[1]
-    extensions = list(topology.orchestrator.extensions) if topology.orchestrator else []
+    extensions = list(list_cluster_extensions(topology))
     extension_settings = {"systemExtensions": {"officialExtensions": extensions}} if extensions else {}
     schematic = {"customization": {"extraKernelArgs": arguments.split(), **extension_settings}}
     files = {

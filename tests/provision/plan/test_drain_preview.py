@@ -11,6 +11,7 @@ from meshlab.live.target import Target
 from meshlab.model.constraints import DisruptionBudget
 from meshlab.provision.drain_preview import preview_drains
 from meshlab.provision.maintenance import reboot, retire, upgrade
+from meshlab.provision.maintenance.installers import InstallerChoice
 from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.plan import Plan
@@ -18,7 +19,9 @@ from support.workload_clusters import make_app, make_rack
 
 ONE_AT_A_TIME = DisruptionBudget(max_unavailable=1)
 STEPS = {
-    "upgrade": lambda draft, machine, before: upgrade._add_talos_upgrade(draft, machine, None, "", before),
+    "upgrade": lambda draft, machine, before: upgrade._add_talos_upgrade(
+        draft, machine, InstallerChoice(), before
+    ),
     "remove": lambda draft, machine, before: [retire._add_retirement(draft, machine, False, (), before)],
     "reboot": lambda draft, machine, before: [reboot.add_reboot_step(draft, machine, before)],
     "reboot-at-once": lambda draft, machine, before: [reboot.add_reboot_step(draft, machine, ())],

@@ -89,15 +89,21 @@ def test_upgrade_keeps_image_extensions(
         await wait_for_probe(step, context, Found)
         machine = site.site.machines["master-2"]
         for kind in ("install", "upgrade"):
-            unchecked = readdress_step(upgrade[f"talos/{kind}-master-2"], site.address(21))
-            with pytest.raises(StepFailed, match="iscsi-tools"):
-                await call(create_operation(unchecked).perform, context)
-            assert machine.boots == 1
-            image = f"factory.talos.dev/installer/{extensions.schematic}:v1.13.9"
-            explicit = replace(unchecked, settings={**unchecked.settings, "image": image})
-            await call(create_operation(explicit).perform, context)
+            await call(
+                create_operation(readdress_step(upgrade[f"talos/{kind}-master-2"], site.address(21))).perform,
+                context,
+            )
         assert machine.talos_version == "v1.13.9"
         assert await call(read_extensions, site.client(21)) == extensions
+
+        image = f"factory.talos.dev/aws-installer/{'b2' * 32}:v1.13.9"
+        for kind in ("install", "upgrade"):
+            planned = readdress_step(upgrade[f"talos/{kind}-master-2"], site.address(21))
+            settings = {**planned.settings, "image": image, "new_schematic": "b2" * 32}
+            operation = create_operation(replace(planned, settings=settings))
+            assert isinstance(await call(operation.probe, context), Absent)
+            await call(operation.perform, context)
+        assert await call(read_extensions, site.client(21)) == Extensions(schematic="b2" * 32)
 
     run_on_control_plane(tmp_path, target, configure, scenario, talos="v1.13.7", extensions=extensions)
 

@@ -193,6 +193,7 @@ class MachineRegistry(Mapping[str, MachineProtocol]):
         spec = specs.MachineStatusSpec(
             schematic={
                 "invalid": bool(machine.disk.extensions.names) and not machine.disk.schematic,
+                "extensions": [f"siderolabs/{name}" for name in machine.disk.extensions.names],
                 "kernel_args": kernel_arguments,
                 "full_id": hashlib.sha256(repr(kernel_arguments).encode()).hexdigest(),
             },

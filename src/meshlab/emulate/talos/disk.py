@@ -28,6 +28,8 @@ class Disk:
         self._hardware = hardware
         self.user_partitions: list[Any] = []
         """The user volumes of the last configuration. Their partitions outlive a reset."""
+        self.extensions_by_schematic: dict[str, tuple[str, ...]] = {}
+        """The extension names of the schematics that the emulated Omni has built for this machine."""
 
     # --- partitions
 
@@ -103,13 +105,13 @@ class Disk:
 
     @property
     def extensions(self) -> Extensions:
-        """The booted extensions. Their names are known only for the schematic of the preinstalled image."""
+        """The booted extensions. Their names are known only for the preinstalled image and for Omni's."""
         preinstalled = self._hardware.extensions
         if not self._boot_record_path.exists() or (
             self.schematic and self.schematic == preinstalled.schematic
         ):
             return preinstalled
-        return Extensions(schematic=self.schematic)
+        return Extensions(self.extensions_by_schematic.get(self.schematic, ()), self.schematic)
 
     @property
     def device(self) -> str:

@@ -92,6 +92,7 @@ def publish(machine: MachineProtocol) -> None:
     store.put(types.TIME_SERVER_STATUS, "timeservers", servers)
     publish_disks(machine)
     _publish_extensions(store, machine.disk.extensions)
+    store.put(types.SECURITY_STATE, "securitystate", runtime_pb.SecurityStateSpec())
     if config is None:
         return
     store.put(types.NODENAME, "nodename", k8s_pb.NodenameSpec(nodename=machine.hostname))
@@ -104,11 +105,13 @@ def _publish_extensions(store: ResourceStore, extensions: Extensions) -> None:
     versions = dict.fromkeys(extensions.names, "emulated")
     if extensions.schematic:
         versions[SCHEMATIC_ENTRY] = extensions.schematic
-    for number, (name, version) in enumerate(versions.items()):
-        spec = runtime_pb.ExtensionStatusSpec(
+    specs = {
+        str(number): runtime_pb.ExtensionStatusSpec(
             image=f"{number}.sqsh", metadata={"name": name, "version": version}
         )
-        store.put(types.EXTENSION_STATUS, str(number), spec)
+        for number, (name, version) in enumerate(versions.items())
+    }
+    store.replace(types.EXTENSION_STATUS, specs)
 
 
 def get_time_servers(machine: MachineProtocol) -> list[str]:

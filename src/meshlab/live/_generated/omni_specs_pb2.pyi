@@ -346,18 +346,20 @@ class MachineStatusSpec(_message.Message):
         spot: bool
         def __init__(self, platform: _Optional[str] = ..., hostname: _Optional[str] = ..., region: _Optional[str] = ..., zone: _Optional[str] = ..., instance_type: _Optional[str] = ..., instance_id: _Optional[str] = ..., provider_id: _Optional[str] = ..., spot: _Optional[bool] = ...) -> None: ...
     class Schematic(_message.Message):
-        __slots__ = ("invalid", "kernel_args", "full_id", "in_agent_mode", "raw")
+        __slots__ = ("invalid", "extensions", "kernel_args", "full_id", "in_agent_mode", "raw")
         INVALID_FIELD_NUMBER: _ClassVar[int]
+        EXTENSIONS_FIELD_NUMBER: _ClassVar[int]
         KERNEL_ARGS_FIELD_NUMBER: _ClassVar[int]
         FULL_ID_FIELD_NUMBER: _ClassVar[int]
         IN_AGENT_MODE_FIELD_NUMBER: _ClassVar[int]
         RAW_FIELD_NUMBER: _ClassVar[int]
         invalid: bool
+        extensions: _containers.RepeatedScalarFieldContainer[str]
         kernel_args: _containers.RepeatedScalarFieldContainer[str]
         full_id: str
         in_agent_mode: bool
         raw: str
-        def __init__(self, invalid: _Optional[bool] = ..., kernel_args: _Optional[_Iterable[str]] = ..., full_id: _Optional[str] = ..., in_agent_mode: _Optional[bool] = ..., raw: _Optional[str] = ...) -> None: ...
+        def __init__(self, invalid: _Optional[bool] = ..., extensions: _Optional[_Iterable[str]] = ..., kernel_args: _Optional[_Iterable[str]] = ..., full_id: _Optional[str] = ..., in_agent_mode: _Optional[bool] = ..., raw: _Optional[str] = ...) -> None: ...
     class ImageLabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]

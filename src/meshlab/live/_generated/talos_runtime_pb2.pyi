@@ -92,6 +92,12 @@ class DiagnosticSpec(_message.Message):
     details: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, message: _Optional[str] = ..., details: _Optional[_Iterable[str]] = ...) -> None: ...
 
+class SecurityStateSpec(_message.Message):
+    __slots__ = ("secure_boot",)
+    SECURE_BOOT_FIELD_NUMBER: _ClassVar[int]
+    secure_boot: bool
+    def __init__(self, secure_boot: _Optional[bool] = ...) -> None: ...
+
 class ExtensionMetadata(_message.Message):
     __slots__ = ("name", "version")
     NAME_FIELD_NUMBER: _ClassVar[int]

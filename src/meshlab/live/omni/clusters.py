@@ -61,7 +61,8 @@ def diff_template(
     meshlab.live.omni.template.TemplateError
         The template is not valid.
     """
-    desired_resources = [*template.read(text), *extra_resources]
+    resources = (*template.read(text), *extra_resources)
+    desired_resources = list({(item.kind.name, item.id): item for item in resources}.values())
     if install_disks.uses_resources(client):
         desired_resources = list(install_disks.extract_disk_resources(desired_resources))
     # `template.read` returns the Cluster resource first.

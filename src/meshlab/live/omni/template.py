@@ -5,7 +5,7 @@ Tests compare the result with omnictl when it is installed.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -19,7 +19,7 @@ SUPPORTED_KEYS = {
     "Cluster": "kind name kubernetes talos features systemExtensions patches",
     "ControlPlane": "kind machines patches",
     "Workers": "kind name machines machineClass updateStrategy deleteStrategy upgradeStrategy patches",
-    "Machine": "kind name locked install patches",
+    "Machine": "kind name locked install patches systemExtensions",
 }
 """Keys by document kind. Other keys are rejected, even if omnictl supports them."""
 # A weight is the numeric prefix of a config patch's ID. Omni applies patches in the order of their IDs.
@@ -133,8 +133,7 @@ def _build_resources(documents: list[Any]) -> Iterator[DesiredResource]:
         specs_pb, cluster, CLUSTER_WEIGHT, f"cluster-{name}", {types.LABEL_CLUSTER: name}
     )
     if "systemExtensions" in cluster:
-        extensions = specs_pb.ExtensionsConfigurationSpec(extensions=cluster["systemExtensions"] or [])
-        yield DesiredResource(types.EXTENSIONS, f"schematic-{name}", extensions, {types.LABEL_CLUSTER: name})
+        yield build_extensions(name, cluster["systemExtensions"] or [])
     locked_machines = {str(d["name"]) for d in documents if d["kind"] == "Machine" and d.get("locked")}
     for document in documents:
         if document["kind"] not in ("ControlPlane", "Workers"):
@@ -155,6 +154,15 @@ def _build_resources(documents: list[Any]) -> Iterator[DesiredResource]:
     for document in documents:
         if document["kind"] == "Machine":
             yield from _build_machine_patches(specs_pb, document, name)
+            if "systemExtensions" in document:
+                yield build_extensions(name, document["systemExtensions"] or [], str(document["name"]))
+
+
+def build_extensions(cluster: str, extensions: Sequence[str], machine: str = "") -> DesiredResource:
+    """Return the system extensions of a cluster, or those of the machine with this UUID."""
+    labels = {types.LABEL_CLUSTER: cluster} | ({types.LABEL_MACHINE: machine} if machine else {})
+    spec = types.EXTENSIONS.spec_class(extensions=extensions)
+    return DesiredResource(types.EXTENSIONS, f"schematic-{machine or cluster}", spec, labels)
 
 
 def _build_cluster_spec(specs_pb: Any, document: Mapping[str, Any]) -> Any:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
@@ -47,6 +48,22 @@ def read_extensions(client: Any) -> Extensions:
     names = tuple(sorted(versions.keys() - _GENERATED_ENTRIES))
     schematic = versions.get(SCHEMATIC_ENTRY, "")
     return Extensions(names, "" if schematic == EMPTY_SCHEMATIC else schematic)
+
+
+def read_factory_host(client: Any) -> str:
+    """Return the Image Factory that built the booted image; empty if it is not recorded.
+
+    Source: Talos 1.14.1, ``controllers/runtime/image_factory_schematic.go``.
+    """
+    entries = [resource.data["metadata"] for resource in client.list(EXTENSION_STATUS)]
+    author = next((entry.get("author") for entry in entries if entry["name"] == SCHEMATIC_ENTRY), "")
+    match = re.search(r" \(https?://([\w.-]+(?::\d+)?)/?\)$", str(author), re.ASCII)
+    return match[1] if match else ""
+
+
+def get_short_names(extensions: Iterable[str]) -> list[str]:
+    """Return the names that Talos reports for Image Factory names such as ``siderolabs/iscsi-tools``."""
+    return sorted(name.rpartition("/")[2] for name in extensions)
 
 
 def parse_schematic_id(image: str) -> str:

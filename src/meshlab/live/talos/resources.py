@@ -206,6 +206,13 @@ EXTENSION_STATUS = ResourceType(
     aliases=("extensions",),
     columns=(("Name", "{.metadata.name}"), ("Version", "{.metadata.version}")),
 )
+SECURITY_STATE = ResourceType(
+    "SecurityStates.talos.dev",
+    "runtime",
+    "talos_runtime",
+    "SecurityStateSpec",
+    columns=(("SecureBoot", "{.secureBoot}"),),
+)
 SERVICE = ResourceType(
     "Services.v1alpha1.talos.dev",
     "runtime",
@@ -352,6 +359,7 @@ TALOS_TYPES: Mapping[str, ResourceType] = {
         HOSTNAME_STATUS,
         MACHINE_STATUS,
         EXTENSION_STATUS,
+        SECURITY_STATE,
         SERVICE,
         PLATFORM_METADATA,
         SYSTEM_INFORMATION,

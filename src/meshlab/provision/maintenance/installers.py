@@ -1,21 +1,30 @@
-"""Check, when a Talos upgrade is planned, that no machine loses system extensions unless the user chose its image."""
+"""Choose each machine's installer for a Talos upgrade. None loses an extension unless the user chose that."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 
-from meshlab.live.talos.extensions import read_extensions
+from meshlab.live.talos import image_factory
+from meshlab.live.talos.extensions import get_short_names, parse_schematic_id, read_extensions
 from meshlab.model import InputError, Machine, Topology
 from meshlab.model.sanitize import join_truncated
+from meshlab.model.spec.talos_options import resolve_talos_options
 from meshlab.provision.observed_state import query_each
-from meshlab.provision.plan.builder import CannotPlan, Mode
+from meshlab.provision.plan.builder import CannotPlan, Mode, PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.upgrading import NON_FACTORY_IMAGE_MESSAGE
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
-from meshlab.provision.systems.talos.installer import Installation
+from meshlab.provision.systems.talos.installer import (
+    Installation,
+    list_schematic_extensions,
+    spec_installer_image,
+)
 
 INSTALLER_FLAG = "--installer-image"
+VERIFY_DURATION = StepDuration(1.0, 0.5, 0.3)
 _IMAGE_REFERENCE_PATTERN = re.compile(
     r"[\w.-]+(?::\d+)?(?:/[a-z0-9._-]+)+(?::(?P<tag>[\w.-]+))?(?P<digest>@sha256:[0-9a-f]{64})?", re.ASCII
 )
@@ -78,6 +87,78 @@ def read_installations(
     return installations
 
 
+@dataclass(frozen=True)
+class InstallerChoice:
+    """The installer of one machine.
+
+    Attributes
+    ----------
+    installation
+        What the machine runs; None in an offline preview.
+    image
+        The image that the user chose, directly or through `extensions`; empty to keep the running schematic.
+    schematic_extensions
+        The extensions from which meshlab derived `image`.
+    """
+
+    installation: Installation | None = None
+    image: str = ""
+    schematic_extensions: tuple[str, ...] = ()
+
+    @property
+    def changes_schematic(self) -> bool:
+        """Whether the machine must be reinstalled even if it runs the right Talos version."""
+        if self.installation is None or not image_factory.is_factory_installer(self.image):
+            return False
+        return parse_schematic_id(self.image) != self.installation.extensions.schematic
+
+
+def choose_installer(
+    topology: Topology, machine: Machine, installation: Installation | None, explicit_image: str
+) -> InstallerChoice:
+    """Prefer the image of the command line, then the spec's image or extensions, then the running schematic."""
+    extensions = list_schematic_extensions(topology, machine)
+    if explicit_image or not extensions:
+        return InstallerChoice(installation, explicit_image or spec_installer_image(topology, machine))
+    if installation is None or not installation.platform:
+        return InstallerChoice(installation, spec_installer_image(topology, machine), tuple(extensions))
+    if installation.runs_exactly(extensions):
+        # The running schematic may also have kernel arguments or an overlay.
+        return InstallerChoice(installation)
+    image = image_factory.format_installer(
+        image_factory.compute_schematic_id(extensions),
+        topology.versions.talos,
+        installation.platform,
+        secure_boot=installation.secure_boot,
+    )
+    return InstallerChoice(installation, image, tuple(extensions))
+
+
+def add_extension_check(
+    builder: PlanBuilder, machine: Machine, choice: InstallerChoice, *prerequisites: str
+) -> str:
+    """Add the check that an upgraded machine runs the extensions of its installer, or those that it ran before."""
+    running = choice.installation.extensions if choice.installation else None
+    names = get_short_names(resolve_talos_options(builder.topology, machine).extensions)
+    settings: dict[str, object] = {"address": machine.address}
+    if running is not None and not choice.image:
+        names = names or list(running.names)
+    # Omni builds its own schematic, with its kernel arguments.
+    if builder.mode == "direct":
+        schematic = parse_schematic_id(choice.image) if choice.image or not running else running.schematic
+        settings |= {"schematic": schematic} if schematic else {}
+    return builder.add(
+        f"talos/extensions-{machine.name}",
+        "talos.extensions",
+        f"Verify the system extensions of {machine.name}",
+        "A node without its storage or network drivers can be Ready and still fail its pods.",
+        VERIFY_DURATION,
+        *prerequisites,
+        intent="check",
+        settings=settings | {"names": names},
+    )
+
+
 def refuse_lost_extensions(
     installations: Mapping[str, Installation], explicit_images: Mapping[str, str], version: str, mode: Mode
 ) -> None:
@@ -99,8 +180,16 @@ def refuse_lost_extensions(
     raise CannotPlan("\n".join(lines))
 
 
-def format_extension_warning(name: str, installation: Installation | None, explicit_image: str) -> str:
-    """Return a warning if an explicit image is not known to keep a machine's extensions."""
-    if not explicit_image or installation is None or installation.is_preserved_by(explicit_image):
+def format_extension_warning(name: str, choice: InstallerChoice) -> str:
+    """Return a warning if the user's image is not known to keep what a machine runs."""
+    installation = choice.installation
+    if not choice.image or installation is None or installation.is_preserved_by(choice.image):
         return ""
-    return f"{name} loses {installation.extensions} unless {explicit_image} contains the same."
+    if not choice.schematic_extensions:
+        return f"{name} loses {installation.extensions} unless {choice.image} contains the same."
+    lost = sorted(set(installation.extensions.names) - set(get_short_names(choice.schematic_extensions)))
+    lost_names = f"{', '.join(lost)} and " if lost else ""
+    return (
+        f"{name} gets only the spec's `extensions`. It loses {lost_names}any kernel arguments or overlay of its"
+        " current image; to keep those, set `installer-image`."
+    )

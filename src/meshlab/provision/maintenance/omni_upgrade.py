@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from meshlab.model import Machine, State
+from meshlab.live.talos.extensions import get_short_names
+from meshlab.model import Machine, State, Topology
+from meshlab.model.spec.talos_options import resolve_talos_options
+from meshlab.provision.maintenance.installers import InstallerChoice, add_extension_check
 from meshlab.provision.maintenance.rejoin_waits import (
     add_workload_baseline,
     add_workload_wait,
@@ -16,7 +19,11 @@ from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
 from meshlab.provision.systems.chains.steps import STARTUP_DURATIONS
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.steps import API_DURATION, add_apply_step
+from meshlab.provision.systems.omni.calls import connect_to_omni, has_address
+from meshlab.provision.systems.omni.extensions import build_extension_settings
+from meshlab.provision.systems.talos.installer import Installation, format_omni_installer_notice
 from meshlab.provision.systems.talos.rebooting import supports_staged_upgrade
 from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION
 from meshlab.provision.systems.vault.steps import VOTERS_DURATION
@@ -44,20 +51,48 @@ _DRAIN_TIMEOUT_WARNING = (
 )
 
 
+def find_changed_extensions(context: OperationContext, topology: Topology) -> set[str]:
+    """Return the machines for which the spec lists other extensions than Omni reports."""
+    desired = _list_desired_extensions(topology)
+    if not desired:
+        return set()
+    with connect_to_omni(context, "reading the system extensions") as omni:
+        members = [member for member in omni.machines() if member.spec.cluster == context.cluster]
+    return {
+        name
+        for name, extensions in desired.items()
+        for member in members
+        if has_address(member, topology.machine(name).address)
+        and set(member.spec.schematic.extensions) != set(extensions)
+    }
+
+
+def _list_desired_extensions(topology: Topology) -> dict[str, list[str]]:
+    options = {machine.name: resolve_talos_options(topology, machine) for machine in topology.machines}
+    return {name: sorted(option.extensions) for name, option in options.items() if option.extensions}
+
+
 def add_omni_talos_upgrade(
     builder: PlanBuilder,
     machines: Sequence[Machine],
     running_versions: Mapping[str, str],
     target_version: str,
+    installations: Mapping[str, Installation],
 ) -> None:
-    """Add the steps of a Talos upgrade. `running_versions` has each machine's current version, if known."""
+    """Add the steps of a Talos upgrade. `running_versions` and `installations` describe the machines that were read."""
     if not machines:
         return
-    tracking_settings = {
+    tracking_settings: dict[str, object] = {
         "software": "talos",
         "version": target_version,
         "machines": {machine.name: machine.address for machine in machines},
     }
+    topology = builder.topology
+    request_settings: dict[str, object] = {"software": "talos", "version": target_version}
+    if desired_extensions := _list_desired_extensions(topology):
+        tracking_settings["extensions"] = desired_extensions
+        request_settings |= build_extension_settings(topology)
+        request_settings["machines"] = {machine.name: machine.address for machine in topology.machines}
     workload = builder.find_vault()
     prerequisites = [_add_account_check(builder)]
     if workload:
@@ -79,6 +114,13 @@ def add_omni_talos_upgrade(
     caution = _ORDER_WARNING
     if workload and workload.seal != "awskms":
         caution += f" {_SEALED_WARNING}{_DRAIN_BLOCKED_WARNING if all_staged else _DRAIN_TIMEOUT_WARNING}"
+    if ignored := [m.name for m in machines if resolve_talos_options(topology, m).installer_image]:
+        caution += f" {format_omni_installer_notice(ignored)}."
+    for machine in machines:
+        running = installations[machine.name].extensions.names if machine.name in installations else ()
+        kept = get_short_names(desired_extensions.get(machine.name, running))
+        if lost := sorted(set(running) - set(kept)):
+            caution += f" {machine.name} loses {', '.join(lost)}, which `extensions` does not list."
     request_step = builder.add(
         "omni/talos-version",
         "omni.version",
@@ -86,7 +128,7 @@ def add_omni_talos_upgrade(
         "Omni upgrades, drains and reboots one node at a time, control plane first, when all others are ready.",
         CALL_DURATION,
         add_workload_baseline(builder, machines, *prerequisites),
-        settings={"software": "talos", "version": target_version},
+        settings=request_settings,
         natural_key=f"the cluster {builder.topology.name} in Omni",
         preconditions=("etcd and Vault keep quorum with any one node down",),
         effects=tuple(Effect(machine.name, during=State.BOOTING) for machine in machines),
@@ -118,6 +160,11 @@ def add_omni_talos_upgrade(
         )
         reason = "Confirms that every Vault pod is a healthy voter again."
         last_steps.append(_add_vault_voters_wait(builder, "after", reason, (*last_steps, unseal_step)))
+    for machine in machines:
+        if machine.name not in desired_extensions:  # the wait for Omni covers the others
+            add_extension_check(
+                builder, machine, InstallerChoice(installations.get(machine.name)), *last_steps
+            )
     _add_health_waits(builder, last_steps)
     add_workload_wait(builder, machines, *builder.leaf_steps)
 

@@ -5,15 +5,23 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Literal, get_args
 
+from meshlab.live.talos.extensions import parse_schematic_id
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
 from meshlab.provision.maintenance.installers import (
+    InstallerChoice,
+    add_extension_check,
+    choose_installer,
     format_extension_warning,
     parse_installer_images,
     read_installations,
     refuse_lost_extensions,
 )
-from meshlab.provision.maintenance.omni_upgrade import add_omni_kubernetes_upgrade, add_omni_talos_upgrade
+from meshlab.provision.maintenance.omni_upgrade import (
+    add_omni_kubernetes_upgrade,
+    add_omni_talos_upgrade,
+    find_changed_extensions,
+)
 from meshlab.provision.maintenance.rejoin_waits import (
     add_drain_step,
     add_recovery_waits,
@@ -34,7 +42,7 @@ from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
 from meshlab.provision.systems.kubernetes.upgrading import IMAGE_CONFIG_PATHS
 from meshlab.provision.systems.talos.images import INSTALLER_IMAGE_PATH
-from meshlab.provision.systems.talos.installer import Installation
+from meshlab.provision.systems.talos.installer import spec_installer_image
 from meshlab.provision.systems.talos.steps import REBOOT_DURATION
 
 Software = Literal["talos", "kubernetes"]
@@ -57,6 +65,8 @@ def plan_upgrade(
     installer_images: Sequence[str] = (),
 ) -> Plan:
     """Plan upgrading every machine that is not on the spec's version, or return the unfinished plan for this.
+
+    A Talos upgrade also reinstalls the machines whose extensions differ from the spec's.
 
     Parameters
     ----------
@@ -88,24 +98,43 @@ def plan_upgrade(
             read_running_versions(observed.context, topology) if compare_live else RunningVersions({}, {})
         )
         machines = (
-            _select_outdated_machines(topology, versions, software, target_version)
+            _order_machines(topology, versions, software, target_version)
             if compare_live
             else topology.machines
         )
+        running = versions.talos if software == "talos" else versions.kubernetes
+        outdated = [machine for machine in machines if running.get(machine.name) != target_version]
         if software == "kubernetes":
             add_upgrade = add_omni_kubernetes_upgrade if builder.mode == "omni" else _add_kubernetes_upgrade
-            add_upgrade(builder, machines, target_version)
+            add_upgrade(builder, outdated, target_version)
             return
-        installations = read_installations(observed.context, machines, builder.mode) if compare_live else {}
-        refuse_lost_extensions(installations, images, target_version, builder.mode)
+        # A machine that has the version may still need another image.
+        candidates = [
+            machine
+            for machine in machines
+            if machine in outdated or machine.name in images or spec_installer_image(topology, machine)
+        ]
+        installations = read_installations(observed.context, candidates, builder.mode) if compare_live else {}
         if builder.mode == "omni":
-            add_omni_talos_upgrade(builder, machines, versions.talos, target_version)
+            refuse_lost_extensions(installations, {}, target_version, builder.mode)
+            changed = find_changed_extensions(observed.context, topology) if compare_live else set()
+            machines = [machine for machine in candidates if machine in outdated or machine.name in changed]
+            add_omni_talos_upgrade(builder, machines, running, target_version, installations)
             return
-        last_steps: list[str] = []
-        for machine in machines:
-            last_steps = _add_talos_upgrade(
-                builder, machine, installations.get(machine.name), images.get(machine.name, ""), last_steps
+        choices = {
+            machine: choose_installer(
+                topology, machine, installations.get(machine.name), images.get(machine.name, "")
             )
+            for machine in candidates
+        }
+        chosen_images = {machine.name: choice.image for machine, choice in choices.items() if choice.image}
+        refuse_lost_extensions(installations, chosen_images, target_version, builder.mode)
+        last_steps: list[str] = []
+        for machine, choice in choices.items():
+            if machine in outdated or choice.changes_schematic:
+                last_steps = _add_talos_upgrade(
+                    builder, machine, choice, last_steps, reinstall=machine not in outdated
+                )
 
     def matches_request(plan: Plan) -> bool:
         # Without the option, an unfinished run resumes with the images that were approved.
@@ -126,7 +155,11 @@ def plan_upgrade(
 def _uses_images(plan: Plan, images: Mapping[str, str]) -> bool:
     """Return whether a plan has these explicit images for the machines that it upgrades."""
     upgrades = (step for step in plan if step.operation == "talos.upgrade")
-    return all(step.settings.get("image") == images.get(step.effects[0].component) for step in upgrades)
+    return all(
+        step.settings.get("image") == images[step.effects[0].component]
+        for step in upgrades
+        if step.effects[0].component in images
+    )
 
 
 def get_upgrade_target(plan: Plan) -> tuple[Software, str] | None:
@@ -138,10 +171,10 @@ def get_upgrade_target(plan: Plan) -> tuple[Software, str] | None:
     return None
 
 
-def _select_outdated_machines(
+def _order_machines(
     topology: Topology, versions: RunningVersions, software: Software, target_version: str
-) -> list[Machine]:
-    """Validate the upgrade path, and return the outdated machines in upgrade order."""
+) -> Sequence[Machine]:
+    """Validate the upgrade path, and return the machines in upgrade order."""
     current = versions.talos if software == "talos" else versions.kubernetes
     require_supported_path(software.capitalize(), current, target_version)
     for machine in topology.machines:
@@ -150,25 +183,32 @@ def _select_outdated_machines(
         else:
             refuse_newer_talos(versions.talos[machine.name])
             require_compatible_versions(versions.talos[machine.name], target_version)
-    return [
-        machine for machine in versions.get_upgrade_order(topology) if current[machine.name] != target_version
-    ]
+    return versions.get_upgrade_order(topology)
 
 
 def _add_talos_upgrade(
     builder: PlanBuilder,
     machine: Machine,
-    installation: Installation | None,
-    explicit_image: str,
+    choice: InstallerChoice,
     prerequisites: Sequence[str],
+    *,
+    reinstall: bool = False,
 ) -> list[str]:
-    """Add one machine's steps, and return the IDs that the next machine must wait for."""
+    """Add one machine's steps, and return the IDs that the next machine must wait for.
+
+    With `reinstall`, the machine has the version already, and only its schematic changes.
+    """
     name = machine.name
     target_version = builder.topology.versions.talos
-    settings = {"address": machine.address, "version": target_version}
-    if explicit_image:
-        settings["image"] = explicit_image
-    image = explicit_image or (
+    settings: dict[str, object] = {"address": machine.address, "version": target_version}
+    if choice.image:
+        settings["image"] = choice.image
+    if choice.schematic_extensions:
+        settings["schematic_extensions"] = list(choice.schematic_extensions)
+    if reinstall:
+        settings["new_schematic"] = parse_schematic_id(choice.image)
+    installation = choice.installation
+    image = choice.image or (
         installation.select_image(target_version) if installation else "an image with the same extensions"
     )
     install_step = builder.add(
@@ -179,7 +219,7 @@ def _add_talos_upgrade(
         PULL_DURATION,
         *prerequisites,
         settings=settings,
-        caution=format_extension_warning(name, installation, explicit_image),
+        caution=format_extension_warning(name, choice),
     )
     last_step = add_drain_step(builder, machine, add_workload_baseline(builder, [machine], install_step))
     if machine.role == "control-plane":
@@ -203,14 +243,16 @@ def _add_talos_upgrade(
         natural_key=f"boot ID of {machine.address}",
         effects=(Effect(name, during=State.BOOTING),),
     )
+    configured_image = spec_installer_image(builder.topology, machine)
     config_step = builder.add(
         f"talos/installer-{name}",
         "talos.image",
         f"Update the installer image in the machine config of {name}",
         "With the old image, the config would differ from the spec and a reinstall would use the old Talos version.",
         CALL_DURATION,
-        last_step,
-        settings={"address": machine.address, "place": INSTALLER_IMAGE_PATH, "version": target_version},
+        add_extension_check(builder, machine, choice, last_step),
+        settings={"address": machine.address, "place": INSTALLER_IMAGE_PATH, "version": target_version}
+        | ({"image": configured_image} if configured_image else {}),
     )
     return [add_recovery_waits(builder, machine, config_step, drained=True)]
 

@@ -100,6 +100,31 @@ def test_upgrade_is_serial_and_waits_for_blocked_drain(
     asyncio.run(scenario())
 
 
+def test_an_upgrade_sets_the_extensions_of_each_machine(
+    tmp_path: Path, target: Target, cluster: Topology
+) -> None:
+    async def scenario() -> None:
+        async with start_omni_site(tmp_path, SUBNET) as site:
+            await site.bring_up()
+            worker = replace(cluster.machine("worker-1"), extensions=("siderolabs/zfs",))
+            spec = replace(cluster.with_component(worker), extensions=("siderolabs/iscsi-tools",))
+            plan = plan_upgrade(spec, replace(target, mode="omni"), "talos", compare_live=False)
+            machines = {item.name: item.hardware.address for item in (site.master, site.worker)}
+            request, wait = (
+                create_operation(replace(plan[step], settings={**plan[step].settings, "machines": machines}))
+                for step in ("omni/talos-version", "omni/talos-upgraded")
+            )
+            for operation in (request, wait):  # the version alone is already right
+                assert isinstance(await call(run_in_context, site, target, operation.probe), Absent)
+            for operation in (request, wait):
+                await call(run_in_context, site, target, operation.perform)
+            assert isinstance(await call(run_in_context, site, target, request.probe), Found)
+            assert site.master.disk.extensions.names == ("iscsi-tools",)
+            assert site.worker.disk.extensions.names == ("iscsi-tools", "zfs")
+
+    asyncio.run(scenario())
+
+
 def test_upgrade_result_records_downtime(target: Target, cluster: Topology) -> None:
     step = plan_upgrade(cluster, replace(target, mode="omni"), "talos", compare_live=False)[
         "omni/talos-upgraded"

@@ -120,10 +120,15 @@ def build_pod_status(
     names = [c["name"] for c in pod["spec"]["containers"]]
     unready_message = f"containers with unready status: [{' '.join(names)}]"
     reason = "PodCompleted" if phase == "Succeeded" else "ContainersNotReady"
+    gates = [gate["conditionType"] for gate in pod["spec"].get("readinessGates") or ()]
+    closed_gates = [gate for gate in gates if (meta.find_condition(pod, gate) or {}).get("status") != "True"]
+    gate_message = f"readiness gates that are not True: {', '.join(closed_gates)}"
     conditions = [
         _build_condition(pod, "PodReadyToStartContainers", state is not None, "", ""),
         _build_condition(pod, "Initialized", True, "", ""),
-        _build_condition(pod, "Ready", ready, reason, unready_message),
+        _build_condition(pod, "Ready", False, "ReadinessGatesNotReady", gate_message)
+        if ready and closed_gates
+        else _build_condition(pod, "Ready", ready, reason, unready_message),
         _build_condition(pod, "ContainersReady", ready, reason, unready_message),
         _build_condition(pod, "PodScheduled", True, "", ""),
     ]

@@ -270,7 +270,7 @@ class OmniCluster:
             role,
             hostname=machine.name,
             install_disk=selection.disk if selection else f"/dev/{machine.hardware.disks[0].name}",
-            install_image=self.talos_upgrade.installer,
+            install_image=self.talos_upgrade.get_installer(machine),
         )
         try:
             text = await self._get_config(uuid, settings, node)

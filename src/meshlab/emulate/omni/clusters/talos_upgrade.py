@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Mapping
-from hashlib import sha256
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.omni.clusters.nodes import NodeOperationError, OmniNodeClient
@@ -19,10 +18,12 @@ from meshlab.emulate.talos.api import roles
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.api.server import RpcMethod
 from meshlab.emulate.talos.api.tls import TalosCaller
-from meshlab.emulate.talos.api.upgrade import DEFAULT_SCHEMATIC_ID, parse_schematic_id
+from meshlab.emulate.talos.api.upgrade import parse_schematic_id
 from meshlab.live._generated import lifecycle_pb2, machine_pb2, omni_specs_pb2
 from meshlab.live.omni import resources as types
 from meshlab.live.talos.config_schema.minors import get_minor
+from meshlab.live.talos.extensions import get_short_names
+from meshlab.live.talos.image_factory import compute_schematic_id, format_installer
 
 if TYPE_CHECKING:
     from meshlab.emulate.cosi.store import ResourceStore
@@ -69,22 +70,21 @@ class TalosUpgradeController:
         booted_image = machine.talos_version, machine.disk.schematic
         return installed and booted_image != (
             self._target_version,
-            parse_schematic_id(self._get_installer(machine)),
+            parse_schematic_id(self.get_installer(machine)),
         )
 
-    def _get_installer(self, machine: MachineProtocol) -> str:
-        """Unless the cluster lists extensions, a machine keeps those that it joined with."""
-        return self.installer.replace(
-            DEFAULT_SCHEMATIC_ID, machine.hardware.extensions.schematic or DEFAULT_SCHEMATIC_ID
-        )
+    def get_installer(self, machine: MachineProtocol) -> str:
+        """Return the Image Factory installer for a machine. A change of its extensions also triggers an upgrade.
 
-    @property
-    def installer(self) -> str:
-        """The Image Factory installer with the cluster's extensions. Changing them also triggers an upgrade."""
-        extensions_spec = self._store.spec(types.EXTENSIONS, f"schematic-{self._name}")
-        names = " ".join(sorted(extensions_spec.extensions)) if extensions_spec is not None else ""
-        schematic = sha256(names.encode()).hexdigest() if names else DEFAULT_SCHEMATIC_ID
-        return f"factory.talos.dev/metal-installer/{schematic}:{self._target_version}"
+        The machine's own list replaces the cluster's. Without either, it keeps the extensions that it joined with.
+        """
+        schematic = machine.hardware.extensions.schematic
+        for owner in (machine.hardware.uuid, self._name):
+            if (spec := self._store.spec(types.EXTENSIONS, f"schematic-{owner}")) is not None:
+                schematic = compute_schematic_id(spec.extensions)
+                machine.disk.extensions_by_schematic[schematic] = tuple(get_short_names(spec.extensions))
+                break
+        return format_installer(schematic, self._target_version, "metal")
 
     @property
     def _target_version(self) -> str:
@@ -153,7 +153,7 @@ class TalosUpgradeController:
                 "machine.LifecycleService" not in get_minor(version).unsupported_services
                 for version in (machine.talos_version, self._target_version)
             )
-            image = self._get_installer(machine)
+            image = self.get_installer(machine)
             boot_id = machine.boot_id
             if use_lifecycle_api:
                 await self._install(machine, image)

@@ -13,6 +13,7 @@ from typing import Literal
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
+from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.talos.pki import compute_fingerprints
 from meshlab.live.talos.secrets_bundle import (
     ROTATION_STAGES,
@@ -251,7 +252,7 @@ def _require_known_cas(
 def _extract_ca_fingerprints(config: Secret[str], ca_name: RotatableCA) -> set[str]:
     """Return the fingerprints of the issuing and accepted CAs in a machine config."""
     documents = [document for document in yaml_text.load_all(config.reveal()) if document]
-    machine_document = next(document for document in documents if "machine" in document)
+    machine_document = ConfigView(documents).main
     issuing, _, accepted = extract_cas(machine_document[CONFIG_SECTION_BY_CA[ca_name]])
     return {
         fingerprint

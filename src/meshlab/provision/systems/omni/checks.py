@@ -13,6 +13,7 @@ from meshlab.provision.state.connections import JOIN_TOKEN
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.omni.calls import connect_to_omni, find_machine, list_eligible_machines
+from meshlab.provision.systems.omni.extensions import list_all_extensions
 from meshlab.provision.systems.omni.inspection import (
     BOOT_MEDIA_HINT,
     check_boot_version,
@@ -54,8 +55,8 @@ def check_omni(context: OperationContext, builder: PlanBuilder) -> Iterator[Chec
             omni, "Admin" if any(token.would_create(context, omni) for token in tokens) else "Operator"
         )
         yield _check_releases(omni, context.cluster, versions.talos, versions.kubernetes)
-        if topology.orchestrator and topology.orchestrator.extensions:
-            yield _check_extensions(omni, versions.talos, topology.orchestrator.extensions)
+        if extensions := list_all_extensions(topology):
+            yield _check_extensions(omni, versions.talos, extensions)
         if topology.orchestrator and topology.orchestrator.backup_every:
             yield check_backups(omni)
         for machine in topology.machines:

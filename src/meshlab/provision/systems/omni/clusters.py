@@ -22,6 +22,7 @@ from meshlab.provision.systems.omni.calls import (
 )
 from meshlab.provision.systems.omni.checks import check_backups
 from meshlab.provision.systems.omni.differences import diff_resource
+from meshlab.provision.systems.omni.extensions import build_machine_resources, diff_extensions
 from meshlab.provision.systems.omni.inspection import guard_installation
 from meshlab.provision.systems.omni.interruptions import affects, find_interrupted_nodes, list_running_nodes
 from meshlab.provision.systems.omni.ownership import (
@@ -50,9 +51,8 @@ ADMIN_GROUP = "system:masters"
 
 
 _EXTENSIONS_DIFFER_MESSAGE = (
-    "system extensions differ between the spec and Omni; applying them would reinstall every node and leave Vault"
-    " sealed. Change them in Omni, running `meshlab apply` after each control-plane node, or make the spec match"
-    " Omni"
+    "system extensions differ between the spec and Omni; applying them here would reinstall nodes unattended and leave"
+    " Vault sealed. Run `meshlab apply --upgrade talos` first, or make the spec match Omni"
 )
 _CLASS_CHANGED_MESSAGE = (
     "the spec moves {} into or out of a machine class, which makes Omni wipe it. Drain and remove it with `--retire`"
@@ -106,13 +106,19 @@ class SyncOmniCluster(Operation):
 
     def _compute_changes(self, context: OperationContext, omni: OmniClient) -> list[TemplateChange]:
         from meshlab.live.omni import clusters
+        from meshlab.live.omni import resources as types
 
         machines = self._get_uuids(context)
+        # Omni keeps the config layout of the version that a cluster was created with, so the patches must too.
+        status = omni.find(types.CLUSTER_STATUS, context.cluster)
+        initial_version = {"initial_talos_version": status.spec.initial_talos_version if status else ""}
+        settings = {**self.settings, "cluster": {**self.settings["cluster"], **initial_version}}
         extra_resources = [
-            *build_extra_resources(self.settings, machines),
+            *build_extra_resources(settings, machines),
+            *build_machine_resources(context.cluster, settings, machines),
             *registries.build_patches(context, machines.values()),
         ]
-        changes = clusters.diff_template(omni, render_template(self.settings, machines), extra_resources)
+        changes = clusters.diff_template(omni, render_template(settings, machines), extra_resources)
         return list(preserve_unmanaged(context, changes))
 
     def probe(self, context: OperationContext) -> Probe:
@@ -202,9 +208,6 @@ class SyncOmniCluster(Operation):
             return ()
         with connect_to_omni(context, self.step.title) as omni:
             live_cluster = omni.find(types.CLUSTER, context.cluster)
-            live_extensions = (
-                omni.find(types.EXTENSIONS, f"schematic-{context.cluster}") if live_cluster else None
-            )
             allocated_nodes = (
                 omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: context.cluster})
                 if live_cluster
@@ -212,6 +215,12 @@ class SyncOmniCluster(Operation):
             )
             machines = omni.machines() if allocated_nodes else []
             moved_machines = self._find_class_changes(context.cluster, allocated_nodes, machines)
+            members = {
+                machine.spec.network.hostname: machine.id
+                for machine in machines
+                if machine.spec.cluster == context.cluster
+            }
+            extension_changes = members and diff_extensions(omni, context.cluster, self.settings, members)
             backups = check_backups(omni) if "backup_every" in self.settings else None
         if backups and backups.status == "fail":
             return (str(backups),)
@@ -221,12 +230,7 @@ class SyncOmniCluster(Operation):
             return (_MACHINE_DROPPED_MESSAGE.format(", ".join(dropped_machines)),)
         if unmanaged_sets := self._find_unmanaged_sets(context.cluster, allocated_nodes):
             return (_UNMANAGED_SETS_MESSAGE.format(", ".join(unmanaged_sets)),)
-        extensions = self.settings.get("extensions")
-        if (
-            allocated_nodes
-            and extensions
-            and extensions != (list(live_extensions.spec.extensions) if live_extensions else [])
-        ):
+        if extension_changes:
             return (_EXTENSIONS_DIFFER_MESSAGE,)
         running_versions = {
             "Talos": live_cluster.spec.talos_version if live_cluster else "",

@@ -34,7 +34,9 @@ def affects(change: TemplateChange, node: Resource) -> bool:
         )
     if change.kind is types.MACHINE_SET:
         return change.desired is None and change.id == node.labels[types.LABEL_MACHINE_SET]
-    return change.kind is types.EXTENSIONS or change.id == node.id
+    if change.kind is types.EXTENSIONS:
+        return change.id in (f"schematic-{node.id}", f"schematic-{node.labels[types.LABEL_CLUSTER]}")
+    return change.id == node.id
 
 
 def _applies_to(patch: DesiredResource | Resource, node: Resource) -> bool:

@@ -88,6 +88,9 @@ def find_template_resources(
     for label in (types.LABEL_CLUSTER, machine_labels.CLUSTER_LABEL):
         patches = omni.resources(types.CONFIG_PATCH, {label: name})
         resources += [patch for patch in patches if machine_labels.is_generated_patch(patch)]
+    if "machine_extensions" in settings:
+        configurations = omni.resources(types.EXTENSIONS, {types.LABEL_CLUSTER: name})
+        resources += [item for item in configurations if types.LABEL_MACHINE in item.labels]
     ownership = context.ownership
     return [classify(ownership, item) for item in resources if item is not None]
 

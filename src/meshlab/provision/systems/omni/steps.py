@@ -9,6 +9,7 @@ from meshlab.model.components import MachineGroup
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
+from meshlab.provision.systems.omni.extensions import build_extension_settings, list_all_extensions
 from meshlab.provision.systems.talos.disks import build_disk_settings
 from meshlab.provision.systems.talos.settings import build_cluster_settings, build_node_settings
 from meshlab.provision.systems.talos.steps import (
@@ -57,6 +58,7 @@ def add_omni_steps(builder: PlanBuilder) -> None:
             "cluster": build_cluster_settings(builder) | {"api_cert_sans": list(topology.settings.cert_sans)},
             "disk_encryption": bool(topology.orchestrator and topology.orchestrator.disk_encryption),
             **_get_omni_options(topology.orchestrator),
+            **build_extension_settings(topology),
             **_get_class_settings(topology),
             "nodes": {machine.name: _build_node_settings(builder, machine) for machine in topology.machines},
             "cloud": [machine.address for machine in builder.cloud_machines],
@@ -119,7 +121,7 @@ def add_join_token_steps(builder: PlanBuilder, *, media: bool = False) -> None:
             "talos": topology.versions.talos,
             "kubernetes": topology.versions.kubernetes,
             "joins": True,
-            "extensions": _get_omni_options(topology.orchestrator).get("extensions", []),
+            "extensions": list_all_extensions(topology),
             "backups": not media and "backup_every" in _get_omni_options(topology.orchestrator),
         },
     )
@@ -166,7 +168,6 @@ def _get_omni_options(omni: Orchestrator | None) -> dict[str, Any]:
     at_once = omni.workers_at_once if omni.workers_at_once > 1 else 0
     options = {
         "backup_every": int(omni.backup_every),
-        "extensions": list(omni.extensions),
         "workers_at_once": at_once,
     }
     return {key: value for key, value in options.items() if value}

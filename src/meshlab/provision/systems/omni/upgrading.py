@@ -10,15 +10,21 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from meshlab.live.talos.config_schema.minors import explain_unmanaged_version
 from meshlab.provision.plan.step import Step
+from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation, WaitOperation
 from meshlab.provision.systems.omni.calls import connect_to_omni, has_address
+from meshlab.provision.systems.omni.extensions import diff_extensions
+from meshlab.provision.systems.omni.ownership import add_owner_annotation, classify, preserve_unmanaged
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+
+if TYPE_CHECKING:
+    from meshlab.live.omni.clusters import TemplateChange
 
 STAGE_RUNNING = 4
 """A value of ``ClusterMachineStatusSpec.Stage``."""
@@ -36,9 +42,14 @@ NON_FACTORY_IMAGE_MESSAGE = (
 
 
 class SetOmniVersion(Operation):
-    """Set the cluster's version in Omni. Settings: `software` (``talos`` or ``kubernetes``) and `version`."""
+    """Set the cluster's version in Omni. Settings: `software` (``talos`` or ``kubernetes``) and `version`.
+
+    If the spec lists system extensions, they are set too: see `build_extension_settings`, and `machines` (addresses by
+    name).
+    """
 
     name = "omni.version"
+    marks_resources = True
 
     @property
     def _field(self) -> str:
@@ -47,9 +58,28 @@ class SetOmniVersion(Operation):
     def probe(self, context: OperationContext) -> Probe:
         current = getattr(self._read_cluster(context).spec, self._field)
         requested = f"v{current}" == self.settings["version"]
-        return (
-            Found({"version": f"v{current}"}) if requested else Absent(f"the version in Omni is v{current}")
-        )
+        if not requested:
+            return Absent(f"the version in Omni is v{current}")
+        if self._diff_extensions(context):
+            return Absent("Omni has other system extensions")
+        return Found({"version": f"v{current}"})
+
+    def _diff_extensions(self, context: OperationContext) -> list[TemplateChange]:
+        if "machines" not in self.settings:
+            return []
+        with connect_to_omni(context, self.step.title) as omni:
+            members = [machine for machine in omni.machines() if machine.spec.cluster == context.cluster]
+            uuids = {
+                name: member.id
+                for name, address in self.settings["machines"].items()
+                for member in members
+                if has_address(member, address)
+            }
+            return diff_extensions(omni, context.cluster, self.settings, uuids)
+
+    def find_resources(self, context: OperationContext) -> list[LiveResource]:
+        changes = self._diff_extensions(context)
+        return [classify(context.ownership, change.existing) for change in changes if change.existing]
 
     def _read_cluster(self, context: OperationContext) -> Any:
         from meshlab.live.omni import resources as types
@@ -97,10 +127,17 @@ class SetOmniVersion(Operation):
         )
 
     def perform(self, context: OperationContext) -> Result:
+        from meshlab.live.omni import clusters
+
+        changes = [
+            add_owner_annotation(change, context.ownership.owner_id())
+            for change in preserve_unmanaged(context, self._diff_extensions(context))
+        ]
         cluster = self._read_cluster(context)
         setattr(cluster.spec, self._field, str(self.settings["version"]).removeprefix("v"))
         with connect_to_omni(context, self.step.title, mutating=True) as omni:
             omni.update(cluster, cluster.spec)
+            clusters.sync(omni, changes, wait=lambda list_remaining: None)  # nothing is removed
         return {"version": self.settings["version"]}
 
 
@@ -116,12 +153,15 @@ class _UpgradeSnapshot:
         Machine names by UUID.
     upgrade
         Omni's upgrade status; None if there is none yet.
+    other_extensions
+        The machines that do not run the step's `extensions` yet.
     """
 
     states: Mapping[str, Any]
     talos_versions: Mapping[str, str]
     names: Mapping[str, str]
     upgrade: Any
+    other_extensions: frozenset[str] = frozenset()
 
     def is_ready(self, name: str) -> bool:
         return name in self.states and self.states[name].ready and self.states[name].stage == STAGE_RUNNING
@@ -152,7 +192,7 @@ class UpgradeTracker:
     Parameters
     ----------
     step
-        Settings: `software`, `version`, and `machines` (addresses by name).
+        Settings: `software`, `version`, `machines` (addresses by name), and optionally `extensions` by machine.
     """
 
     step: Step
@@ -183,7 +223,9 @@ class UpgradeTracker:
         upgraded = [
             name
             for name in machines
-            if snapshot.is_ready(name) and (not is_talos or snapshot.talos_versions[name] == desired)
+            if snapshot.is_ready(name)
+            and (not is_talos or snapshot.talos_versions[name] == desired)
+            and name not in snapshot.other_extensions
         ]
         self.remaining = len(machines) - len(upgraded)
         if not self.remaining and snapshot.completed_version == desired:
@@ -191,6 +233,8 @@ class UpgradeTracker:
             # The run's timeline reads each machine's downtime from the key "away".
             return Found({"machines": len(machines), "away": downtime})
         count = f"{len(upgraded)} of {len(machines)} " + (f"run {desired}" if is_talos else "are ready")
+        if "extensions" in self.step.settings:
+            count += " with the spec's extensions"
         return Absent("; ".join([count, *snapshot.iter_messages()]))
 
     def _read_snapshot(self, context: OperationContext, is_talos: bool) -> _UpgradeSnapshot:
@@ -216,6 +260,11 @@ class UpgradeTracker:
             {name: f"v{machine.spec.talos_version.removeprefix('v')}" for name, machine in by_name.items()},
             {machine.id: name for name, machine in by_name.items()},
             upgrade.spec if upgrade is not None else None,
+            frozenset(
+                name
+                for name, extensions in self.step.settings.get("extensions", {}).items()
+                if name in by_name and set(by_name[name].spec.schematic.extensions) != set(extensions)
+            ),
         )
 
     def _record_reboots(self, snapshot: _UpgradeSnapshot, desired: str) -> None:

@@ -7,6 +7,7 @@ from typing import Any
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
+from meshlab.live.talos.config_schema.minors import LEGACY_INSTALLER, get_default_installer
 from meshlab.live.talos.config_text import with_scalar
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.systems.context import OperationContext
@@ -20,7 +21,7 @@ INSTALLER_IMAGE_PATH = "machine.install.image"
 class ImageVersion(Operation):
     """Set the version of an image in a machine config, keeping its registry, name and variant.
 
-    Settings: `address`, `place` (a dotted config path) and `version`.
+    Settings: `address`, `place` (a dotted config path) and `version`; optionally the whole `image`.
     """
 
     name = "talos.image"
@@ -32,7 +33,7 @@ class ImageVersion(Operation):
             self._connect(context, timeout_s=PROBE_TIMEOUT_S) as client,
         ):
             image = read_config_value(client, str(self.settings["place"]))
-        desired = retag_image(image, str(self.settings["version"]))
+        desired = self._get_desired_image(image)
         if not image and self.settings["place"] == INSTALLER_IMAGE_PATH:
             return Found({"said": "the machine config names no installer image"})
         if not image:
@@ -41,6 +42,9 @@ class ImageVersion(Operation):
             {"image": image},
             () if image == desired else (FieldDiff(str(self.settings["place"]), image, desired),),
         )
+
+    def _get_desired_image(self, current: str) -> str:
+        return str(self.settings.get("image") or retag_installer(current, str(self.settings["version"])))
 
     def _connect(self, context: OperationContext, **options: Any) -> Any:
         return context.connections.talos(str(self.settings["address"]), **options)
@@ -55,7 +59,7 @@ class ImageVersion(Operation):
             image = read_config_value(client, path, config)
             if not image:
                 raise StepFailed(f"{self.step.title}: the machine config has no image at {path}")
-            desired = retag_image(image, str(self.settings["version"]))
+            desired = self._get_desired_image(image)
             if image != desired:
                 edited = with_scalar(config, path, desired)
                 self.prepare(client, desired, context)
@@ -79,6 +83,12 @@ def retag_image(image: str, version: str) -> str:
         return f"{image.partition('@')[0]}:{version}"
     variant = re.search(r"-(?:fat|slim)$", tag)
     return f"{name}:{version}{variant[0] if variant else ''}"
+
+
+def retag_installer(image: str, version: str) -> str:
+    """Like `retag_image`, but the stock installer follows Talos to the repository that publishes that version."""
+    is_stock = image.partition("@")[0].partition(":")[0] == LEGACY_INSTALLER
+    return get_default_installer(version) if is_stock else retag_image(image, version)
 
 
 OPERATIONS = (ImageVersion,)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from meshlab.live.talos.config_schema.minors import explain_unmanaged_version
+from meshlab.live.talos.config_schema.minors import explain_unmanaged_version, get_nearest_minor
+from meshlab.live.talos.extensions import read_extensions
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems.context import OperationContext
@@ -13,8 +14,7 @@ from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
-from meshlab.provision.systems.talos.installer import Installation
-from meshlab.review.compatibility import parse_version
+from meshlab.provision.systems.talos.installer import Installation, VerifyExtensions, register_schematic
 
 
 class RebootMachine(Operation):
@@ -103,7 +103,7 @@ class UpgradeTalos(RebootMachine):
     def probe(self, context: OperationContext) -> Probe:
         desired = str(self.settings["version"])
         running = read_talos_version(context, self.step.title, str(self.settings["address"]))
-        if running == desired:
+        if running == desired and _runs_new_schematic(context, self.step):
             return Found({"version": running})
         if isinstance(super().probe(context), Found):
             context.report_progress(self.ROLLBACK_NOTE)  # lets an explicit resume try again
@@ -121,6 +121,9 @@ class UpgradeTalos(RebootMachine):
             client.upgrade_and_reboot(image)
 
     def perform(self, context: OperationContext) -> Result:
+        running = read_talos_version(context, self.step.title, str(self.settings["address"]))
+        if not supports_staged_upgrade(running):
+            register_schematic(context, self.settings.get("schematic_extensions", ()))
         result = super().perform(context)
         probe = self.probe(context)
         assert isinstance(probe, Found)  # any other version is a failure
@@ -128,20 +131,25 @@ class UpgradeTalos(RebootMachine):
 
 
 class StageTalosUpgrade(Operation):
-    """Install a new Talos version for the next boot, without interrupting the node."""
+    """Install a new Talos version for the next boot, without interrupting the node.
+
+    Settings: `address` and `version`. Optional: the `image`; `new_schematic`, if only the image changes; and
+    `schematic_extensions`, if meshlab derived the image from them.
+    """
 
     name = "talos.install"
     repeatable = True
 
     def probe(self, context: OperationContext) -> Probe:
         running = read_talos_version(context, self.step.title, str(self.settings["address"]))
-        if running == self.settings["version"]:
+        if running == self.settings["version"] and _runs_new_schematic(context, self.step):
             return Found({"version": running})
         if not supports_staged_upgrade(running):
             return Found({"version": running, "said": f"Talos {running} installs upgrades during the reboot"})
         return Absent(f"the node runs Talos {running}")
 
     def perform(self, context: OperationContext) -> Result:
+        register_schematic(context, self.settings.get("schematic_extensions", ()))
         with (
             translate_talos_errors(self.step.title, mutating=True),
             context.connections.talos(str(self.settings["address"])) as client,
@@ -183,9 +191,20 @@ def read_talos_version(context: OperationContext, action: str, address: str) -> 
         return str(client.talos_version())
 
 
+def _runs_new_schematic(context: OperationContext, step: Step) -> bool:
+    """Return whether a reinstallation of the same version is complete. True if the step changes the version."""
+    if "new_schematic" not in step.settings:
+        return True
+    with (
+        translate_talos_errors(step.title),
+        context.connections.talos(str(step.settings["address"]), timeout_s=PROBE_TIMEOUT_S) as client,
+    ):
+        return bool(read_extensions(client).schematic == step.settings["new_schematic"])
+
+
 def supports_staged_upgrade(version: str) -> bool:
     """Return whether a Talos version has ``LifecycleService``, which installs an upgrade while the node runs."""
-    return parse_version(version)[:2] >= (1, 13)
+    return "machine.LifecycleService" not in get_nearest_minor(version).unsupported_services
 
 
 def _select_installer(step: Step, client: Any) -> str:
@@ -202,4 +221,4 @@ def _select_installer(step: Step, client: Any) -> str:
     return image
 
 
-OPERATIONS = (RebootMachine, UpgradeTalos, StageTalosUpgrade, ForfeitEtcdLeadership)
+OPERATIONS = (RebootMachine, UpgradeTalos, StageTalosUpgrade, ForfeitEtcdLeadership, VerifyExtensions)
