@@ -104,3 +104,9 @@ def test_no_design_is_recommended_while_quorum_is_lost(down: list[str]) -> None:
     has_quorum = len(down) == 1
     assert (comparison.recommended is not None) == has_quorum
     assert set(comparison.to_frame()["verdict"] == "rejected: quorum") == {not has_quorum}
+
+
+@pytest.mark.parametrize("dimensions", [{}, {"workers": [2, 3], "worker_size": ["1x", "2x"]}])
+def test_the_recommendation_agrees_with_the_cheapest_priced_fix(dimensions: dict[str, list[object]]) -> None:
+    """A third worker adds microseconds of downtime, and a resized worker loses its price."""
+    assert meshlab.load("starter").explore(samples=SAMPLES, **dimensions).recommended == "workers=3"

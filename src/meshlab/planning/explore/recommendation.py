@@ -22,6 +22,8 @@ _STUDENT_T_95 = 2.093
 """Student's t for a two-sided 95 % interval with 19 degrees of freedom (`LATENCY_BATCHES` - 1)."""
 MIN_SAVED_MINUTES = 1.0
 """The smallest yearly downtime reduction, summed over services, that is worth paying for."""
+MIN_REGRESSION_MINUTES = 0.05
+"""The smallest rise in a service's yearly downtime that counts as a regression."""
 MAX_SLOWDOWN = 1.1
 """A p99 that grows by more than this factor is a regression, which the user must accept explicitly."""
 MAX_EXTRA_FAILURES = 0.01
@@ -257,6 +259,8 @@ def recommend(
         chosen_index = min(
             regression_free_indices or feasible_indices,
             key=lambda index: (
+                # A design that looks free only because it has unpriced items comes after those with a price.
+                not comparisons[index].fully_priced and round(comparisons[index].costs.mid) <= 0,
                 round(design_metrics[index].cost_mid),
                 -comparisons[index].total_saved.mid,
                 index,
@@ -358,7 +362,7 @@ def _find_regression(
     """Describe the first metric other than cost that is worse than the baseline, or return an empty string."""
     for name in services:
         increase = candidate.downtime[name].point - baseline.downtime[name].point
-        if increase > 1e-12:
+        if increase * MINUTES_PER_YEAR >= MIN_REGRESSION_MINUTES:
             return f"{name} downtime would rise by {increase * MINUTES_PER_YEAR:,.1f} minutes per year"
     for kind, tail in candidate.latency.items():
         if kind not in baseline.latency:
@@ -405,7 +409,7 @@ def _list_alternatives(
         minutes = comparisons[index].total_saved.mid - comparisons[chosen_index].total_saved.mid
         dollars = design_metrics[index].cost_mid - design_metrics[chosen_index].cost_mid
         reason = f"{_format_amount(abs(minutes))} minutes {'less' if minutes > 0 else 'more'} total downtime per year"
-        if abs(minutes) < 1e-6:
+        if abs(minutes) < 1e-3:
             reason = "same downtime"
         direction = "more" if dollars >= 0 else "less"
         reason += (
@@ -413,7 +417,7 @@ def _list_alternatives(
         )
         if design_metrics[index].unpriced != design_metrics[chosen_index].unpriced:
             reason += ", not counting unpriced items"
-        elif minutes > 1e-6 and dollars >= 1:
+        elif minutes > 1e-3 and dollars >= 1:
             reason += f" ({minutes / dollars:.2g} minutes per dollar)"
         if regressions[index]:
             reason += f"; {regressions[index]}"
