@@ -38,7 +38,7 @@ machines:
     instance-type: m6i.xlarge
     cores: 4
     memory: 16GiB
-    disks: [{name: xvda, size: 100GiB, medium: gp3, system: true}]
+    disks: [{name: xvda, size: 100GiB, medium: gp3, iops: 3500, throughput: 175MiB, system: true}]
     fails: 0.5/y
     repair: {median: 10m, sigma: 0.9}
     source: "meshlab estimate [E]"
@@ -91,8 +91,8 @@ workloads:
     machines: *control-plane
     image: "openbao/openbao:2.7.2"
     seal: shamir
-    cores: 0.5
-    memory: 1GiB
+    cores: 2
+    memory: 8GiB
     storage: 10GiB
     audit-storage: 2GiB
     snapshot-storage: 4GiB

@@ -164,3 +164,10 @@ def test_the_starter_answers_with_a_date_a_plot_and_a_priced_fix(meshlab: Run) -
 
 def test_other_specs_get_no_sample_usage(meshlab: Run) -> None:
     assert "sample-usage.csv" not in meshlab("init", "--from", "reference", "--json").document["created"]
+
+
+def test_sample_usage_does_not_break_a_spec_without_the_sample_applications(meshlab: Run) -> None:
+    meshlab("init")
+    cluster = load_cluster("cluster.yaml").remove("web", "api", "jobs", "db")
+    inputs = cluster.with_inputs(usage="sample-usage.csv").inputs
+    assert not inputs.measurements and len(inputs.notes) == 1

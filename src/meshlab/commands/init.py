@@ -145,7 +145,7 @@ def format_summary(project: Project) -> str:
 
 def _suggest_next_commands(project: Project) -> list[str]:
     commands = [] if project.directory.samefile(".") else [f"cd {shlex.quote(str(project.directory))}"]
-    commands.append("meshlab review cluster.yaml")
+    commands += ["meshlab capacity cluster.yaml", "meshlab review cluster.yaml"]
     if "lose-master" not in project.skipped_scenarios:
         commands.append("meshlab simulate cluster.yaml --scenario scenarios/lose-master.yaml")
     if find_spec("jupyterlab") is None:

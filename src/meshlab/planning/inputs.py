@@ -82,7 +82,11 @@ def with_inputs(
         is_auto_discovered = (
             isinstance(usage, Usage) and not prometheus
         )  # a cluster may have no metrics at all
-        if not measurements and not is_auto_discovered:
+        if not measurements and SAMPLE_USAGE_NOTE in notes:  # the starter's applications were replaced
+            notes = (
+                f"{SAMPLE_USAGE_FILE} matches nothing in the spec and is not used; supply your own usage",
+            )
+        elif not measurements and not is_auto_discovered:
             raise InputError.single("usage", "\n".join(["no series could be used", *notes[:10]]))
         measurements_by_key = {
             (measurement.subject, measurement.resource, measurement.part, measurement.claim): measurement
