@@ -51,6 +51,8 @@ nav:
       - platform.md
       - maintenance.md
       - bring-up.md
+      - existing-vpc.md
+      - talos-versions.md
       - bind.md
       - post-mortem.md
       - operations.md

@@ -6,6 +6,7 @@ import asyncio
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
+from typing import Any
 
 import pytest
 from typer.testing import CliRunner
@@ -13,7 +14,12 @@ from typer.testing import CliRunner
 from fakes.talos_site import TalosTestSite, call, shared_bundle, start_talos_site, until, with_kubernetes
 from meshlab.api.live.binding import bind
 from meshlab.cli import app
+from meshlab.emulate.network.addresses import loopback
+from meshlab.live import yaml_text
+from meshlab.live.metrics import stream_etcd_metrics
 from meshlab.live.secret import Secret
+from meshlab.live.talos.config_layout.folding import REPLACED_FIELDS
+from meshlab.live.talos.config_schema.documents import split_v1alpha1
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.secrets_bundle import SecretsBundle, SecretsBundleError
 from meshlab.live.talos.talosconfig import Talosconfig
@@ -122,6 +128,39 @@ def test_imported_cluster_is_operated_but_not_recreated(tmp_path: Path, target: 
         assert checks.actions == {"talos/etcd-voters": "unchanged"}
         with pytest.raises(CannotPlan, match="was imported"):
             destroy(topology, target)
+
+    asyncio.run(run_scenario())
+
+
+@pytest.mark.long
+def test_a_cluster_created_with_talos_1_14_is_imported_and_measured(
+    tmp_path: Path, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def run_scenario() -> None:
+        async with (
+            start_talos_site(tmp_path / "site", shared_bundle(), SUBNET) as site,
+            with_kubernetes(site, {"master-1": site.address(11), "worker-1": site.address(21)}),
+        ):
+            site.settings = replace(site.settings, talos_version="v1.14.1", kubernetes_version="v1.37.3")
+            generate = site.config
+
+            def generate_documents(*arguments: Any, **settings: Any) -> Secret[str]:
+                documents = yaml_text.load_all(generate(*arguments, **settings).reveal())
+                return Secret(yaml_text.dump_all(split_v1alpha1(documents, REPLACED_FIELDS)), name="config")
+
+            monkeypatch.setattr(site, "config", generate_documents)
+            await create_external_cluster(site)
+            config = replace(site.talosconfig, endpoints=(site.address(11),))
+            await call(clock.until, lambda: "worker-1" in list_sized_components(config, target), "the worker")
+            assert (await call(discover_cluster, config, target)).secrets == shared_bundle()
+
+            # Real etcd serves only gRPC on this port since 1.14. The spec may still name 1.13 during an upgrade.
+            await site.site.exposure.withdraw("master-1", 2379)
+            for version in ("v1.14.1", "v1.13.9"):
+                chunks = stream_etcd_metrics(
+                    site.address(11), shared_bundle().etcd, dial=loopback, talos_version=version
+                )
+                assert b"etcd_server_has_leader 1" in await call(b"".join, chunks)
 
     asyncio.run(run_scenario())
 

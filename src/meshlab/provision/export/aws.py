@@ -25,6 +25,7 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.aws.access.keys import DiskKey, SealKey
 from meshlab.provision.systems.aws.addresses import format_zone_comment
 from meshlab.provision.systems.aws.calls import CLUSTER_TAG, MACHINE_TAG, PART_TAG
+from meshlab.provision.systems.aws.existing_network import ExistingVpc
 from meshlab.provision.systems.aws.firewall import ALLOW_ALL_EGRESS
 from meshlab.provision.systems.aws.volume import parse_volume_settings
 
@@ -102,6 +103,27 @@ def _format_reference(kind: str, name: str, attribute: str = "id") -> str:
     return f"${{{kind}.{name}.{attribute}}}"
 
 
+def _uses_existing_network(plan: Plan) -> bool:
+    return plan["aws/vpc"].operation == ExistingVpc.name
+
+
+def _get_vpc_id(plan: Plan) -> str:
+    """Return the id of an existing VPC, or a reference to the exported one."""
+    return (
+        str(plan["aws/vpc"].settings["id"])
+        if _uses_existing_network(plan)
+        else _format_reference("aws_vpc", "vpc")
+    )
+
+
+def _get_subnet_id(step: Step, plan: Plan) -> str:
+    """Return the id of a step's existing subnet, or a reference to the exported one."""
+    subnet_step = step.settings["subnet"]
+    if _uses_existing_network(plan):
+        return str(plan[subnet_step].settings["id"])
+    return _format_reference("aws_subnet", _to_resource_name(subnet_step))
+
+
 def _export_vpc(step: Step, plan: Plan) -> ResourceBlocks:
     dns = {"enable_dns_support": True, "enable_dns_hostnames": True}
     return [("aws_vpc", "vpc", {"cidr_block": step.settings["cidr"], **dns, "tags": _build_tags(step, plan)})]
@@ -109,7 +131,7 @@ def _export_vpc(step: Step, plan: Plan) -> ResourceBlocks:
 
 def _export_subnet(step: Step, plan: Plan) -> ResourceBlocks:
     attributes = {
-        "vpc_id": _format_reference("aws_vpc", "vpc"),
+        "vpc_id": _get_vpc_id(plan),
         "cidr_block": step.settings["cidr"],
         "availability_zone": step.settings["zone"],
         "map_public_ip_on_launch": bool(step.settings["public"]),
@@ -124,7 +146,7 @@ def _to_resource_name(step: str) -> str:
 
 
 def _export_gateway(step: Step, plan: Plan) -> ResourceBlocks:
-    attributes = {"vpc_id": _format_reference("aws_vpc", "vpc"), "tags": _build_tags(step, plan)}
+    attributes = {"vpc_id": _get_vpc_id(plan), "tags": _build_tags(step, plan)}
     return [("aws_internet_gateway", "gateway", attributes)]
 
 
@@ -139,7 +161,7 @@ def _export_routes(step: Step, plan: Plan) -> ResourceBlocks:
         (
             "aws_route_table",
             "routes",
-            {"vpc_id": _format_reference("aws_vpc", "vpc"), "tags": _build_tags(step, plan)},
+            {"vpc_id": _get_vpc_id(plan), "tags": _build_tags(step, plan)},
         ),
         ("aws_route", "default", default),
         *(
@@ -162,7 +184,7 @@ def _export_security_group(step: Step, plan: Plan) -> ResourceBlocks:
     attributes = {
         "name": tags["Name"],
         "description": step.settings["description"],
-        "vpc_id": _format_reference("aws_vpc", "vpc"),
+        "vpc_id": _get_vpc_id(plan),
         "tags": tags,
     }
     blocks = [("aws_security_group", "control-plane", attributes)]
@@ -269,7 +291,7 @@ def _export_instance(step: Step, plan: Plan) -> ResourceBlocks:
     attributes = {
         "ami": _AMI_REFERENCE,
         **_build_shared_attributes(template),
-        "subnet_id": _format_reference("aws_subnet", subnet),
+        "subnet_id": _get_subnet_id(step, plan),
         "private_ip": step.settings["address"],
         "root_block_device": _build_volume_attributes(step),
         **(profile if template.settings["profile"] else {}),
@@ -278,8 +300,9 @@ def _export_instance(step: Step, plan: Plan) -> ResourceBlocks:
         "volume_tags": tags,
         # Otherwise a new AMI, type, token or key would make Terraform replace or stop all etcd voters at once.
         "lifecycle": {"prevent_destroy": True, "ignore_changes": [*_IGNORED_INSTANCE_CHANGES]},
-        "depends_on": ["aws_route.default", f"aws_route_table_association.{subnet}"],
     }
+    if not _uses_existing_network(plan):
+        attributes["depends_on"] = ["aws_route.default", f"aws_route_table_association.{subnet}"]
     return [("aws_instance", _to_resource_name(step.id), attributes)]
 
 
@@ -290,7 +313,7 @@ def _export_scaling_group(step: Step, plan: Plan) -> ResourceBlocks:
         "name": step.settings["name"],
         "min_size": 0,
         "max_size": 1,
-        "vpc_zone_identifier": [_format_reference("aws_subnet", _to_resource_name(step.settings["subnet"]))],
+        "vpc_zone_identifier": [_get_subnet_id(step, plan)],
         "launch_template": {
             "id": _format_reference("aws_launch_template", "template"),
             "version": "$Default",
@@ -305,19 +328,20 @@ def _export_scaling_group(step: Step, plan: Plan) -> ResourceBlocks:
 
 def _export_elastic_ip(step: Step, plan: Plan) -> ResourceBlocks:
     name = _to_resource_name(step.settings["machine"])
-    attributes = {
+    attributes: Attributes = {
         "domain": "vpc",
         "instance": _format_reference("aws_instance", name),
         "tags": _build_tags(step, plan),
-        "depends_on": ["aws_internet_gateway.gateway"],
     }
+    if not _uses_existing_network(plan):
+        attributes["depends_on"] = ["aws_internet_gateway.gateway"]
     return [("aws_eip", name, attributes)]
 
 
 def _export_endpoint(step: Step, plan: Plan) -> ResourceBlocks:
     name = step.settings["name"]
     comment = format_zone_comment(plan.cluster, step.settings["region"])
-    zone = {"name": name, "comment": comment, "vpc": {"vpc_id": _format_reference("aws_vpc", "vpc")}}
+    zone = {"name": name, "comment": comment, "vpc": {"vpc_id": _get_vpc_id(plan)}}
     record = {
         "zone_id": _format_reference("aws_route53_zone", "endpoint", "zone_id"),
         "name": name,

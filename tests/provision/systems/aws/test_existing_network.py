@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Callable
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -13,8 +16,9 @@ from meshlab.emulate.aws.existing_network import create_existing_networks
 from meshlab.live.checks import CheckResult
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.model.spec import data_file, load
+from meshlab.model.spec import load
 from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.export.aws import build_terraform_config
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.aws.preflight import run_aws_checks
@@ -23,13 +27,14 @@ from meshlab.provision.systems.outcome import StepFailed
 from support.provision.aws_account import EmulatedAccount, instant
 
 __all__ = ["instant"]
+EXAMPLE = Path(__file__).parents[4] / "docs/examples/existing-vpc.yaml"
 Ec2 = Callable[..., dict[str, Any]]
 
 
 @pytest.fixture
 def example() -> Topology:
     # `EmulatedAccount` plans for a cluster of this name.
-    return replace(load(data_file("examples/existing-vpc.yaml")), name="hybrid")
+    return replace(load(EXAMPLE), name="hybrid")
 
 
 @pytest.fixture
@@ -130,3 +135,15 @@ def test_a_partly_named_network_is_refused(example: Topology, target: Target) ->
     for component in (replace(example.sites[0], vpc_id=""), replace(example.zones[1], subnet_id="")):
         with pytest.raises(CannotPlan, match="subnet-id"):
             plan_bringup(public.with_component(component), target, compare_live=False)
+
+
+def test_the_terraform_export_names_the_network_by_id(example: Topology, target: Target) -> None:
+    cluster = with_machines(example, public_address=True, elastic_ip=True)
+    resources = build_terraform_config(plan_bringup(cluster, target, compare_live=False), "us-east-1")[
+        "resource"
+    ]
+    assert not re.search(r"aws_(vpc|subnet|route|route_table\w*|internet_gateway)\b", json.dumps(resources))
+    assert resources["aws_security_group"]["control-plane"]["vpc_id"] == example.sites[0].vpc_id
+    assert [item["subnet_id"] for item in resources["aws_instance"].values()] == [
+        zone.subnet_id for zone in example.zones
+    ]
