@@ -199,12 +199,17 @@ install-failed:
       fallback: true
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] error running phase 2 in install sequence: task 1/1: failed, task "upgrade" failed: exit code 1'
       ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] install sequence: done: 31s'
+    # The installer writes to the kernel log without the [talos] prefix, and exits after this line.
+    - error: 'user: +warning: \[[^\]]+\]: Error: '
+      fallback: true
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: Error: failed to mount the boot partition: no such device'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] retrying error: connection refused'
   recovery:
     - error: '(?:install|upgrade) sequence: done|machine is running and ready'
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] upgrade sequence: done: 41s'
   check: talosctl -n {address} get disks
   advice:
-    do: check the installer image and that machine.install.disk names an existing disk of sufficient size
+    do: read the quoted error; check the installer image, and that machine.install.disk names an existing disk of sufficient size
     why: the node stays in maintenance mode or on its old version
     never: do not upgrade further nodes until this one succeeds
   injection:

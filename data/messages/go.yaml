@@ -34,7 +34,7 @@ errors:
   - [certificate, error, '%{UNTRUSTED}']
   - [certificate, error, 'x509: (?P<reason>[^\n\"]{0,200})']
   - [certificate, error, 'bad certificate|certificate (?:has expired|required|is not valid)']
-  - [dns, error, 'lookup (?P<asked>[^\s:]{1,255})(?: on (?P<resolver>[^\s:]\S{0,60}))?:(?!\d)',
+  - [dns, error, 'lookup (?!error:)(?P<asked>[^\s:]{1,255})(?: on (?P<resolver>[^\s:]\S{0,60}))?:(?!\d)',
      '(?: server (?P<servfail>misbehaving))?']
   - [dns, error, 'read udp \S{1,100}->(?P<resolver>\S{1,60}:53): i/o timeout']
   - [dns, error, 'no such host|server misbehaving|Temporary failure in name resolution']

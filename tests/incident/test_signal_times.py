@@ -116,7 +116,7 @@ def test_exited_container_waits_for_its_restart(tmp_path: Path, restarted: bool)
 @pytest.mark.parametrize(
     ("message", "episodes"),
     [
-        ("Error: failed to probe the boot partition", 1),
+        ("failed to probe the boot partition", 1),
         ('[talos] controller failed {"controller": "a.BController", "error": "the spec is stale"}', 1),
         ("all pre-flight checks successful", 0),
     ],
@@ -124,6 +124,23 @@ def test_exited_container_waits_for_its_restart(tmp_path: Path, restarted: bool)
 def test_talos_level_comes_from_the_message(tmp_path: Path, message: str, episodes: int) -> None:
     summary = triage(tmp_path, {"dmesg-cp-1.log": make_dmesg([0], message, "user: warning")})
     assert len(summary["episodes"]) == episodes
+
+
+def test_installer_error_outranks_a_transient_symptom(tmp_path: Path) -> None:
+    lookup = (
+        '[talos] error serving dns request {"error": "read udp 192.0.2.1:5000->192.0.2.2:53: i/o timeout"}'
+    )
+    log = make_dmesg([9 * HOUR], lookup, "user: warning")
+    log += make_dmesg([HOUR], "Error: failed to mount the boot partition", "user: warning")
+    summary = triage(tmp_path, {"nodes.json": NODES, "dmesg-cp-1.log": log})
+    assert summary["ranking"]["causes"][0]["fault"] == "install-failed"
+
+
+def test_completed_pod_is_no_error(tmp_path: Path) -> None:
+    condition = {"type": "Ready", "status": "False", "reason": "PodCompleted"}
+    status = {"phase": "Succeeded", "conditions": [{**condition, "lastTransitionTime": format_time(HOUR)}]}
+    pods = make_list("Pod", {"metadata": {"name": "backup-1"}, "status": status})
+    assert triage(tmp_path, {"nodes.json": NODES, "pods.json": pods})["episodes"] == []
 
 
 def test_recurring_fault_is_one_episode_and_outranks_a_blip(tmp_path: Path) -> None:

@@ -28,6 +28,8 @@ MIN_RATE_WINDOW_S = 900.0
 """A sync rate measured over a shorter time is too noisy to extrapolate."""
 SAME_EXIT_WINDOW_S = 60.0
 """All reports of one process exit fall within this time."""
+MAX_START_AFTER_BOOT_S = 3600.0
+"""An earlier boot is unrelated to a rewind, because a node starts soon after its machine (an estimate)."""
 _EXIT_KINDS = ("oom-kill", "killed", "crash", "booted", "stopped")
 """Row kinds that end a process, most informative first."""
 
@@ -132,6 +134,7 @@ def _find_preceding_exit(evidence: Evidence, node: ChainNodeKey, rewind: _Rewind
         row
         for row in evidence.select("booted")
         if row.component == node.machine and row.t_lo < rewind_row.t_hi
+        if rewind_row.t_lo - row.t_hi < MAX_START_AFTER_BOOT_S
     ]
     exits = [row for row in sort_in_log_order([*rewind.rows_before, *boots]) if row.kind in _EXIT_KINDS]
     latest_exits = [

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from meshlab.incident.detect.bursts import get_subject, group_bursts
+from meshlab.incident.detect.bursts import get_subject, group_by, split_bursts
 from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.store.rows import EvidenceRow
@@ -63,36 +63,44 @@ def select_membership_changes(evidence: Evidence, change: str = "") -> list[Evid
     returned_rows = (row for row in rows if row.keys["change"] == "returned")
     live_members = {
         row.evidence
-        for _, listing in group_bursts(returned_rows, get_subject, _MAX_LISTING_GAP_S)
-        for row in _find_live_members(evidence, listing)
+        for machine, machine_rows in group_by(returned_rows, get_subject).items()
+        for row in _find_live_members(evidence, machine, machine_rows)
     }
     return [row for row in rows if row.evidence not in live_members]
 
 
-def _find_live_members(evidence: Evidence, listing: Sequence[EvidenceRow]) -> Sequence[EvidenceRow]:
-    """Return the rows of one start that report a live member as being "only in v3store".
+def _find_live_members(
+    evidence: Evidence, machine: str, rows: Sequence[EvidenceRow]
+) -> Iterator[EvidenceRow]:
+    """Yield the rows in which a machine reports a live member as being "only in v3store".
 
-    etcd 3.6 logs this for each member that its v2 store lacks. That store comes from the latest snapshot, so it lacks
-    members that joined later, and before the first snapshot it lacks all of them.
+    At startup, etcd 3.6 logs this for each member that its v2 store lacks. That store comes from the latest snapshot,
+    so it lacks members that joined later, and before the first snapshot it lacks all of them.
     """
-    machine = listing[0].component
-    ids = {str(row.keys["member"]) for row in listing}
-    lists_itself = machine in map(evidence.resolve_name, ids)
     memberships = list_memberships(evidence)
-    if lists_itself or (memberships and memberships[-1].voters <= ids):
-        return listing
-    since = listing[0].t_lo
-    peer_states = {
-        row.keys.get("peer"): row.kind
+    last_peer_rows = {
+        row.keys.get("peer"): row
         for row in evidence.select("peer-lost", "peer-back", by="etcd")
-        if row.component == machine and row.t_hi >= since
+        if row.component == machine
     }
     passes_health_check = any(
-        row.keys.get("capture") == "service" and row.keys["name"] == "etcd" and row.keys.get("healthy")
+        row.keys.get("capture") == "service" and row.keys.get("name") == "etcd" and row.keys.get("healthy")
         for row in evidence.select_component(machine)
     )
-    presumed_state = "peer-back" if passes_health_check else "peer-lost"
-    return [row for row in listing if peer_states.get(row.keys["member"], presumed_state) == "peer-back"]
+    for listing in split_bursts(rows, _MAX_LISTING_GAP_S):
+        ids = {str(row.keys["member"]) for row in listing}
+        lists_itself = machine in map(evidence.resolve_name, ids)
+        if lists_itself or (memberships and memberships[-1].voters <= ids):
+            yield from listing
+            continue
+        for row in listing:
+            peer_row = last_peer_rows.get(str(row.keys["member"]))
+            if peer_row is None or peer_row.t_hi < row.t_lo:
+                is_live = passes_health_check
+            else:
+                is_live = peer_row.kind == "peer-back"
+            if is_live:
+                yield row
 
 
 def count_voters(evidence: Evidence) -> int:

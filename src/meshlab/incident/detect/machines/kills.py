@@ -102,11 +102,11 @@ def detect_oom_without_victim(evidence: Evidence) -> Iterator[IncidentFinding]:
         invocations, lambda row: (get_host(evidence, row), _get_process_name(row))
     ):
         if not evidence.select_around(rows, "oom-kill"):
-            text = f"there was no memory left for {process or 'a program'}"
-            text += f"{f' on {host}' * bool(host)} ({format_occurrences(len(rows))})"
-            text += ": the OOM killer ran, but the logs do not name its victim"
             reports = evidence.select_around(rows, "overload")
             at_limit = any(_names_cgroup_limit(row) for row in reports if row.source == rows[0].source)
+            text = f"there was no memory left {'in the cgroup of' if at_limit else 'for'} {process or 'a program'}"
+            text += f"{f' on {host}' * bool(host)} ({format_occurrences(len(rows))})"
+            text += ": the OOM killer ran, but the logs do not name its victim"
             yield build_finding("container-oom" if at_limit else "oom-kill", host or process, text, rows)
 
 
@@ -227,7 +227,9 @@ def _group_kills(evidence: Evidence) -> dict[tuple[str, str], list[Kill]]:
 def _count_kills(kill: Kill) -> int:
     """Return 1 for a log line, the count of an Event, or the increase of a counter metric."""
     increase = get_float(kill[0], "value") - get_float(kill[0], "first")
-    return max(int(increase), get_int(kill[0], "count"), 1)
+    # The count of a pod's table row includes restarts for other reasons.
+    event_count = get_int(kill[0], "count") if "object" in kill[0].keys else 0
+    return max(int(increase), event_count, 1)
 
 
 def _may_be_same_kill(row: EvidenceRow, other: EvidenceRow) -> bool:

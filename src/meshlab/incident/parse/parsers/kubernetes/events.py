@@ -193,7 +193,7 @@ def parse_event_object(item: Item) -> Iterator[LogRecord]:
 
     latest = make_occurrence(last_seen, count)
     span_s = last_seen.seconds - first_seen.seconds if first_seen and last_seen else 0.0
-    if not (count and count > 1 and 0 < span_s < MAX_DURATION_S):
+    if count == 1 or not 0 < span_s < MAX_DURATION_S:
         yield latest
     elif latest.level in ("info", "notice") or item.get("reason") in _TRANSITION_REASONS:
         yield make_occurrence(first_seen, None)

@@ -307,6 +307,7 @@ def _convert_conditions(kind: str, name: str, status: Item) -> Iterator[LogRecor
             timestamp is None
             or condition_type in _IGNORED_POD_CONDITIONS
             or (is_normal and condition_type != "Ready")
+            or entry.get("reason") == "PodCompleted"  # a pod that succeeded stops being Ready
         ):
             continue
         reason = str(entry.get("reason") or "")
