@@ -10,6 +10,7 @@ import ipaddress
 import json
 import os
 import re
+import sys
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, fields, replace
 from pathlib import Path
@@ -18,6 +19,7 @@ from urllib.parse import urlsplit
 
 from meshlab.live.clients import Clients
 from meshlab.model.errors import InputError, LiveError, MeshlabError
+from meshlab.model.extras import UnsupportedPlatform
 from meshlab.model.formats import check_document, make_format_marker
 from meshlab.model.parsing import read_json
 
@@ -36,14 +38,18 @@ _SUPERVISOR_LOCK_FILE = "running"
 
 def acquire_supervisor_lock(directory: Path) -> None:
     """Mark this process as the supervisor of the emulated cluster in `directory`, until it exits."""
+    if sys.platform == "win32":
+        raise UnsupportedPlatform("the emulator")
     import fcntl
 
-    descriptor = os.open(directory / _SUPERVISOR_LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    descriptor = os.open(directory / _SUPERVISOR_LOCK_FILE, os.O_RDWR | os.O_CREAT, 0o600)
     fcntl.flock(descriptor, fcntl.LOCK_EX)  # never closed: process exit releases the lock
 
 
 def has_supervisor_exited(directory: Path) -> bool:
     """Return whether the directory's supervisor has exited. False if none was ever started."""
+    if sys.platform == "win32":
+        return False
     import fcntl
 
     try:
@@ -57,7 +63,8 @@ def has_supervisor_exited(directory: Path) -> bool:
 def state_root() -> Path:
     """Return the directory for journals, secret stores and emulated clusters.
 
-    ``$MESHLAB_STATE``, else ``~/.local/state/meshlab``.
+    ``$MESHLAB_STATE``, else ``~/.local/state/meshlab`` on every platform. ``$XDG_STATE_HOME`` is ignored: a
+    shell and a scheduled job must find the same journal.
     """
     override = os.environ.get("MESHLAB_STATE")
     return Path(override).expanduser() if override else Path.home() / ".local" / "state" / "meshlab"
