@@ -28,7 +28,8 @@ if TYPE_CHECKING:
 FAILED_MACHINE = "master-1"
 BASELINE_S = 10.0
 """The time recorded before the fault is injected."""
-RECORDING_S = 60.0
+RECORDING_S = 45.0
+"""Long enough for Vault's election, which takes up to 20 s after the fault."""
 
 LogCallback = Callable[[str], None]
 
@@ -241,12 +242,21 @@ def _write_results(
         f" {FAILED_MACHINE} identified as the cause: {_format_yes_no(cause_identified)};"
         f" {timer.total_s:.0f} s in total",
         answer_line(result.explanation),
+        *([] if cause_identified else _explain_overload(result)),
         "",
         _format_outages(prediction),
         "This table simulates the injected fault; the report and outages.png simulate the diagnosed cause.",
         f"wrote {', '.join(map(str, files))}",
     ]
     return DemoResult(verified and cause_identified, "\n".join(lines), summary)
+
+
+def _explain_overload(result: PostMortem) -> list[str]:
+    """Return advice if the host was overloaded, which starves the emulated machines and hides the injected fault."""
+    from meshlab.incident.collect.observe.timeline_builder import get_overload_notes
+
+    notes = get_overload_notes(result.incident.timeline)
+    return [f"{note}. Run the demo again when this host is less busy." for note in notes]
 
 
 def _format_outages(prediction: Replay) -> str:
