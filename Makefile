@@ -9,7 +9,7 @@ READY := $(VENV)/.ready
 # Always cache bytecode: these commands start many Python processes.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo docs compiled test test-all test-busy test-long test-vendor test-talos crash-matrix lab bench field incidents fuzz lint lock wheel-check clean
+.PHONY: demo docs compiled test test-all test-busy test-long test-vendor test-talos crash-matrix lab bench field incidents fuzz lint lint-platforms lock wheel-check clean
 
 # --no-compile: most installed modules are never imported.
 PIP = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps
@@ -43,17 +43,21 @@ demo: $(READY)
 	@$(BIN)/meshlab demo
 
 # Most tests wait for real processes, so four workers keep two cores busy. The longest files start first (tests/conftest.py).
-# ONLY is passed to pytest: make test ONLY="tests/live -k tunnel".
-PYTEST = $(BIN)/python -m pytest -q -n 4 --dist loadfile --no-loadscope-reorder $(ONLY)
+# ONLY is passed to pytest: make test ONLY="tests/live -k tunnel". SLOWEST is the number of slow tests to list.
+SLOWEST ?= 5
+PYTEST = $(BIN)/python -m pytest -q -n 4 --dist loadfile --no-loadscope-reorder --durations=$(SLOWEST) $(ONLY)
 
-# Compile the tests' imports and the largest kernel once. Otherwise every pytest worker spends a minute on each.
-compiled: $(READY)
-	@$(BIN)/python -m pytest -q --collect-only >/dev/null || true  # the test run reports collection errors
-	@$(BIN)/python -c 'from meshlab.simulate.raft_groups.failovers import warm_up_kernel; warm_up_kernel()'
+# On a fresh clone, every pytest worker would compile the same test modules. Compile them once, and the largest kernel
+# on another core meanwhile. The test run reports collection errors.
+compiled: $(VENV)/.compiled
+$(VENV)/.compiled: $(READY)
+	@$(BIN)/python -c 'from meshlab.simulate.raft_groups.failovers import warm_up_kernel; warm_up_kernel()' & \
+	  $(BIN)/python -m pytest -q --collect-only >/dev/null; wait $$!
+	@touch $@
 
 # CI also runs the long tests: make test WHICH="not nightly and not vendor".
 WHICH ?= not long and not vendor
-test: $(READY)
+test: $(if $(ONLY),$(READY),compiled)
 	@$(PYTEST) -m "$(WHICH)"
 
 # Run with four busy loops per CPU, to find tests that depend on host speed.
@@ -113,6 +117,12 @@ lint: $(READY)
 	@$(BIN)/ruff format --no-cache --check src tests benchmarks scripts notebooks/source
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-logo
+
+# Type-check for systems that the tests do not run on. The emulator and validation do not support Windows.
+lint-platforms: $(READY)
+	@$(BIN)/mypy --platform darwin --no-warn-unreachable --cache-dir .mypy_cache/darwin
+	@$(BIN)/mypy --platform win32 --no-warn-unreachable --cache-dir .mypy_cache/win32 \
+	  --exclude 'meshlab/(emulate|validation)/' --follow-imports silent
 
 # Needs a package index. scripts/lock.py --upgrade selects newer versions.
 lock: $(READY)

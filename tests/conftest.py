@@ -11,11 +11,13 @@ import signal
 import sys
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import cache
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+import typer.testing
 from hypothesis import Phase, settings
 
 from meshlab.gc_tuning import reduce_gc_frequency
@@ -50,6 +52,8 @@ settings.register_profile(
     phases=[phase for phase in Phase if phase is not Phase.explain],
 )
 settings.load_profile("meshlab")
+# CliRunner would rebuild all commands for every call, which takes longer than most commands.
+typer.testing._get_command = cache(typer.testing._get_command)
 
 ROOT = Path(__file__).parent
 SLOW = {ROOT / line for line in (ROOT / "slow.txt").read_text().splitlines() if not line.startswith("#")}

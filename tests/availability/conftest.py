@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 
 from support import needs
+from support.needs import SHARED_DATA
 
-ARALIA = Path(__file__).parents[3] / "shared" / "data" / "aralia"
+ARALIA = SHARED_DATA / "aralia"
 
 
 @pytest.fixture

@@ -69,6 +69,9 @@ NEEDS = {
 }
 """An installation hint for each dependency."""
 
+SHARED_DATA = Path(os.environ.get("MESHLAB_TEST_DATA") or Path(__file__).parents[3] / "shared" / "data")
+"""Published data sets that are not distributed with meshlab."""
+
 VENDOR_BIN = "MESHLAB_VENDOR_BIN"
 IN_CI = {
     "kube-apiserver": "kube-apiserver",

@@ -20,10 +20,10 @@ from trace_interaction import InteractionRunner
 from meshlab.simulate.raft.member import RaftMember
 from meshlab.simulate.raft.messages import RaftMessage
 from meshlab.simulate.raft.progress import FollowerProgress
-from support.needs import format_skip_reason
+from support.needs import SHARED_DATA, format_skip_reason
 
 ROOT = Path(__file__).parents[3]
-TRACES = ROOT.parent / "shared/data/etcd-raft-traces"
+TRACES = SHARED_DATA / "etcd-raft-traces"
 PAGE = ROOT / "docs/conformance.md"
 FILES = sorted(TRACES.rglob("*.txt"))
 requires_traces = pytest.mark.skipif(not FILES, reason=format_skip_reason("shared data", "etcd-raft-traces"))
