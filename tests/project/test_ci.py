@@ -60,3 +60,23 @@ def test_any_failed_stage_fails_the_run(failing: str, tmp_path: Path) -> None:
         (tmp_path / program).symlink_to(str(shutil.which(program)))
     result = subprocess.run([tmp_path / "bash", RUN], env={"PATH": str(tmp_path)}, check=False)
     assert result.returncode == 7
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ([], ["test WHICH=not nightly and not vendor"]),
+        (["nightly"], ["test WHICH=nightly and not vendor", "test-vendor"]),
+    ],
+)
+def test_ci_and_nightly_runs_cover_every_marker(
+    arguments: list[str], expected: list[str], tmp_path: Path
+) -> None:
+    (tmp_path / "make").write_text('#!/bin/sh\necho "$1" "$2"\n')
+    (tmp_path / "make").chmod(0o755)
+    for program in ("bash", "dirname", "nice"):
+        (tmp_path / program).symlink_to(str(shutil.which(program)))
+    output = subprocess.check_output(
+        [tmp_path / "bash", RUN, *arguments], env={"PATH": str(tmp_path)}, text=True
+    )
+    assert [line.strip() for line in output.splitlines() if line.startswith("test")] == expected

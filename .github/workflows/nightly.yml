@@ -1,0 +1,69 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    name: nightly and vendor tests
+    runs-on: ubuntu-24.04
+    timeout-minutes: 350
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      # The power loss and TCP tests need root.
+      - run: sudo env "PATH=$PATH" .ci/run nightly
+
+  demo:
+    name: demo and quick tests on Python ${{ matrix.python }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.14"]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: ${{ matrix.python }}
+      - run: make demo
+      - run: make test
+
+  laptop:
+    name: analysis on ${{ matrix.os }}
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.12"
+      - run: python -m pip install '.[lab,live]'
+      - run: |
+          meshlab init my-cluster
+          meshlab capacity my-cluster/cluster.yaml
+          meshlab simulate reference --scenario data/scenarios/lose-master.yaml
+          meshlab import tests/data/design.md -o imported.yaml
+          meshlab lab my-cluster/notebooks --version
+          python -c 'import meshlab; meshlab.reference().plan(); meshlab.load_incident("slow-disk").causes()'
