@@ -164,3 +164,10 @@ def test_public_docstrings_name_each_parameter_and_have_an_example():
         for name, parameter in inspect.signature(function).parameters.items():
             if name != "self" and parameter.annotation != "deprecated":
                 assert name in function.__doc__.partition("Parameters")[2], (function, name)
+
+
+def test_a_report_displays_the_designs_that_it_is_compared_against():
+    cluster = meshlab.load("starter")
+    report = cluster.report(against={"third-worker": cluster.size_workers().fixed}, samples=200)
+    assert list(report.comparison.to_frame().index) == ["today", "third-worker"]
+    assert "third-worker" in report._repr_html_()

@@ -174,14 +174,14 @@ class SteadyState(Result):
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw the diagram with each component's state, on `ax` or on a new figure."""
+        from meshlab.views.topology.drawing import mark_down
         from meshlab.views.topology.plot import plot_topology
 
-        machines = [machine.name for name in self.down for machine in self._topology.machines_in(name)]
-        states = self.states | dict.fromkeys((*self.down, *machines), State.DOWN)
+        states = self.states | mark_down(self._topology, self.down)
         return finish_plot(plot_topology(self._topology, timeline_state=states, ax=ax), ax, self.title)
 
     def widget(self) -> FailurePanel:
-        """Return a panel with a checkbox for each component that can fail. Needs the ``lab`` extra."""
+        """Return a diagram whose components fail when they are clicked. Needs the ``lab`` extra."""
         from meshlab.views.panels.failures import FailurePanel
 
         arguments.require_widgets()

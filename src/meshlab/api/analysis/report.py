@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import date
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
+from meshlab.api.comparison import DesignComparison, compare
 from meshlab.api.result import MAX_REPR_LENGTH, Result, Table, build_frame, shorten
 from meshlab.model import InputError, Topology
 from meshlab.planning.explore import Exploration
@@ -92,6 +94,18 @@ class CapacityReport(Result):
             else:
                 self._report = capacity_plan(results, exploration=exploration)
         self.sizing = results.sizing
+        self._compare = partial(
+            compare, horizon=f"{horizon}s", growth=growth, load=load, on=day, samples=samples, seed=seed
+        )
+        self._against = dict(against)
+
+    @cached_property
+    def comparison(self) -> DesignComparison | None:
+        """This design and those of `against`, as `meshlab.compare` gives them; None if there are no others."""
+        if not self._against:
+            return None
+        label = "today" if "today" not in self._against else f"{self._topology.name} (this report)"
+        return self._compare({label: self._topology, **self._against})
 
     @property
     def title(self) -> str:
@@ -131,4 +145,5 @@ class CapacityReport(Result):
     def _repr_html_(self) -> str:
         links = Links((path, "the full plan, with methods and sources") for path in self.files)
         summary = render("views/plan_summary.html", summary=self._report.summary, notes=self.notes)
-        return summary + (links._repr_html_() if self.files else "")
+        comparison = self.comparison._repr_html_() if self.comparison else ""
+        return summary + comparison + (links._repr_html_() if self.files else "")

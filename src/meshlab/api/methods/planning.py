@@ -123,7 +123,7 @@ class PlanningMethods(AnalysedDesign):
         design = with_inputs(
             design, usage=usage, prometheus=prometheus, selector=selector, day=day if on else None
         )
-        return Capacity(design, horizon_s, growth_factor, day, samples=samples, seed=seed)
+        return Capacity(design, horizon_s, growth_factor, day, samples=samples, seed=seed, cluster=self)
 
     def cost(
         self,
