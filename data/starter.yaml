@@ -98,8 +98,8 @@ workloads:
     snapshot-storage: 4GiB
     snapshot-every: 6h
 
-# Sample applications, with their requests per pod. They are analysed but not deployed.
-# To read yours, use `meshlab init DIR --from-cluster`, or `--from` with your manifests.
+# Sample applications, with their requests per pod. A bring-up does not deploy them, so `status` and
+# `drift` report them as missing. To read your own, use `meshlab init DIR --from-cluster`.
 applications:
   - {name: web, replicas: 4, cores: 0.5, memory: 2GiB, needs: [api]}
   - {name: api, replicas: 4, cores: 1, memory: 6GiB, needs: [db]}

@@ -22,6 +22,11 @@ INIT = ["meshlab", "init", "."]
 NOTEBOOKS = sorted(file.name for file in (ROOT / "notebooks").glob("[0-9]*.ipynb"))
 PYTHON = "python"
 LIVE = "boto3, pysequoia, meshlab.live.talos.client, meshlab.live.omni.client, meshlab.live.vault"
+# A bring-up does not deploy the starter's applications.
+ONLY_APPLICATIONS_DRIFT = (
+    f"import meshlab; live = meshlab.load({SPEC!r}).bind('embedded'); drift = live.drift(); "
+    "assert set(drift.to_frame().index) == {application.name for application in live.applications}, drift"
+)
 SMOKE_COMMANDS: dict[str, list[list[str]]] = {
     "base": [
         ["meshlab", "review", "reference", "--fail-on", "never"],
@@ -37,7 +42,7 @@ SMOKE_COMMANDS: dict[str, list[list[str]]] = {
         INIT,
         ["meshlab", "emulate", "up", SPEC, "--omni", "--cluster"],
         ["meshlab", "emulate", "status"],
-        ["meshlab", "drift", SPEC],
+        [PYTHON, "-c", ONLY_APPLICATIONS_DRIFT],
         ["meshlab", "emulate", "down"],
     ],
     "lab": [

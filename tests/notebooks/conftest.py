@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import importlib.util
-import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
@@ -41,7 +40,10 @@ def lab(browser: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Jupy
     root = scratch / "project" / "notebooks"
     root.mkdir(parents=True)
     for path in (ROOT / "notebooks").glob("*.ipynb"):
-        shutil.copy(path, root)
+        text = path.read_text(encoding="utf-8")
+        if path.name.startswith("01-"):  # the browser tests name machines of the reference cluster
+            text = text.replace("SPEC = None", "SPEC = 'reference'")
+        (root / path.name).write_text(text, encoding="utf-8")
     server = JupyterLabServer(root, scratch)
     yield server
     server.stop()

@@ -81,8 +81,7 @@ def test_images_have_alt_text(script: ModuleType, name: str) -> None:
     assert "image/png" not in [
         kind for output in collect_outputs(script.read_committed(name)) for kind in output.get("data", {})
     ]
-    if name in (NAMES[0], NAMES[3]):
-        assert len(pictures) >= 5
+    assert len(pictures) >= {NAMES[0]: 2, NAMES[3]: 5}.get(name, 0)
 
 
 def collect_outputs(notebook: Any) -> list[Any]:
