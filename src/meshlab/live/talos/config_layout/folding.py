@@ -241,8 +241,8 @@ def _fold_irregular_fields(main: Document, document: Mapping[str, Any]) -> None:
                 write_path(main, f"cluster.{key}", value)
         case "KubeEtcdEncryptionConfig":
             for provider in ("secretbox", "aescbc"):
-                key = next(_iter_encryption_keys(document, provider), None)
-                write_path(main, f"cluster.{provider}EncryptionSecret", key)
+                secret = next(_iter_encryption_keys(document, provider), None)
+                write_path(main, f"cluster.{provider}EncryptionSecret", secret)
         case "KubeFlannelCNIConfig":
             for key in ("extraArgs", "kubeNetworkPoliciesEnabled"):
                 write_path(main, f"cluster.network.cni.flannel.{key}", document.get(key))

@@ -137,6 +137,9 @@ DOCUMENT_KINDS_SINCE_1_14 = frozenset(_KEYS_SINCE_1_14) | frozenset(
 
 KEYS_BY_DOCUMENT_KIND: dict[str, Table | None] = {
     "HostnameConfig": _keys("auto hostname"),
+    "ResolverConfig": _keys(
+        "nameservers searchDomains", hostDNS=_keys("enabled forwardKubeDNSToHost resolveMemberNames")
+    ),
     "KubeSpanConfig": _keys(_KUBESPAN_KEYS, filters=_FILTERS),
     "KubeSpanEndpointsConfig": _keys("extraAnnouncedEndpoints"),
     "UserVolumeConfig": _keys(
@@ -164,7 +167,7 @@ KEYS_BY_DOCUMENT_KIND: dict[str, Table | None] = {
 
 UNCHECKED_DOCUMENT_KINDS = (DOCUMENT_KINDS_SINCE_1_14 - _KEYS_SINCE_1_14.keys()) | frozenset(
     _keys(
-        "LinkConfig DHCPv4Config DHCPv6Config ResolverConfig TimeSyncConfig StaticHostConfig RoutingRuleConfig"
+        "LinkConfig DHCPv4Config DHCPv6Config TimeSyncConfig StaticHostConfig RoutingRuleConfig"
         " BlackholeRouteConfig VRFConfig VLANConfig BondConfig BridgeConfig DummyLinkConfig WireguardConfig"
         " LinkAliasConfig EthernetConfig Layer2VIPConfig HCloudVIPConfig TCPProbeConfig RawVolumeConfig"
         " ExistingVolumeConfig ExternalVolumeConfig SwapVolumeConfig ZswapConfig EnvironmentConfig WatchdogTimerConfig"
