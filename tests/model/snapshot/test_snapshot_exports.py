@@ -199,7 +199,7 @@ def test_truncated_dump_does_not_cover_the_cluster(tmp_path, tail):
     assert (snapshot.covers("Pod", "kube-system"), snapshot.covers("Pod")) == (True, False)
 
 
-@pytest.mark.parametrize("content", [b"", b"<html>", b"\xff", b'{"resourceVersion": "1", "Items": []}'])
+@pytest.mark.parametrize("content", [b"", b"<html>", b"\xff"])
 def test_unreadable_file_is_named(tmp_path, content):
     path = write_dump(tmp_path / "dump", dump_files(["kube-system", "shop"]) | {"shop/pods.json": content})
     snapshot = read_snapshot(path)

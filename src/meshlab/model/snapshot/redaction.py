@@ -1,6 +1,7 @@
 """Remove credentials from a Kubernetes object before it becomes a record.
 
 Every literal environment and HTTP header value is masked, because its name does not tell whether it is a secret.
+Only the name and port of a Service that a variable points to are kept.
 Arguments identify the software that a pod runs, so only those that look like credentials are masked.
 """
 
@@ -39,6 +40,15 @@ _INLINE_CREDENTIAL = re.compile(
 )
 _URL_USERINFO_PATTERN = re.compile(r"(?<=://)[^\s/]+(?=@)|(?<![^\s=])[^\s=:]+:\S{1,200}?(?=@(?:tcp|unix)?\()")
 _POSSIBLE_TOKEN_PATTERN = re.compile(r"[A-Za-z0-9+_]{20,}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_ADDRESS_VARIABLE_PATTERN = re.compile(
+    r"(?:^|_)(?:ADDR|ADDRESS|ENDPOINT|HOST|SERVER|URI|URL)$", re.IGNORECASE
+)
+_DNS_LABEL_REGEX = r"[a-z][a-z0-9-]{0,62}"
+_SERVICE_ADDRESS_PATTERN = re.compile(
+    rf"(?:[a-z+:]{{2,20}}//)?(?P<address>{_DNS_LABEL_REGEX}(?:\.{_DNS_LABEL_REGEX}\.svc(?:\.cluster\.local)?)?"
+    r"(?::[0-9]{1,5})?)(?:/[^@]*)?"
+)
+_POSSIBLE_RANDOM_PATTERN = re.compile(r"[a-z][0-9]+[a-z]+[0-9]|[0-9]{6}")
 _OPTION_MAPS = ("parameters", "volumeAttributes", "options")
 _STRING_MAPS = frozenset({"labels", "matchLabels", "nodeSelector", "selector", "requests", "limits"})
 """Users choose the keys of these maps, so a key such as ``env`` has no special meaning in them."""
@@ -83,6 +93,8 @@ def _redact_list(key: str, items: list[Any], parent: dict[str, Any]) -> None:
     if key in ("env", "httpHeaders"):
         for item in as_mappings(items):
             if item.get("value"):
+                if address := _extract_service_address(str(item.get("name")), str(item["value"])):
+                    item["address"] = address
                 item["value"] = MASK
     elif key in ("command", "args", "mountOptions"):
         command = parent.get("command") if key == "args" else None
@@ -93,6 +105,14 @@ def _redact_list(key: str, items: list[Any], parent: dict[str, Any]) -> None:
             previous = argument
     else:
         redact(items)
+
+
+def _extract_service_address(name: str, value: str) -> str:
+    """Return the ``host[:port]`` of a variable that points to a Service. A value with user information has none."""
+    if not _ADDRESS_VARIABLE_PATTERN.search(name) or _CREDENTIAL_WORD_PATTERN.search(name):
+        return ""
+    match = _SERVICE_ADDRESS_PATTERN.fullmatch(value)
+    return match["address"] if match and not _POSSIBLE_RANDOM_PATTERN.search(match["address"]) else ""
 
 
 _mask_message = lru_cache(4096)(mask_text)

@@ -7,7 +7,7 @@ import textwrap
 from collections.abc import Callable, Iterator
 from datetime import UTC
 from email.utils import parsedate_to_datetime
-from itertools import pairwise
+from itertools import pairwise, zip_longest
 
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import JSON_LIMITS
@@ -35,6 +35,10 @@ _TERMINATION_MESSAGE = re.compile(
     r"^ {6}Message:.*(?:\n(?! {6}(?:Exit Code|Message):| {4}(?:Last State|Ready):).*)*(?=\n {6}Exit Code:)",
     re.MULTILINE,
 )
+_PORT = re.compile(r"(\d{1,5})/(\w+)(?: \(([\w-]+)\))?")
+_SERVICE_PORT = re.compile(r"^Port: +(\S+) +(\d{1,5})/(\w+) *\nTargetPort: +([\w-]{1,15})/", re.MULTILINE)
+_ENDPOINTS = re.compile(r"^Endpoints: *(.*)", re.MULTILINE)
+_QUOTA_ROW = re.compile(r"^([a-z][\w./-]*) +(\d\S*) +(\d\S*) *$", re.MULTILINE)
 _CONTROLLER_FIELDS = {
     "StrategyType": "Deployment",
     "Desired Number of Nodes Scheduled": "DaemonSet",
@@ -116,9 +120,15 @@ def _parse_object(block: str, file: str, line: int) -> Record | None:
     elif "Containers" in fields or {"Node", "Status"} <= fields.keys():
         kind = "Pod"
         data = _build_pod(fields)
-    elif "Pod Template" in fields and controller:
+    elif controller and fields.keys() & {"Pod Template", "Pods Status"}:
         kind = controller
         data = _build_controller(controller, fields)
+    elif {"Selector", "Type", "IP"} <= fields.keys():
+        kind = "Service"
+        data = _build_service(fields, block)
+    elif re.search(r"^Resource +Used +Hard", block, re.MULTILINE):
+        kind = "ResourceQuota"
+        data = _build_quota(fields, block)
     elif "Used By" in fields:
         return row_record(fields, file, line, "PersistentVolumeClaim")
     else:
@@ -233,7 +243,6 @@ def _pod_on_node(row: re.Match[str], node: str) -> Object:
 
 
 def _build_container(name: str, fields: Row) -> Object:
-    ports = re.findall(r"(\d{1,5})/(\w+)", fields.get("Host Port") or fields.get("Host Ports", ""))
     # The restart policy is not printed, but only a sidecar is ready while it is still running.
     keeps_running = fields.get("State", "").startswith("Running") and fields.get("Ready") == "True"
     return {
@@ -245,9 +254,58 @@ def _build_container(name: str, fields: Row) -> Object:
             "requests": _parse_section(fields, "Requests"),
             "limits": _parse_section(fields, "Limits"),
         },
-        "ports": [{"hostPort": int(port), "protocol": protocol} for port, protocol in ports],
+        "ports": _build_ports(fields),
+        "env": [
+            {"name": key, "value": value} for key, value in _parse_section(fields, "Environment").items()
+        ],
         "restartPolicy": "Always" if keeps_running else None,
     }
+
+
+def _build_ports(container: Row) -> list[Object]:
+    container_ports = _PORT.findall(container.get("Port") or container.get("Ports", ""))
+    host_ports = _PORT.findall(container.get("Host Port") or container.get("Host Ports", ""))
+    ports = []
+    for container_port, host_port in zip_longest(container_ports, host_ports):
+        port: Object = {"protocol": (container_port or host_port)[1]}
+        if container_port:
+            port["containerPort"] = int(container_port[0])
+        if container_port and container_port[2]:
+            port["name"] = container_port[2]
+        if host_port:
+            port["hostPort"] = int(host_port[0])
+        ports.append(port)
+    return ports
+
+
+def _build_service(fields: Row, block: str) -> Object:
+    ports = [
+        {
+            "name": strip_placeholder(name),
+            "port": int(port),
+            "protocol": protocol,
+            "targetPort": int(target) if target.isdecimal() else target,
+        }
+        for name, port, protocol, target in _SERVICE_PORT.findall(block)
+    ]
+    spec = {
+        "type": fields["Type"],
+        "clusterIP": fields["IP"],
+        "selector": parse_key_values(fields["Selector"]),
+        "ports": ports,
+    }
+    endpoints = [strip_placeholder(addresses.strip()) for addresses in _ENDPOINTS.findall(block)]
+    status = {"hasEndpoints": any(endpoints)} if endpoints else {}
+    return {"metadata": _build_metadata(fields), "spec": spec, "status": status}
+
+
+def _build_quota(fields: Row, block: str) -> Object:
+    rows = _QUOTA_ROW.findall(block)
+    status = {
+        "used": {resource: used for resource, used, _ in rows},
+        "hard": {resource: hard for resource, _, hard in rows},
+    }
+    return {"metadata": _build_metadata(fields), "status": status}
 
 
 def _container_statuses(pod: Row, key: str) -> list[Object]:

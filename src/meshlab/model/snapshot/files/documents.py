@@ -13,6 +13,7 @@ from meshlab.model.parsing.coercion import as_mappings, as_string, dig
 from meshlab.model.parsing.problems import redact_parse_error
 from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.files.export import EXPORT_HINT, Export, Listing, kind_of_file, kind_of_resource
+from meshlab.model.snapshot.files.internal_layout import convert_list
 from meshlab.model.snapshot.files.objects import DISCARDED_KINDS, kind_by_shape, object_record
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.model.snapshot.records import Record
@@ -113,8 +114,7 @@ def _read_document(document: Any, document_text: str, export: Export, offset: in
     if _is_list(document):
         _read_list(document, document_text, export, offset, line)
     elif "Items" in document:
-        message = "is a dump in the internal layout of an old kubectl, which is not supported"
-        export.add_error(InputError.single(export.file, message, "dump again with a current kubectl", line))
+        _read_list(convert_list(document), "", export, offset, line)
     elif kind == "Status":
         failed_kind = kind_of_resource(as_string(dig(document, "details", "kind")))
         outcome = Outcome.DENIED if document.get("code") in (401, 403) else Outcome.FAILED

@@ -12,7 +12,7 @@ from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.files.descriptions import DESCRIPTION_START, read_descriptions
 from meshlab.model.snapshot.files.documents import HELM_HINT, JSON_START, read_documents
 from meshlab.model.snapshot.files.export import EXPORT_HINT, Export, Listing, kind_of_file, kind_of_resource
-from meshlab.model.snapshot.files.tables import TABLE_HEADER, read_tables
+from meshlab.model.snapshot.files.tables import EVENT_ROW, TABLE_HEADER, read_tables
 from meshlab.model.snapshot.records import Record
 
 __all__ = ["EXPORT_HINT", "HELM_HINT", "has_objects", "parse_export", "parse_objects"]
@@ -129,7 +129,7 @@ def _is_table_or_description(content: str) -> bool:
     is_kubectl_table = (
         header and re.search(r"\bAGE\b|CPU\(cores\)|LAST SEEN", header[0]) and re.search(r"  |\t", header[0])
     )
-    return bool(is_kubectl_table or DESCRIPTION_START.match(start))
+    return bool(is_kubectl_table or DESCRIPTION_START.match(start) or EVENT_ROW.match(start))
 
 
 def _split_by_format(output: str) -> Iterator[str]:

@@ -15,6 +15,7 @@ from meshlab.model.parsing.columns import CELL_PATTERN, ColumnHeader, split_cell
 from meshlab.model.snapshot.files.export import Export, Listing, kind_of_resource
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.model.snapshot.records import Detail, Record, kubernetes_record
+from meshlab.model.units import sum_duration
 
 Row = dict[str, str]
 Object = dict[str, Any]
@@ -23,6 +24,13 @@ TABLE_HEADER = re.compile(
     r"[ \t]*(?:NAMESPACE[ \t]+)?(?:POD[ \t]+)?(?:NAME|LAST SEEN)(?:[ \t]+[A-Z(%][A-Za-z0-9()%/_.-]*)+[ \t]*$",
     re.MULTILINE,
 )
+EVENT_ROW = re.compile(
+    r"(?:(?P<NAMESPACE>[a-z0-9-]{1,63}) {2,})?(?P<AGE>(?:\d\w*|<unknown>)(?: \(x[^)\n]{1,40}\))?) {2,}"
+    r"(?P<TYPE>Normal|Warning) {2,}(?P<REASON>\w+) {2,}(?P<OBJECT>[\w.]+/\S+) {2,}(?P<MESSAGE>.*)"
+)
+"""A row of `kubectl get events`. Its header is lost when the output is piped through `tail`."""
+_AGE_UNITS = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0, "y": 365 * 86400.0}
+_QUOTA_USAGE = re.compile(r"([\w./-]+): ([\w.]+)/([\w.]+)")
 _EVENT_TYPE = re.compile(r"  (?:Normal|Warning)  ")
 _HEADING = re.compile(r"\s*(?:#|={3}|-{3})")
 _IDENTIFYING_COLUMNS = (
@@ -36,6 +44,7 @@ _IDENTIFYING_COLUMNS = (
     ("PersistentVolumeClaim", {"VOLUME", "CAPACITY"}),
     ("StorageClass", {"PROVISIONER"}),
     ("Service", {"CLUSTER-IP"}),
+    ("ResourceQuota", {"REQUEST", "LIMIT"}),
     ("Lease", {"HOLDER"}),
     ("Event", {"REASON", "OBJECT", "MESSAGE"}),
     ("NodeMetrics", {"CPU(CORES)", "CPU%"}),
@@ -62,6 +71,9 @@ def read_tables(content: str, export: Export, offset: int = 0) -> None:
             export.listings.append(listing)
         elif line.startswith("Name:"):
             header = None
+        elif header is None and (event_row := EVENT_ROW.match(line)):
+            if event := row_record(event_row.groupdict(""), export.file, line_number):
+                export.records.append(event)
         elif "Event" in listing.kinds and not _EVENT_TYPE.search(line):
             continue  # `kubectl events` prints all lines of a message.
         elif header and line.strip() and not _HEADING.match(line):
@@ -117,8 +129,13 @@ def row_record(cells: Mapping[str, str], file: str, line: int = 0, kind: str = "
     metadata = data.setdefault("metadata", {})
     metadata.setdefault("name", _parse_name(row))
     metadata["labels"] = metadata.get("labels", {}) | parse_key_values(row.get("LABELS", ""))
-    if KUBERNETES_KINDS[kind].namespaced:
+    if kind == "Endpoints" or KUBERNETES_KINDS[kind].namespaced:
         metadata["namespace"] = row.get("NAMESPACE", "")
+    if (
+        kind in ("Pod", "Event")
+        and (age_s := parse_age(row.get("LAST SEEN") or row.get("AGE", ""))) is not None
+    ):
+        metadata["ageSeconds"] = age_s
     return kubernetes_record(kind, data, file, line, Detail.TABLE)
 
 
@@ -138,6 +155,11 @@ def parse_leading_int(text: str) -> int | None:
     return int(match[0]) if match else None
 
 
+def parse_age(text: str) -> float | None:
+    """Return the seconds of the age that a cell starts with, such as ``4d6h``, or None."""
+    return sum_duration(text.partition(" ")[0], _AGE_UNITS)
+
+
 def role_labels(roles: str) -> Row:
     """Return the labels from which kubectl derived the roles of a node."""
     return {f"node-role.kubernetes.io/{role}": "" for role in roles.split(",") if role}
@@ -154,6 +176,8 @@ def _kind_of_row(row: Row) -> str:
     columns = row.keys() - {"CONTAINERS", "IMAGES", "LABELS"}
     if columns - {"NAMESPACE"} == {"NAME", "READY", "AGE"} and "/" in row["READY"]:
         return "StatefulSet"
+    if columns - {"NAMESPACE"} == {"NAME", "ENDPOINTS", "AGE"}:
+        return "Endpoints"
     if columns == {"NAME", "STATUS", "AGE"} and row["STATUS"] in ("Active", "Terminating"):
         return "Namespace"
     return next((kind for kind, needed in _IDENTIFYING_COLUMNS if needed <= columns), "")
@@ -197,6 +221,8 @@ def _build_pod(row: Row) -> Object:
         status["conditions"] = [{"type": "Ready", "status": str(is_ready)}]
         # One unnamed entry stands for all containers, since the row has only their totals.
         status["containerStatuses"] = [{"name": "", "ready": is_ready, "restartCount": restarts}]
+    if (restart_age_s := parse_age(row.get("RESTARTS", "").partition("(")[2])) is not None:
+        status["restartAgeSeconds"] = restart_age_s
     metadata = {"deletionTimestamp": "unknown"} if status_text == "Terminating" else {}
     return {"metadata": metadata, "spec": {"nodeName": row.get("NODE")}, "status": status}
 
@@ -279,12 +305,20 @@ def _build_storage_class(row: Row) -> Object:
 
 def _build_service(row: Row) -> Object:
     ports = re.findall(r"([0-9]{1,5})(?::[0-9]{1,5})?/(\w+)", row.get("PORT(S)", ""))
-    spec = {
+    spec: Object = {
         "type": row.get("TYPE"),
         "clusterIP": row.get("CLUSTER-IP"),
         "ports": [{"port": int(port), "protocol": protocol} for port, protocol in ports],
     }
+    if selector := parse_key_values(row.get("SELECTOR", "")):
+        spec["selector"] = selector
     return {"spec": spec}
+
+
+def _build_quota(row: Row) -> Object:
+    usage = _QUOTA_USAGE.findall(f"{row.get('REQUEST', '')} {row.get('LIMIT', '')}")
+    used = {resource: amount for resource, amount, _ in usage}
+    return {"status": {"used": used, "hard": {resource: limit for resource, _, limit in usage}}}
 
 
 def _build_event(row: Row) -> Object:
@@ -296,7 +330,9 @@ def _build_event(row: Row) -> Object:
         "type": row.get("TYPE"),
         "reason": row.get("REASON"),
         "message": mask_text(row.get("MESSAGE", "")),
-        "count": parse_leading_int(row.get("COUNT") or row.get("LAST SEEN", "").partition("(x")[2]),
+        "count": parse_leading_int(
+            row.get("COUNT") or (row.get("LAST SEEN") or row.get("AGE", "")).partition("(x")[2]
+        ),
         "source": {"component": row.get("SOURCE", "").partition(",")[0]},
     }
     return {"metadata": {"name": _parse_name(row) or event_name(event)}, **event}
@@ -332,6 +368,8 @@ _BUILDERS: dict[str, Callable[[Row], Object]] = {
     "PersistentVolumeClaim": _build_pvc,
     "StorageClass": _build_storage_class,
     "Service": _build_service,
+    "Endpoints": lambda row: {"status": {"hasEndpoints": bool(row.get("ENDPOINTS"))}},
+    "ResourceQuota": _build_quota,
     "Namespace": lambda row: {"status": {"phase": row.get("STATUS")}},
     "Lease": lambda row: {"spec": {"holderIdentity": row.get("HOLDER")}},
     "Event": _build_event,
