@@ -26,6 +26,7 @@ SECTION_GROUPS = {
     "Machines, clocks, processes": "machines",
     "Network and mesh": "network",
     "Kubernetes": "kubernetes",
+    "Objects of a snapshot": "objects",
     "Chain nodes": "chains",
 }
 INTRODUCTION = r"""# Fault catalog
@@ -188,7 +189,8 @@ def _render_benchmark_rows() -> Iterator[str]:
 
 
 def _render_fault(fault: FaultDefinition) -> Iterator[str]:
-    advice, (steps, fidelity) = fault.advice, recipe(fault.id)
+    advice = fault.advice
+    steps, fidelity = ((), "") if fault.group == "objects" else recipe(fault.id)
     inject_commands = ", then ".join(f"`{' '.join(step)}`" for step in steps)
     items = {
         "Action": advice.do,
@@ -197,7 +199,7 @@ def _render_fault(fault: FaultDefinition) -> Iterator[str]:
         "Check": f"`{fault.check[0]}`",
         "Can cause": ", ".join(fault.leads_to),
         "Scenario": " and ".join(f"`{scenario}`" for scenario in fault.scenario),
-        "Inject": f"{inject_commands} ({fidelity})",
+        "Inject": f"{inject_commands} ({fidelity})" if steps else "",
     }
     yield f"**{fault.id}** ({fault.role}, {fault.severity}): {fault.describe('NAME')}.\n"
     yield from (f"- {label}: {text.replace('{component}', 'NAME')}." for label, text in items.items() if text)

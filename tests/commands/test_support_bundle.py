@@ -130,7 +130,7 @@ def test_a_selection_keeps_the_temporary_store_alive():
 def test_narrow_screen_does_not_wrap_quotes_or_commands(meshlab, store, monkeypatch, options, kind, lines):
     monkeypatch.setenv("COLUMNS", "50")
     document = meshlab("triage", store, *options, "--json").document
-    result = meshlab("triage", store, *options)
+    result = meshlab("triage", store, *options, "--verbose")
     screen = [line.strip() for line in result.stdout.splitlines()]
     assert document["causes"][0]["kind"] == kind and result.stderr == ""
     assert any(line in screen_line for line in lines for screen_line in screen[:40])

@@ -34,7 +34,7 @@ def incident_folder(saved_logs: Path, tmp_path: Path) -> Path:
 def test_triage_reports_findings_and_missing_evidence(
     meshlab: Callable[..., CliResult], saved_logs: Path
 ) -> None:
-    output = meshlab("triage", str(saved_logs)).stdout
+    output = meshlab("triage", str(saved_logs), "--verbose").stdout
     lines = {line[:12].strip(): line[12:] for line in output.splitlines() if line[:1].strip()}
     assert list(lines)[1:4] == ["state", "episode", "causes"]
     assert "10:00:02" in lines["episode"] and "cp-2" in lines["causes"]

@@ -183,7 +183,7 @@ def test_terminated_pod_is_not_ongoing(triage: Triage) -> None:
     assert triage({"nodes.json": make_nodes(), "pods.json": failed})["ongoing"] is False
 
 
-def test_crashing_pod_error_is_first_anomaly(triage: Triage) -> None:
+def test_chronic_error_of_a_crashing_pod_is_its_cause(triage: Triage) -> None:
     summary = triage(
         {
             "nodes.json": make_nodes(),
@@ -192,7 +192,7 @@ def test_crashing_pod_error_is_first_anomaly(triage: Triage) -> None:
             "web.log": make_zap_lines([END - 30], "error", "cache refresh skipped"),
         }
     )
-    assert (summary["ongoing"], summary["unexplained"][0]["proof"]) == (True, ["ledger-0.log:1"])
+    assert (summary["ongoing"], get_top_cause(summary)["quote"]["file"]) == (True, "ledger-0.log")
 
 
 @pytest.mark.parametrize("succeeded", [True, False])

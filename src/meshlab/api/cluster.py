@@ -18,6 +18,7 @@ from meshlab.views.progress_bar import NotebookProgressBar
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from meshlab.api.incidents.incident import Incident
     from meshlab.api.live.binding import Binding, InitialClusterState
     from meshlab.api.live.cluster_status import ClusterStatus
     from meshlab.api.live.drift import DriftReport
@@ -244,6 +245,46 @@ class Cluster(Analyses):
                     self._validated_topology, timeout=timeout, progress=bar.update
                 )
             )
+
+    def triage(self, *, timeout: float = 120.0, **options: Any) -> Incident:
+        """Diagnose what is failing now. Reads a snapshot, and then only the logs that can explain it.
+
+        Parameters
+        ----------
+        timeout
+            Seconds to wait for the snapshot, and again for the logs.
+        **options
+            Arguments of `meshlab.load_incident`, such as `store` to keep the evidence.
+
+        Raises
+        ------
+        NotBound
+            Call `bind` first, or use `meshlab.connect`.
+        LiveError
+            No bound system responds.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.connect().triage().causes()  # doctest: +SKIP
+        """
+        from pathlib import Path
+        from tempfile import TemporaryDirectory
+
+        from meshlab.api.incidents.loading import load_incident
+
+        topology = self._validated_topology
+        if self.captured is not None:
+            return load_incident(self.captured, topology, **options)
+        binding = self._require_binding("triage")
+        with TemporaryDirectory(prefix="meshlab-") as scratch:
+            with explain_missing_extras(), NotebookProgressBar("Reading the cluster") as bar:
+                from meshlab.api.live.triage import save_evidence
+
+                evidence = save_evidence(
+                    topology, binding, Path(scratch) / topology.name, timeout, bar.update
+                )
+            return load_incident(evidence, topology, **options)
 
     def import_workloads(self, *files: str | Path, timeout: float = 60.0) -> Self:
         """Return the cluster with workloads from files or, without files, from the bound Kubernetes API.

@@ -22,6 +22,9 @@ from meshlab.incident.episodes.baseline import GAP_S, Baseline, Burst
 from meshlab.incident.episodes.grouping import NOTABLE, Episode, episodes, uncited
 from meshlab.incident.episodes.selection import MAX_ERRORS
 from meshlab.incident.episodes.signals import RETRY_S, Signal, midpoint, signals
+from meshlab.incident.graph.interface import ObjectDiagnosis, RootCause
+from meshlab.incident.graph.subjects import Subjects
+from meshlab.incident.rank.current import rank_current, separate_current
 from meshlab.incident.rank.hypotheses import EpisodeRanking, Hypothesis, rank_episode, suspicion
 from meshlab.incident.rank.ranking import SURE, nothing_failed
 from meshlab.incident.store.events import format_rfc3339
@@ -38,7 +41,8 @@ Json = dict[str, Any]
 def diagnose(
     findings: Sequence[IncidentFinding],
     evidence: Evidence,
-    capture: Capture,
+    subjects: Subjects,
+    failing: ObjectDiagnosis,
     baseline: Baseline,
     read_lines: Callable[[Iterable[str]], Mapping[str, str]],
     within: tuple[float, float] = UNBOUNDED_WINDOW,
@@ -47,15 +51,25 @@ def diagnose(
 
     Parameters
     ----------
+    subjects, failing
+        The checks at capture, and the objects that fail them.
     read_lines
         Returns the original text of each ``file:line``.
     within
         The period that `findings` was limited to, in Unix seconds.
     """
     bursts = uncited(findings, baseline, within)
-    classified_signals = signals(findings, bursts, evidence, capture, baseline, within[1])
-    all_episodes = episodes(classified_signals, evidence)
-    rankings = [rank_episode(episode, evidence) for episode in all_episodes]
+    capture = subjects.capture
+    classified_signals = signals(findings, bursts, evidence, subjects, baseline, within[1])
+    current, others = separate_current(episodes(classified_signals, evidence), failing, evidence)
+    all_episodes = sorted(
+        filter(None, (*others, current)),
+        key=lambda episode: episode.start if math.isfinite(episode.start) else math.inf,
+    )
+    rankings = [
+        rank_current(episode, failing, evidence) if episode is current else rank_episode(episode, evidence)
+        for episode in all_episodes
+    ]
 
     writer = _DiagnosisWriter(findings, evidence, capture, baseline, bursts)
     context_signals = {signal for episode in all_episodes for signal in episode.context}
@@ -72,6 +86,7 @@ def diagnose(
     document = {
         "ongoing": _is_ongoing(all_episodes, classified_signals, capture, within[1]),
         "capture": capture.to_dict(),
+        **failing.to_dict(),
         "episodes": [writer.serialize_episode(*pair) for pair in zip(all_episodes, rankings, strict=True)],
         "background": [
             {"finding": writer.finding_indexes[id(signal.finding)], "reason": signal.background}
@@ -183,6 +198,7 @@ class _DiagnosisWriter:
             "to": format_rfc3339(max(end, episode.last)),
             "occurrences": [list(map(format_rfc3339, period)) for period in episode.occurrences],
             "count": episode.count,
+            "failing": any(hypothesis.root for hypothesis in hypotheses),
             "resolved": status.resolved,
             "resolution": status.resolution,
             "title": causes[0]["name"] if causes else self._findings[min(indexes)].text,
@@ -235,7 +251,7 @@ class _DiagnosisWriter:
         top_hypothesis = hypotheses[0] if hypotheses else None
         if top_hypothesis is None or top_hypothesis.lead.finding is None:
             return {"decide_by": [], "advice": []}
-        is_ambiguous = len(hypotheses) > 1 and top_hypothesis.probability < SURE
+        is_ambiguous = len(hypotheses) > 1 and top_hypothesis.probability < SURE and not top_hypothesis.root
         command = build_check_command(top_hypothesis.lead.finding, self._evidence) if is_ambiguous else ""
         cautious = bool(top_hypothesis.lead.resolved) or top_hypothesis.confidence == "low"
         return {
@@ -265,7 +281,7 @@ class _DiagnosisWriter:
         pods = [str(finding.details["pod"]) for finding in findings if finding.details.get("pod")]
         if lead.fault and lead.fault.subject == "vault":
             pods += [find_vault_pod(self._evidence, finding.component) for finding in findings]
-        return {
+        document = {
             "kind": kind,
             "fault": lead.fault.id if lead.fault else kind,
             "role": lead.role,
@@ -297,6 +313,38 @@ class _DiagnosisWriter:
                 for other in ranked
                 if other is not cause and abs(other.probability - cause.probability) < 0.1 * cause.probability
             ],
+        }
+        return document | self._serialize_root(cause, cause.root, document) if cause.root else document
+
+    def _serialize_root(self, cause: Hypothesis, root: RootCause, document: Json) -> Json:
+        """Return the keys that a root cause adds or replaces. Its lines are the object's own words."""
+        own_lines = [
+            {**serialize_citation(line.place, line.text), "raw": line.text} for line in root.explanation.lines
+        ]
+        cited = {line.place for line in root.explanation.lines}
+        cited |= {place for failure in root.failures for place in failure.check.proofs}
+        places = (place for signal in cause.signals if signal.finding for place in signal.finding.proof)
+        other_lines = self._cite_lines(place for place in places if place not in cited)
+        keys = {
+            "object": root.lead.label,
+            "objects": [failure.label for failure in root.failures],
+            "consequences": [failure.label for failure in root.consequences],
+            "clients": list(root.clients),
+        }
+        if cause.lead.finding is not root.finding:
+            return {**keys, "for": [*other_lines[:2], *own_lines, *other_lines[2:]][:MAX_LINES]}
+        names = (
+            name for failure in root.failures[:MAX_LINES] for name in (failure.check.name, failure.check.node)
+        )
+        is_platform = root.lead.layer not in ("workload", "scheduler")
+        return {
+            **keys,
+            "role": root.explanation.role,
+            "components": list(
+                dict.fromkeys(filter(None, (*document["components"], *(names if is_platform else ()))))
+            ),
+            "quote": serialize_citation(*root.explanation.lines[0]),
+            "for": [*own_lines, *other_lines][:MAX_LINES],
         }
 
     def _cite_lines(self, locations: Iterable[str]) -> list[Json]:
@@ -334,6 +382,16 @@ class _DiagnosisWriter:
 
 
 def _describe_cause(cause: Hypothesis) -> str:
+    root = cause.root
+    if root and cause.lead.finding is root.finding:
+        return root.name
+    title = _describe_fault(cause)
+    if root and root.lead.layer == "workload" and root.lead.check.name not in title:
+        return f"{root.lead.label}: {title}"
+    return title
+
+
+def _describe_fault(cause: Hypothesis) -> str:
     lead = cause.lead
     if lead.fault is None:
         source = " on ".join(dict.fromkeys(filter(None, (lead.program, lead.component)))) or lead.file

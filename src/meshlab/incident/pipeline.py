@@ -1,4 +1,4 @@
-"""The incident pipeline: collect, parse, align clocks, store, detect, episodes, rank, advise.
+"""The incident pipeline: collect, parse, align clocks, store, detect, graph, episodes, rank, advise.
 
 Each stage reads only the results of earlier ones. The reports are rendered from the folder written here.
 """
@@ -17,7 +17,7 @@ from meshlab.incident.catalogue.table import Catalogue, load_catalogue
 from meshlab.incident.collect.files.store import INDEX_FILE, LOGS_FOLDER
 from meshlab.incident.collect.observe.samples import WatchSamples, is_samples_file, read_samples
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
-from meshlab.incident.detect.capture import Capture, capture_state, detect_unreported_failures
+from meshlab.incident.detect.capture import Capture, capture_state
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, sort_in_log_order
 from meshlab.incident.detect.metric_gaps import exclude_mixed_clusters
 from meshlab.incident.detect.observations import detect_recorded_findings
@@ -34,6 +34,11 @@ from meshlab.incident.detect.timeline import build_observed_timeline
 from meshlab.incident.diagnosis import diagnose
 from meshlab.incident.episodes.baseline import Baseline
 from meshlab.incident.episodes.selection import select, with_episodes
+from meshlab.incident.graph.causes import add_findings, diagnose_objects
+from meshlab.incident.graph.interface import ObjectDiagnosis
+from meshlab.incident.graph.logs import LogIndex, LogStore
+from meshlab.incident.graph.objects import ObjectIndex
+from meshlab.incident.graph.subjects import Subjects
 from meshlab.incident.record import (
     HEADER_FILE,
     SAMPLES_FILE,
@@ -326,19 +331,24 @@ def _analyse(
     capture = capture_state(snapshot, all_evidence, ingested.captured_at, ingested.not_read)
     evidence = _limit_to_period(all_evidence, capture, within)
     log_findings = detect_findings(evidence)
+    messages = [
+        template for template in build_templates(folder) if not samples or template.file != samples.source
+    ]
+    objects = ObjectIndex(capture)
+    logs = LogIndex(objects, all_evidence, LogStore(folder, ingested.sources, messages))
+    failing = ObjectDiagnosis()
     if not samples and not within[1] < capture.at:
-        log_findings = (*log_findings, *detect_unreported_failures(capture, log_findings, evidence))
+        failing = diagnose_objects(objects, logs, all_evidence, catalogue)
+        log_findings = tuple(add_findings(failing, log_findings, capture.at, evidence))
+    subjects = Subjects(replace(capture, derived=failing.derived_checks), objects, logs)
     recording = samples_to_timeline(_correct_epoch(samples, evidence.rows), cluster) if samples else None
     all_findings = sort_findings(
         (*log_findings, *(detect_recorded_findings(recording, cluster) if recording else ()))
     )
 
-    messages = [
-        template for template in build_templates(folder) if not samples or template.file != samples.source
-    ]
     baseline = Baseline(messages, read_log_spans(folder), catalogue.is_harmless)
     diagnosis = diagnose(
-        all_findings, all_evidence, capture, baseline, partial(read_original_lines, folder), within
+        all_findings, all_evidence, subjects, failing, baseline, partial(read_original_lines, folder), within
     )
 
     summary = select(

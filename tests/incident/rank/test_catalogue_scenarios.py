@@ -43,7 +43,6 @@ def test_fault_ids_and_scenario_kinds_correspond(
     }
 
 
-def test_every_fault_has_an_injection() -> None:
-    assert [
-        fault.id for fault in FAULTS.values() if not (fault.injection.effect or fault.injection.symptoms)
-    ] == []
+def test_every_fault_of_the_logs_has_an_injection() -> None:
+    faults = (fault for fault in FAULTS.values() if fault.group != "objects")
+    assert [fault.id for fault in faults if not (fault.injection.effect or fault.injection.symptoms)] == []

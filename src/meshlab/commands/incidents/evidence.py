@@ -6,6 +6,7 @@ The diagnosis splits the logs into "episodes", periods of related symptoms, and 
 from __future__ import annotations
 
 import signal
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import count
@@ -17,6 +18,7 @@ import typer
 
 from meshlab.commands.incidents.times import parse_time_option, parse_time_window
 from meshlab.commands.output import Json, ensure_writable, load_topology, print_notice, progress_bar
+from meshlab.commands.snapshot import FromCluster, Kubeconfig, Timeout, bind_context, parse_timeout
 from meshlab.model import InputError
 from meshlab.model.sanitize import sanitize_text
 
@@ -24,10 +26,10 @@ if TYPE_CHECKING:
     from meshlab.incident.report.from_logs.summary import Summary
 
 Folder = Annotated[Path, typer.Argument(metavar="FOLDER", help="incident directory")]
-Paths = Annotated[
-    list[str],
-    typer.Argument(metavar="PATH", help="files, folders, .zip and .tar archives; - is standard input"),
-]
+_PATHS_ARGUMENT = typer.Argument(
+    metavar="PATH", help="files, folders, .zip and .tar archives; - is standard input"
+)
+Paths = Annotated[list[str], _PATHS_ARGUMENT]
 OptionalSpec = Annotated[Path | None, typer.Option("--spec", help="the cluster's spec file")]
 NameMappings = Annotated[
     list[str] | None,
@@ -58,10 +60,13 @@ Rules = Annotated[
     list[Path] | None,
     typer.Option("--rules", metavar="DIR", help="your own fault rules in YAML (repeatable)"),
 ]
+Verbose = Annotated[
+    bool, typer.Option("--verbose", "-v", help="show the whole diagnosis instead of one screen")
+]
 
 
 def triage(
-    paths: Paths,
+    paths: Annotated[list[str] | None, _PATHS_ARGUMENT] = None,
     spec: OptionalSpec = None,
     given: NameMappings = None,
     zone: Zone = "",
@@ -72,11 +77,21 @@ def triage(
     episode: Episode = None,
     rules: Rules = None,
     as_json: Json = False,
+    verbose: Verbose = False,
+    from_cluster: FromCluster = None,
+    kubeconfig: Kubeconfig = None,
+    talosconfig: Annotated[
+        Path | None,
+        typer.Option(
+            "--talosconfig", metavar="FILE", help="with --from-cluster: also read Talos and its logs"
+        ),
+    ] = None,
+    timeout: Timeout = "2m",
 ) -> None:
-    """Diagnose an incident from saved logs, keeping no files. Example: `meshlab triage saved`
+    """Show what is failing and why, keeping no files. Example: `meshlab triage support.zip`
 
-    Shows the state at capture, then the ongoing or most severe episode. Also reads an incident directory or a
-    saved snapshot.
+    Reads saved logs and kubectl output, a snapshot, an incident directory, or with `--from-cluster` a running
+    cluster. If nothing fails at capture, it shows the most severe episode in the logs.
     """
     from meshlab.commands.incidents.screen import print_triage
     from meshlab.incident.loading import open_incident
@@ -84,14 +99,28 @@ def triage(
 
     options = _parse_ingest_options(spec, given, zone, year, since, until, rules)
     time = parse_selection_time(at, episode)
-    first_path = Path(paths[0])
-    summary = load_summary(first_path) if len(paths) == 1 and first_path.is_dir() and not options else None
+    sources = list(map(Path, paths or ()))
+    if from_cluster is None and (kubeconfig or talosconfig):
+        raise InputError.single("triage", "--kubeconfig and --talosconfig need --from-cluster")
+    if from_cluster is None and not sources:
+        raise InputError.single("triage", "nothing to read", "pass files or folders, or --from-cluster")
+    is_stored = len(sources) == 1 and sources[0].is_dir() and not options and from_cluster is None
+    summary = load_summary(sources[0]) if is_stored else None
     if summary is None:
-        with temporary_folder() as folder, _show_file_progress() as progress:
-            _, summary = open_incident(
-                list(map(Path, paths)), folder, reuse=False, progress=progress, **options
-            )
-    print_triage(select_episode(summary, time, episode), as_json)
+        with temporary_folder() as folder:
+            if from_cluster is not None:
+                from meshlab.api.live.triage import save_evidence
+
+                timeout_s = parse_timeout(timeout)
+                cluster, binding = bind_context(kubeconfig, from_cluster, talos=talosconfig)
+                cluster = options.get("topology", cluster)
+                with progress_bar("reading the cluster") as update:
+                    sources.append(
+                        save_evidence(cluster, binding, folder.with_name("cluster"), timeout_s, update)
+                    )
+            with _show_file_progress() as progress:
+                _, summary = open_incident(sources, folder, reuse=False, progress=progress, **options)
+    print_triage(select_episode(summary, time, episode), as_json, verbose)
 
 
 def parse_selection_time(at: str, episode: int | None = None) -> float | None:
@@ -137,9 +166,10 @@ def temporary_folder() -> Iterator[Path]:
         raise SystemExit(128 + number)  # the shell's exit status for a signal
 
     # Leave signals alone if nohup or a parent process has changed their handling.
-    handled_signals = [
-        signum for signum in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(signum) is signal.SIG_DFL
-    ]
+    signals = [signal.SIGTERM]
+    if sys.platform != "win32":
+        signals.append(signal.SIGHUP)
+    handled_signals = [signum for signum in signals if signal.getsignal(signum) is signal.SIG_DFL]
     for signum in handled_signals:
         signal.signal(signum, exit_on_signal)
     try:
@@ -162,6 +192,7 @@ def ingest(
     at: At = "",
     rules: Rules = None,
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
     """Import logs and support bundles into one timeline. Example: `meshlab incident ingest saved.zip`"""
     from meshlab.commands.incidents.screen import print_triage
@@ -172,7 +203,7 @@ def ingest(
     ensure_writable(output, folder=True)
     with _show_file_progress() as progress:
         summary = analyse_files(paths, output, at=time, progress=progress, **options).to_dict()
-    print_triage(select_episode(summary, time), as_json)
+    print_triage(select_episode(summary, time), as_json, verbose)
     if not as_json:
         print(sanitize_text(f"\nthe incident is in {output}: meshlab incident {output}"))
 

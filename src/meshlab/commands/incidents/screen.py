@@ -1,4 +1,4 @@
-"""Render the diagnosis of saved logs for the terminal, as `meshlab triage` prints it.
+"""Render the whole diagnosis for the terminal, as `meshlab triage --verbose` prints it.
 
 It shows the cluster's state when the logs were captured, the likely causes with their log lines, and the next
 steps. A "finding" is one detected symptom or change, and an "episode" is a period of related findings.
@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from textwrap import wrap
 from typing import Any
 
+from meshlab.commands.incidents.overview import render_overview
 from meshlab.commands.output import print_result
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.content import Entry, excerpt, limited
@@ -34,12 +35,14 @@ RECORDING_HINT = (
 )
 
 
-def print_triage(summary: Summary, as_json: bool, **extra_keys: Any) -> None:
-    """Print the screen, or the JSON document extended with `extra_keys`."""
+def print_triage(summary: Summary, as_json: bool, verbose: bool = False, **extra_keys: Any) -> None:
+    """Print the overview, the whole diagnosis, or the JSON document extended with `extra_keys`."""
     if as_json:
         print_result(build_document(summary) | extra_keys, as_json, "")
-    else:
+    elif verbose:
         print(render_screen(summary))
+    else:
+        print(render_overview(summary, RECORDING_HINT if summary.get("watched") else ""))
 
 
 def build_document(summary: Summary) -> dict[str, Any]:
@@ -68,6 +71,10 @@ def render_screen(summary: Summary) -> str:
             "episode": [*content.current_episode(summary), *_describe_other_episodes(summary)],
         },
         {"causes": causes},
+        {
+            "failing": limited(list(_describe_failing(summary)), MAX_ENTRIES_PER_LABEL),
+            "unused": limited(list(_describe_broken_references(summary)), 4),
+        },
         {
             "unusual": unusual_messages,
             "changed": limited(content.changes(summary), 2),
@@ -116,6 +123,20 @@ def _render_entries(label: str, entries: Sequence[Entry]) -> list[str]:
         f"{'' if number else label:{LABEL_WIDTH}}{sanitize_text(line, single_line=True)}"
         for number, line in enumerate(lines)
     ]
+
+
+def _describe_failing(summary: Summary) -> Iterator[Entry]:
+    """Yield each failing object, the lowest layer first, with its own explanation or its cause."""
+    for failure in summary.get("failing", ()):
+        reason = f"follows from: {failure['caused_by']}" if failure["caused_by"] else failure["explanation"]
+        yield Entry(f"{failure['object']}: {excerpt(reason, 200)}", tuple(failure["proof"]))
+
+
+def _describe_broken_references(summary: Summary) -> Iterator[Entry]:
+    for reference in summary.get("broken_references", ()):
+        yield Entry(
+            f"{reference['title']}: {excerpt(reference['explanation'], 200)}", tuple(reference["proof"])
+        )
 
 
 def _describe_other_episodes(summary: Summary) -> Iterator[Entry]:

@@ -37,6 +37,8 @@ def recipe(fault: str, machine: str | None = None) -> tuple[list[list[str]], str
         raise InputError.single("emulate inject", f"unknown fault {fault[:60]!r}", hint)
     injection = FAULTS[fault].injection
     steps = [command.split() for command in (injection.symptoms, injection.effect) if command]
+    if not steps:
+        raise InputError.single("emulate inject", f"{fault} has no recipe", "change the object with kubectl")
     if machine is not None:
         examples = {spec.name for spec in reference().machines}
         example = next((word for step in steps for word in step if word in examples), None)

@@ -185,6 +185,8 @@ class RuleReader:
             for name in sorted(set(VARIABLE_PATTERN.findall(parent.get(key, ""))).difference(allowed)):
                 self._report_unknown(parent, key, "variable", name, allowed)
         variables = set(_COMMAND_VARIABLES).union(*map(patterns.get_group_names, fault.signatures))
+        if fault.group == "objects":
+            variables |= {"name", "program"}
         for parent, key, commands in (
             (node, "check", fault.check),
             (advice, "commands", fault.advice.commands),

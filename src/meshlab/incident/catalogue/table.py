@@ -15,7 +15,7 @@ from meshlab.incident.parse.kinds import KINDS
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.spec import data_file
 
-GROUPS = ("etcd", "vault", "talos", "kubernetes", "machines", "network", "chains", "harmless")
+GROUPS = ("etcd", "vault", "talos", "kubernetes", "objects", "machines", "network", "chains", "harmless")
 """The built-in files. Among equally specific signatures, the earlier one wins."""
 MAX_SIGNATURES = 500
 """The maximum number of signatures in a user's rules."""

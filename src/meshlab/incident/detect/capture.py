@@ -10,13 +10,13 @@ from functools import cached_property
 from typing import Any
 
 from meshlab.incident.collect.files import UnreadFile
-from meshlab.incident.detect.bursts import build_finding, group_by
+from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.coverage import CONTROLLERS, CaptureScope, determine_scope
-from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding, get_fault_definition
-from meshlab.incident.detect.subjects import identify
+from meshlab.incident.detect.formatting import format_count
+from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.parse.parsers.state import CHECK_KINDS
 from meshlab.incident.store.events import format_rfc3339
-from meshlab.model.parsing.coercion import as_mappings
+from meshlab.model.parsing.coercion import as_mappings, as_number
 from meshlab.model.snapshot import Health, Record, Snapshot
 from meshlab.model.snapshot.health import unix_time
 from meshlab.model.snapshot.kinds import SYSTEM_KINDS
@@ -24,15 +24,26 @@ from meshlab.model.snapshot.records import Key
 
 STARTUP_GRACE_S = 300.0
 """A pod that has been starting for less than this is neither healthy nor failing."""
+STUCK_GRACE_S = 30.0
+"""The same for a pod that has no node, or that keeps getting one warning."""
+_STUCK_RETRIES = 5
 _STARTING_REASONS = ("ContainerCreating", "PodInitializing", "Pending")
-_CONTROLLER_CHECKS = tuple(CHECK_KINDS[kind] for kind in CONTROLLERS)
+CONTROLLER_CHECKS = tuple(CHECK_KINDS[kind] for kind in CONTROLLERS)
 _POD_NAME_PATTERNS = {
     "Deployment": re.compile(r"(.+)-\w{5,10}-\w{5}"),
     "StatefulSet": re.compile(r"(.+)-\d+"),
     "DaemonSet": re.compile(r"(.+)-\w{5}"),
 }
 """How each controller names its pods. A table row has no owner references."""
-_FAILING_LABELS = {
+DERIVED_LABELS = {
+    "pressure": ("node", "under resource pressure"),
+    "scheduler": ("scheduler", "idle"),
+    "container": ("pod", "restarting"),
+    "claim": ("claim", "not bound"),
+    "endpoints": ("Service", "not serving"),
+    "reference": ("reference", "broken"),
+}
+CHECK_LABELS = {
     "node": ("node", "not Ready"),
     "machine": ("machine", "not ready"),
     "etcd": ("etcd member", "unhealthy"),
@@ -44,7 +55,10 @@ _FAILING_LABELS = {
     "apiserver": ("API server", "not ready"),
     "pod": ("pod", "not ready"),
     **{CHECK_KINDS[kind]: (kind, "not ready") for kind in CONTROLLERS},
+    **DERIVED_LABELS,
 }
+"""The noun for each kind of check, and the words for its failure."""
+_WORKLOAD_CHECKS = ("pod", *CONTROLLER_CHECKS, "container", "claim", "endpoints", "reference")
 _PASSING_LABELS = {"node": "Ready", "machine": "ready", "tunnel": "up", "seal": "unsealed", "pod": "ready"}
 _MAX_NAMES = 3
 _MAX_PROOFS = 3
@@ -98,7 +112,7 @@ class Capture:
     """Status checks, and the time in Unix seconds at which the evidence ends (NaN if nothing has a timestamp).
 
     `checked_at` is the time of the snapshot, else the latest node heartbeat, else `at`. The checks say nothing about
-    later log lines.
+    later log lines. `derived` are the failures that no object's own status shows, such as a Service without endpoints.
     """
 
     checks: tuple[StatusCheck, ...] = ()
@@ -106,16 +120,17 @@ class Capture:
     checked_at: float = math.nan
     snapshot: Snapshot = field(default_factory=Snapshot, compare=False, repr=False)
     scope: CaptureScope = field(default_factory=CaptureScope)
+    derived: tuple[StatusCheck, ...] = ()
 
     @cached_property
     def failing(self) -> tuple[StatusCheck, ...]:
-        return tuple(check for check in self.checks if not check.healthy)
+        return (*(check for check in self.checks if not check.healthy), *self.derived)
 
     @cached_property
     def nodes_healthy(self) -> bool:
         """Whether node or service status was captured, and everything except workloads passes."""
         has_status = any(check.kind in ("node", "machine", "service") for check in self.checks)
-        return has_status and all(check.kind in ("pod", *_CONTROLLER_CHECKS) for check in self.failing)
+        return has_status and all(check.kind in _WORKLOAD_CHECKS for check in self.failing)
 
     @property
     def passing(self) -> bool:
@@ -133,12 +148,10 @@ class Capture:
         """Describe the nodes and what fails, one sentence per kind of object."""
         # Controllers mostly repeat what their pods show.
         pods_fail = any(check.kind == "pod" for check in self.failing)
-        shown_checks = [
-            check for check in self.checks if not (pods_fail and check.kind in _CONTROLLER_CHECKS)
-        ]
+        shown_checks = [check for check in self.checks if not (pods_fail and check.kind in CONTROLLER_CHECKS)]
         list_names = sum(not check.healthy for check in shown_checks) <= _MAX_NAMES
         sentences: list[str] = []
-        for kind, (noun, problem) in _FAILING_LABELS.items():
+        for kind, (noun, problem) in CHECK_LABELS.items():
             checks = [check for check in shown_checks if check.kind == kind]
             failing_names = [check.label for check in checks if not check.healthy]
             passing_label = _PASSING_LABELS.get(kind, "healthy")
@@ -156,6 +169,8 @@ class Capture:
             else:
                 quantifier = "Both" if len(checks) == 2 else f"All {len(checks)}"
                 sentences.append(f"{quantifier} {noun}s are {passing_label}.")
+        if not pods_fail:
+            sentences += _summarize_derived(self.derived)
         return " ".join(sentences)
 
     def to_dict(self) -> dict[str, Any]:
@@ -168,6 +183,12 @@ class Capture:
         }
 
 
+def _summarize_derived(checks: Sequence[StatusCheck]) -> Iterator[str]:
+    for kind, own_checks in group_by(checks, lambda check: check.kind).items():
+        noun, problem = CHECK_LABELS[kind]
+        yield f"{format_count(len(own_checks), noun)} {'is' if len(own_checks) == 1 else 'are'} {problem}."
+
+
 def capture_state(
     snapshot: Snapshot, evidence: Evidence, at: float, not_read: Sequence[UnreadFile] = ()
 ) -> Capture:
@@ -175,8 +196,8 @@ def capture_state(
     # The negated comparison is also true if `at` is NaN.
     if snapshot.at is not None and not at > snapshot.at:
         at = snapshot.at
-    starting_pods = {pod for pod in snapshot.get_records("Pod") if _is_starting(pod, at)}
-    controllers_in_rollout = {_find_controller(snapshot, pod) for pod in starting_pods}
+    starting_pods = {pod for pod in snapshot.get_records("Pod") if _is_starting(pod, snapshot, at)}
+    controllers_in_rollout = {find_controller(snapshot, pod) for pod in starting_pods}
     failed_copies = group_by(
         (copy for copy in snapshot.superseded if copy.health.state == "down"), lambda copy: copy.key
     )
@@ -191,7 +212,7 @@ def capture_state(
             checks.append(_build_check(record, health, failed_copies.get(record.key, ()), evidence))
     checks.sort(
         key=lambda check: (
-            check.kind in _CONTROLLER_CHECKS,
+            check.kind in CONTROLLER_CHECKS,
             check.kind,
             check.name,
             check.namespace,
@@ -242,17 +263,20 @@ def _is_irrelevant(record: Record) -> bool:
     return record.kind == "OmniMachine" and health.state != "down"
 
 
-def _is_starting(pod: Record, at: float) -> bool:
+def _is_starting(pod: Record, snapshot: Snapshot, at: float) -> bool:
     restarted = any(
         container.get("restartCount") for container in as_mappings(pod.status.get("containerStatuses"))
     )
     since = pod.health.since
-    return (
-        pod.health.reason in _STARTING_REASONS
-        and not restarted
-        and since is not None
-        and at - since < STARTUP_GRACE_S
+    if pod.health.reason not in _STARTING_REASONS or restarted or since is None:
+        return False
+    warning_counts = (
+        as_number(event.get("count") or event.get("series", "count"))
+        for event in snapshot.events(pod)
+        if event.get("type") == "Warning"
     )
+    is_stuck = not pod.node or max(warning_counts, default=0) >= _STUCK_RETRIES
+    return at - since < (STUCK_GRACE_S if is_stuck else STARTUP_GRACE_S)
 
 
 def _drop_implausible_time(time: float | None) -> float | None:
@@ -280,10 +304,12 @@ def _build_check(
     )
 
 
-def _find_controller(snapshot: Snapshot, pod: Record) -> Key | None:
+def find_controller(snapshot: Snapshot, pod: Record) -> Key | None:
     """Return the key of a pod's Deployment, StatefulSet or DaemonSet."""
     if pod.owner and (owner := snapshot.find(*pod.owner)):
         return owner.key if owner.kind in CONTROLLERS else owner.owner
+    if pod.owner and pod.owner[0] not in ("ReplicaSet", *CONTROLLERS):
+        return None
     for kind, pattern in _POD_NAME_PATTERNS.items():
         if match := pattern.fullmatch(pod.name):
             # A row without a NAMESPACE column is filed under "default".
@@ -291,40 +317,3 @@ def _find_controller(snapshot: Snapshot, pod: Record) -> Key | None:
             if owner and owner.get("metadata", "namespace") in ("", pod.namespace):
                 return owner.key
     return None
-
-
-def detect_unreported_failures(
-    capture: Capture, findings: Sequence[IncidentFinding], evidence: Evidence
-) -> Iterator[IncidentFinding]:
-    """Yield a symptom for each failing check that no finding cites, unless its node or its pods account for it."""
-    cited = {
-        location for reported in findings if get_fault_definition(reported) for location in reported.proof
-    }
-    pods = (check.record for check in capture.failing if check.kind == "pod" and check.record)
-    with_failing_pods = {_find_controller(capture.snapshot, pod) for pod in pods}
-    for check in capture.failing:
-        is_consequence = check.status == "NodeNotReady" or (
-            check.record and check.record.key in with_failing_pods
-        )
-        if cited.isdisjoint(check.proofs) and not is_consequence:
-            yield _build_symptom(check, capture.at, evidence)
-
-
-def _build_symptom(check: StatusCheck, at: float, evidence: Evidence) -> IncidentFinding:
-    noun, problem = _FAILING_LABELS[check.kind]
-    since = at if check.since is None else check.since
-    start = (since, since) if math.isfinite(since) else UNKNOWN_TIME
-    text = f"{noun} {check.label} is {problem} at capture: {check.status}".removesuffix(": ")
-    if check.kind in _CONTROLLER_CHECKS:
-        fault = "replicas-unavailable"
-        component = f"{check.kind}/{check.name}"
-        details = {"namespace": check.namespace} if check.namespace else {}
-    else:
-        fault = "ends-again" if "CrashLoopBackOff" in check.status else "unhealthy"
-        component = check.name if check.kind == "pod" else check.node or check.name
-        details = identify(component, evidence)
-        if check.namespace:
-            details |= {"pod": check.name, "namespace": check.namespace}
-        if check.kind in ("service", "etcd"):
-            details["program"] = check.name if check.kind == "service" else "etcd"
-    return build_finding(fault, component, text, (), start=start, proof=check.proofs, details=details)

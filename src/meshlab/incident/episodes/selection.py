@@ -30,7 +30,7 @@ def select(
 ) -> dict[str, Any]:
     """Return a copy of a diagnosis whose ranking, errors and headline describe one episode.
 
-    By default this is the ongoing episode, else the most severe one. A recurring fault outranks a blip.
+    By default this is the one that fails at capture, else the most severe one. A recurring fault outranks a blip.
 
     Parameters
     ----------
@@ -121,7 +121,9 @@ def _choose_at_time(
 
 
 def _get_priority(episode: Document) -> tuple[int, float]:
-    """Order ongoing episodes before possibly ongoing and resolved ones, and then by severity."""
+    """Order the episode of the failing objects first, then ongoing, possibly ongoing and resolved ones by severity."""
+    if episode.get("failing"):
+        return 3, episode["severity"]
     if episode["resolved"]:
         return 0, episode["severity"]
     return 2 if episode["resolved"] is False and episode["notable"] else 1, episode["severity"]
@@ -206,6 +208,7 @@ def with_episodes(diagnosis: Document) -> dict[str, Any]:
         "title": causes[0]["name"] if causes else "",
         "severity": 0.0,
         "notable": True,
+        "failing": False,
         "components": sorted({name for cause in causes for name in cause["components"]}),
         "causes": causes,
         "findings": list(range(len(diagnosis["findings"]))),

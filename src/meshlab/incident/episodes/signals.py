@@ -8,11 +8,12 @@ from dataclasses import dataclass, replace
 
 from meshlab.incident.catalogue.interface import FaultDefinition
 from meshlab.incident.detect.bursts import group_by
-from meshlab.incident.detect.capture import Capture, StatusCheck
+from meshlab.incident.detect.capture import StatusCheck
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, TimeBounds, get_fault_definition
 from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.episodes.baseline import CHRONIC_BURSTS, CHRONIC_S, GAP_S, Baseline, Burst
+from meshlab.incident.graph.subjects import Subjects
 from meshlab.model.units import humanize_duration
 
 RETRY_S = 120.0
@@ -37,8 +38,12 @@ class Signal:
         Whether it had ended at capture (None if unknown), and the reason.
     background
         Why it does not open an episode: boot, chronic or undated. Empty if it does.
+    check
+        The status check of the object that it is about, else of the one that logged it.
     confirmed
         Whether a failing status check at capture shows it.
+    refuted
+        Whether `check` passed well after its last line.
     failing
         Whether it is among the last messages of a pod or service that fails at capture.
     truncated
@@ -64,6 +69,8 @@ class Signal:
     failing: bool = False
     truncated: bool = False
     age_s: float = 0.0
+    check: StatusCheck | None = None
+    refuted: bool = False
 
     @property
     def dated(self) -> bool:
@@ -99,7 +106,7 @@ def signals(
     found: Sequence[IncidentFinding],
     bursts: Sequence[Burst],
     evidence: Evidence,
-    capture: Capture,
+    subjects: Subjects,
     baseline: Baseline,
     until: float = math.inf,
 ) -> list[Signal]:
@@ -107,7 +114,7 @@ def signals(
 
     `until` is the time after which lines were left out of the findings.
     """
-    history = _History(evidence, capture, baseline)
+    history = _History(evidence, subjects, baseline)
     finding_signals = [
         history.build_signal(finding, until)
         for finding in found
@@ -122,8 +129,7 @@ def signals(
     classified = (
         history.classify(signal, signal in chronic) for signal in (*finding_signals, *burst_signals)
     )
-    # The error of a program that has been failing for days is chronic, but it is still reported.
-    return [signal for signal in classified if signal.burst is None or signal.burst.unusual or signal.failing]
+    return [signal for signal in classified if signal.burst is None or signal.burst.unusual]
 
 
 def _is_significant(burst: Burst) -> bool:
@@ -152,13 +158,13 @@ def _select_chronic(repeats: Sequence[Signal]) -> list[Signal]:
 class _History:
     """Boots, restarts and status checks, against which signals are classified."""
 
-    def __init__(self, evidence: Evidence, capture: Capture, baseline: Baseline) -> None:
-        self._capture = capture
+    def __init__(self, evidence: Evidence, subjects: Subjects, baseline: Baseline) -> None:
+        capture = self._capture = subjects.capture
+        self._subjects = subjects
         self._baseline = baseline
         self._rows = {match.row.evidence: match.row for match in evidence.signature_matches}
         self._rows |= {row.evidence: row for row in evidence.rows}
         self._failing = {location: check for check in capture.failing for location in check.proofs}
-        self._checks: dict[tuple[str, str], StatusCheck] = {}
         self._status_files = {check.proof.rpartition(":")[0] for check in capture.checks}
         self._status_files |= {
             record.file for record in capture.snapshot.superseded if record.kind in ("Node", "Pod")
@@ -166,12 +172,6 @@ class _History:
         self._namespaces = {check.namespace for check in capture.checks if check.kind == "pod"} - {""}
         self._nodes = {check.node for check in capture.checks if check.node}
         self._nodes |= {alias for node in self._nodes for alias in evidence.names.machines.get(node, ())}
-        for check in capture.checks:
-            if check.kind == "service":
-                self._checks[check.node, check.name] = check
-            elif check.kind in ("pod", "seal"):
-                self._checks[check.name, ""] = check
-                self._checks[check.node, check.name.removesuffix(f"-{check.node}")] = check
         self._ready = [row for row in evidence.rows if row.keys.get("ready") is True and row.dated]
         self._ready = [row for row in self._ready if not row.keys.get("capture")]
         self._boots = [
@@ -222,8 +222,15 @@ class _History:
     def classify(self, signal: Signal, repeats: bool) -> Signal:
         if check := self._confirming(signal):
             reason = f"{check.label} is still failing at capture"
-            return replace(signal, resolved=False, resolution=reason, confirmed=True)
-        check = self._check_of(signal)
+            return replace(signal, resolved=False, resolution=reason, confirmed=True, check=check)
+        location = (
+            signal.burst.place
+            if signal.burst
+            else next(iter(signal.finding.proof if signal.finding else ()), "")
+        )
+        check = self._subjects.find_check(signal.component, signal.service or signal.program, location)
+        is_later = not self._capture.checked_at - signal.last < RETRY_S
+        signal = replace(signal, check=check, refuted=bool(check and check.healthy and is_later))
         if check and not check.healthy and self._is_among_last_lines(signal):
             reason = f"{check.label} is still failing at capture"
             return replace(signal, resolved=False, resolution=reason, failing=True)
@@ -261,21 +268,6 @@ class _History:
         template, _ = self._baseline.locate(signal.finding.proof[0])
         return template is not None and self._baseline.is_routine(template, signal.start, signal.last)
 
-    def _check_of(self, signal: Signal) -> StatusCheck | None:
-        """Return the status check of the pod or service that a signal is about, else of the one that logged it."""
-        pod_check = self._checks.get((signal.component, ""))
-        if check := pod_check or self._checks.get((signal.component, signal.service or signal.program)):
-            return check
-        # Bundles name a container's log after the container, which usually shares its first word with the pod.
-        word = signal.program.partition("-")[0]
-        for check in self._capture.failing:
-            alike = word not in ("kube", *_NODE_PROGRAMS) and check.name.startswith(f"{word}-")
-            if check.kind == "pod" and (
-                check.name in signal.file or (alike and check.node == signal.component)
-            ):
-                return check
-        return None
-
     def _is_among_last_lines(self, signal: Signal) -> bool:
         if signal.finding and signal.finding.recovery:
             return False
@@ -292,10 +284,13 @@ class _History:
 
     def _vouched_for(self, signal: Signal) -> bool:
         """Return whether status checks taken after a signal began pass, and cover the program that logged it."""
-        if not self._capture.nodes_healthy or signal.start > self._capture.checked_at + GAP_S:
+        if signal.start > self._capture.checked_at + GAP_S:
             return False
-        if check := self._check_of(signal):
-            return check.healthy
+        # A healthy program reports the failures of others, so its current errors stand while anything fails.
+        if not self._capture.nodes_healthy:
+            return signal.refuted and signal.role != "symptom"
+        if signal.check:
+            return signal.check.healthy
         return (
             (signal.file in self._status_files and not self._capture.scope.gaps)
             or any(folder in self._namespaces or folder in self._nodes for folder in signal.file.split("/"))

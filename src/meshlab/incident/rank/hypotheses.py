@@ -1,4 +1,4 @@
-"""Rank the causes of one episode, with one hypothesis per fault.
+"""Rank the faults in the logs of one episode, with one hypothesis per fault. `current` adds the object graph.
 
 A hypothesis scores its prior, times a factor for each other fault or symptom that it explains. Each of those counts
 once, however many nodes and logs repeat it. The weights are estimates, so `Hypothesis.probability` only orders the
@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass, replace
 
 from meshlab.incident.detect.interface import Evidence
@@ -17,6 +17,7 @@ from meshlab.incident.episodes.baseline import GAP_S
 from meshlab.incident.episodes.consequences import Consequences
 from meshlab.incident.episodes.grouping import Episode, causal_view
 from meshlab.incident.episodes.signals import RETRY_S, Signal
+from meshlab.incident.graph.interface import RootCause
 from meshlab.incident.rank.ranking import OTHER, QUIET
 
 EXPLAINS_FAULT, EXPLAINS_SYMPTOM = 8.0, 3.0
@@ -32,7 +33,10 @@ _SEVERITY = {"critical": 1.2, "major": 1.0, "minor": 0.4}
 
 @dataclass(frozen=True)
 class Hypothesis:
-    """A candidate cause: the signals of one fault (the most telling first), and what it does and does not explain."""
+    """A candidate cause: the signals of one fault (the most telling first), and what it does and does not explain.
+
+    `root` is the root cause in the object graph that it stands for or explains.
+    """
 
     signals: tuple[Signal, ...]
     probability: float
@@ -40,6 +44,7 @@ class Hypothesis:
     leaves: tuple[Signal, ...] = ()
     confidence: str = "low"
     confidence_evidence: tuple[str, ...] = ()
+    root: RootCause | None = None
 
     @property
     def lead(self) -> Signal:
@@ -55,13 +60,18 @@ class EpisodeRanking:
     nothing_failed: float
 
 
-def rank_episode(episode: Episode, evidence: Evidence) -> EpisodeRanking:
-    """Rank the faults of an episode. Where it has only symptoms, its most unusual error is a candidate too."""
+def rank_episode(
+    episode: Episode, evidence: Evidence, only_effects: Container[Signal] = ()
+) -> EpisodeRanking:
+    """Rank the faults of an episode. Where it has only symptoms, its most unusual error is a candidate too.
+
+    The signals in `only_effects` can be explained, but are no candidates.
+    """
     known = [one for one in (*episode.signals, *episode.context) if one.finding]
     effects = Consequences([causal_view(one) for one in known], evidence)
     faults: dict[str, list[int]] = defaultdict(list)
     for number, one in enumerate(known):
-        if one.fault and not (one.background and one.role == "symptom"):
+        if one.fault and one not in only_effects and not (one.background and one.role == "symptom"):
             faults[one.fault.id].append(number)
     candidates = []
     for numbers in faults.values():
@@ -89,7 +99,8 @@ def rank_episode(episode: Episode, evidence: Evidence) -> EpisodeRanking:
 
 
 def _doubtful(signal: Signal, episode: Episode) -> bool:
-    return bool(signal.background or (signal.resolved and episode.status.resolved is False))
+    is_over = signal.resolved or signal.refuted
+    return bool(signal.background or (is_over and episode.status.resolved is False))
 
 
 def _distinct(signals: Sequence[Signal]) -> list[Signal]:
@@ -124,20 +135,17 @@ def _suspect(episode: Episode) -> Signal | None:
 
 
 def suspicion(signal: Signal, episode: Episode) -> float:
-    """Score an unclassified error within its episode: best if unusual, at the onset, and from a failing program."""
+    """Score an unclassified error within its episode: best if unusual and at the onset."""
     assert signal.burst is not None
     delay = signal.start - episode.start if signal.dated else 0.0
-    return signal.burst.score - min(abs(delay) / GAP_S, 1.0) + (not signal.resolved) + 6 * signal.failing
+    return signal.burst.score - min(abs(delay) / GAP_S, 1.0) + (not signal.resolved)
 
 
 def _with_confidence(hypothesis: Hypothesis, ranked: Sequence[Hypothesis]) -> Hypothesis:
     """Add the confidence word. High needs a line that names a cause, independent support and no close rival."""
     lead = hypothesis.lead
     if lead.burst:
-        why = (
-            "no rule matches this error",
-            lead.resolution if lead.failing else f"it is {lead.burst.reason} in this log",
-        )
+        why = ("no rule matches this error", f"it is {lead.burst.reason} in this log")
         return replace(hypothesis, confidence_evidence=why)
     independent = []
     if lead.confirmed:

@@ -1,0 +1,140 @@
+"""Save the evidence that the triage of a running cluster needs: a snapshot, and the logs of what fails in it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+from urllib.parse import quote
+
+from meshlab.api.live.capture.cluster import open_connections
+from meshlab.api.live.capture.parallel import ParallelReads, Progress
+from meshlab.importers.from_snapshot import topology_of
+from meshlab.incident.collect.files.names import sanitize_path
+from meshlab.incident.detect.coverage import LOG_KIND
+from meshlab.incident.graph.needed_logs import ContainerLog, MachineLog, list_needed_logs
+from meshlab.model import LiveError, Machine, Topology
+from meshlab.model.snapshot import Record, Snapshot
+from meshlab.model.snapshot.storage import save_snapshot
+
+if TYPE_CHECKING:
+    from meshlab.api.live.binding import Binding
+    from meshlab.provision.state.connections import Connections
+
+TAIL_LINES = 500
+MAX_LOG_BYTES = 2 << 20
+
+
+class _LogRead(NamedTuple):
+    """One request. `fetch` returns the content of each file by its path in a support bundle."""
+
+    description: str
+    fetch: Callable[[], dict[str, bytes]]
+
+
+def save_evidence(
+    topology: Topology, binding: Binding, folder: Path, timeout_s: float, progress: Progress | None = None
+) -> Path:
+    """Write a snapshot and the logs that can explain it into a new `folder`, and return that.
+
+    A topology without machines is completed from the Nodes, or from the talosconfig if the API server is down.
+
+    Raises
+    ------
+    LiveError
+        No system could be read.
+    """
+    if not topology.machines and binding.systems != ("kubernetes",):
+        topology = _discover_machines(topology, binding, timeout_s)
+    snapshot = binding.snapshot(topology, timeout=timeout_s, progress=progress)
+    if not any(read.complete for read in snapshot.reads):
+        reason = next(
+            (read.detail for read in snapshot.reads if read.outcome != "absent"), "nothing is bound"
+        )
+        hint = (
+            "if the API server is down, pass a talosconfig, or run triage on the output of `talosctl support`"
+        )
+        raise LiveError(f"cannot read the cluster with {binding.description}: {reason} - {hint}")
+
+    files: dict[str, bytes] = {}
+
+    def run(read: _LogRead) -> list[Record]:
+        files.update(read.fetch())
+        return []
+
+    with open_connections(binding.target, topology.name, timeout_s) as connections:
+        reads = ParallelReads(timeout_s)
+        for read in _plan_reads(snapshot, topology, connections):
+            reads.start(LOG_KIND, read.description, partial(run, read))
+        failed_reads = [
+            read for result in reads.finish(progress) for read in result.reads if not read.complete
+        ]
+    folder.mkdir(mode=0o700, parents=True)
+    for name, content in dict(files).items():
+        if content.strip():
+            path = folder / sanitize_path(name)
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(content[-MAX_LOG_BYTES:])
+    complete = Snapshot(snapshot, [*snapshot.reads, *failed_reads], snapshot.name, snapshot.source_notes)
+    save_snapshot(complete, folder / "snapshot.zip")
+    return folder
+
+
+def _discover_machines(topology: Topology, binding: Binding, timeout_s: float) -> Topology:
+    nodes = binding.snapshot(topology, timeout=timeout_s, kinds=("Node",), systems=("kubernetes",))
+    if nodes.get_records("Node"):
+        return topology_of(nodes)
+    talosconfig = binding.target.clients.talos if binding.target.clients else None
+    if talosconfig is None or talosconfig.through_omni:
+        return topology
+    addresses = dict.fromkeys(talosconfig.nodes or map(_strip_port, talosconfig.endpoints))
+    machines = (Machine(name=host, role="control-plane", site="", address=host) for host in addresses)
+    return Topology(topology.name, tuple(machines))
+
+
+def _strip_port(endpoint: str) -> str:
+    if endpoint.startswith("["):
+        return endpoint[1:].partition("]")[0]
+    return endpoint.partition(":")[0] if endpoint.count(":") == 1 else endpoint
+
+
+def _plan_reads(snapshot: Snapshot, topology: Topology, connections: Connections) -> Iterator[_LogRead]:
+    responding = {service.node for service in snapshot.get_records("TalosService")}
+    machines = {machine.name: machine for machine in topology.machines if machine.name in responding}
+    for log in list_needed_logs(snapshot, topology):
+        if isinstance(log, ContainerLog):
+            yield _LogRead(f"{log.namespace}/{log.pod}", partial(_fetch_container_log, connections, log))
+        elif log.machine in machines:
+            fetch = partial(_fetch_machine_log, connections, machines[log.machine], log)
+            yield _LogRead(f"{log.program} on {log.machine}", fetch)
+
+
+def _fetch_container_log(connections: Connections, log: ContainerLog) -> dict[str, bytes]:
+    query = {"container": log.container, "timestamps": "true", "tailLines": str(TAIL_LINES)}
+    if log.previous:
+        query["previous"] = "true"
+    path = f"/api/v1/namespaces/{quote(log.namespace, safe='')}/pods/{quote(log.pod, safe='')}/log"
+    text = connections.kubernetes.text("GET", path, query=query)
+    name = "previous" if log.previous else "current"
+    return {
+        f"namespaces/{log.namespace}/v1/pod/{log.pod}/{log.container}/{name}.log": text.encode(
+            errors="replace"
+        )
+    }
+
+
+def _fetch_machine_log(connections: Connections, machine: Machine, log: MachineLog) -> dict[str, bytes]:
+    with connections.talos(machine.address) as client:
+        if log.program == "kernel":
+            return {f"{machine.name}/dmesg.log": b"".join(client.read_dmesg())}
+        if not log.is_static_pod:
+            content = b"".join(client.read_log(log.program, tail=TAIL_LINES))
+            return {f"{machine.name}/service-logs/{log.program}.log": content}
+        files = {}
+        for container in client.pod_containers():
+            if container.name == log.program and container.pod_id.startswith("kube-system/"):
+                suffix = "" if container.pid else "-exited"
+                name = f"{machine.name}/kubernetes-logs/kube-system/{log.program}{suffix}.log"
+                files[name] = b"".join(client.read_container_log(container.id))
+        return files

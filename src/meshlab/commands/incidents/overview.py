@@ -1,0 +1,202 @@
+"""Render a diagnosis on one screen: state, cause, decisive line, impact and next command."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from textwrap import wrap
+
+from meshlab.incident.detect.formatting import format_count, summarize_names
+from meshlab.incident.report.from_logs import content
+from meshlab.incident.report.from_logs.content import Entry, Quote, excerpt
+from meshlab.incident.report.from_logs.summary import Summary, cause_line, covered, missing, selected
+from meshlab.model.sanitize import sanitize_text
+from meshlab.views.terminal import get_terminal_width
+
+MAX_LINES, MAX_WIDTH = 30, 120
+LABEL_WIDTH = 9
+DECISIVE_LENGTH, QUOTE_LENGTH, TEXT_LENGTH = 460, 300, 210
+MAX_COMMANDS = 3
+FOOTER = "More: --verbose or --json."
+_LABELS = ("", "state", "cause", "earlier", "impact", "next", "also")
+_REQUIRED = 0
+
+
+@dataclass(frozen=True)
+class _Item:
+    """An entry under a label. Items with a higher `rank` are left out first when the screen is full."""
+
+    label: str
+    entry: Entry
+    rank: int = _REQUIRED
+
+
+def render_overview(summary: Summary, causes_note: str = "") -> str:
+    """Return at most `MAX_LINES` lines of `MAX_WIDTH` columns. `causes_note` replaces the causes and the advice."""
+    items = [_Item("", Entry(excerpt(summary["headline"], 3 * MAX_WIDTH - 30))), *_list_state(summary)]
+    if causes_note:
+        items.append(_Item("cause", Entry(causes_note)))
+    else:
+        items += (*_list_cause(summary), *_list_next_steps(summary))
+    items += (*_list_impact(summary), *_list_others(summary, with_causes=not causes_note))
+
+    shown: list[_Item] = []
+    free_lines = MAX_LINES - 2  # the empty line after the headline, and the footer
+    for item in sorted(items, key=lambda item: item.rank):
+        height = sum(math.ceil(len(line) / MAX_WIDTH) for line in _render_item(item, MAX_WIDTH, True))
+        if height <= free_lines:
+            shown.append(item)
+            free_lines -= height
+    width = min(get_terminal_width(), MAX_WIDTH)
+    lines = []
+    for label in _LABELS:
+        labelled = [item for item in items if item.label == label and any(item is other for other in shown)]
+        for position, item in enumerate(labelled):
+            lines += _render_item(item, width, position == 0)
+        lines += [] if label else [""]
+    return "\n".join((*lines, FOOTER))
+
+
+def _render_item(item: _Item, width: int, show_label: bool) -> list[str]:
+    """Commands are not wrapped, so that they can be pasted."""
+    margin = LABEL_WIDTH if item.label else 0
+    text_width = max(width - margin, 2 * LABEL_WIDTH)
+
+    def fill(text: str, first_indent: str, indent: str) -> list[str]:
+        text = sanitize_text(text, single_line=True)
+        return wrap(
+            text, text_width, initial_indent=first_indent, subsequent_indent=indent, break_on_hyphens=False
+        )
+
+    lines = fill(item.entry.text, "", "  " if margin else "")
+    for quote in item.entry.quotes:
+        lines += fill(f"{quote.text}  [{excerpt(quote.place, 100)}]", "  | ", "    ")
+    lines += [f"    {sanitize_text(command, single_line=True)}" for command in item.entry.commands]
+    return [
+        f"{item.label if show_label and not number else '':{margin}}{line}"
+        for number, line in enumerate(lines)
+    ]
+
+
+def _shorten(entry: Entry, quote_length: int = QUOTE_LENGTH) -> Entry:
+    quotes = tuple(Quote(quote.place, excerpt(quote.text, quote_length)) for quote in entry.quotes[:1])
+    return replace(entry, text=excerpt(entry.text, TEXT_LENGTH), quotes=quotes)
+
+
+def _list_state(summary: Summary) -> Iterator[_Item]:
+    yield _Item("state", _shorten(content.state(summary)[0]))
+    if summary.get("cut"):
+        yield _Item("state", Entry(f"logs: {covered(summary)}"))
+    scope = summary["capture"].get("coverage") or {}
+    for position, gap in enumerate(scope.get("gaps", ())[:2]):
+        yield _Item("state", _shorten(Entry(f"unknown: {gap}")), 4 * position)
+    if scope.get("covered") and scope["not_covered"]:
+        yield _Item("state", _shorten(Entry(f"not checked: {', '.join(scope['not_covered'])}")), 2)
+    unread = [
+        text for text in missing(summary) if not text.endswith("unparsed") and " is identical to " not in text
+    ]
+    unread = [text for text in unread if not text.endswith("is empty")]
+    if unread:
+        rest = f" (and {len(unread) - 1} more)" if len(unread) > 1 else ""
+        yield _Item("state", _shorten(Entry(f"not read: {unread[0]}{rest}")), 3)
+
+
+def _is_minor(summary: Summary) -> bool:
+    """Return whether the selected episode is over and was only noise."""
+    episode = selected(summary)
+    return bool(episode.get("resolved")) and not episode["notable"]
+
+
+def _list_cause(summary: Summary) -> Iterator[_Item]:
+    causes = summary["ranking"]["causes"]
+    label = "earlier" if selected(summary).get("resolved") else "cause"
+    if not causes:
+        yield _Item(label, _shorten(content.current_episode(summary)[0]))
+        return
+    cause = causes[0]
+    quotes = content.quotes(cause)
+    yield _Item(label, _shorten(Entry(cause_line(cause, first=True), quotes=tuple(quotes)), DECISIVE_LENGTH))
+    if _is_minor(summary):
+        return
+    for position, quote in enumerate(quotes[1:3]):
+        yield _Item(label, _shorten(Entry("", quotes=(quote,))), 1 + 5 * position)
+    if cause["confidence"] in ("medium", "low") and cause["confidence_evidence"]:
+        yield _Item(label, _shorten(Entry(f"({cause['confidence_evidence'][-1]})")), 3)
+
+
+def _list_impact(summary: Summary) -> Iterator[_Item]:
+    cause: Summary = next(iter(summary["ranking"]["causes"]), {})
+    texts: list[str] = []
+    if cause.get("clients"):
+        texts.insert(0, f"connections from {summarize_names(cause['clients'], 3)} fail")
+    if cause.get("consequences"):
+        texts.insert(0, f"failing as a result: {_count_objects(cause['consequences'])}")
+    if not texts and "object" in cause:
+        texts.append("nothing else is seen to fail as a result")
+    elif not texts and cause and not _is_minor(summary) and selected(summary)["components"]:
+        texts.append(f"errors on {summarize_names(selected(summary)['components'])}")
+    for position, text in enumerate(texts):
+        yield _Item("impact", _shorten(Entry(text)), 2 * position)
+
+
+def _count_objects(labels: Sequence[str]) -> str:
+    """List a few objects by name, and many by kind."""
+    by_kind: dict[str, list[str]] = {}
+    for label in labels:
+        kind, _, name = label.partition(" ")
+        by_kind.setdefault(kind, []).append(name)
+    if len(labels) <= 3:
+        return ", ".join(labels)
+    return ", ".join(
+        f"{kind} {names[0]}"
+        if len(names) == 1
+        else f"{format_count(len(names), kind)} ({summarize_names(names, 1)})"
+        for kind, names in by_kind.items()
+    )
+
+
+def _list_next_steps(summary: Summary) -> Iterator[_Item]:
+    prefix = "if it recurs: " if selected(summary).get("resolved") else ""
+    for step in content.steps(summary["ranking"]):
+        if step.kind == "tell apart" and _is_minor(summary):
+            continue
+        text = excerpt(prefix + step.text if step.kind == "now" else step.text, QUOTE_LENGTH)
+        rank = 1 if step.kind == "tell apart" else _REQUIRED
+        yield _Item("next", Entry(text, commands=step.commands[:MAX_COMMANDS]), rank)
+
+
+def _list_others(summary: Summary, *, with_causes: bool) -> Iterator[_Item]:
+    """Yield further causes, other episodes, unexplained errors and broken references."""
+    causes = summary["ranking"]["causes"] if with_causes else []
+    shown = [Entry("", quotes=tuple(content.quotes(cause)[:3])) for cause in causes[:3]]
+    for position, cause in enumerate(causes[1:3]):
+        is_rival = cause["role"] != "symptom" and cause["resolved"] == causes[0]["resolved"]
+        if "object" in cause or (is_rival and not _is_minor(summary)):
+            entry = Entry(cause_line(cause), quotes=tuple(content.quotes(cause)))
+            yield _Item("also", _shorten(entry), 2 + 3 * position)
+    if remaining := sum("object" in cause for cause in causes[3:]):
+        yield _Item("also", Entry(f"{format_count(remaining, 'more cause')} of other failing objects"), 1)
+    if not causes or "object" not in causes[0] or causes[0]["role"] == "symptom":
+        errors = [] if _is_minor(summary) else content.messages(summary, shown=shown)
+        errors += content.recent(summary, shown)
+        errors = errors or ([] if causes else content.messages(summary, background=True))
+        for position, entry in enumerate(errors[:3]):
+            yield _Item("also", _shorten(entry), 4 + 2 * position)
+    episodes = content.other_episodes(summary)
+    notable = [
+        index
+        for index, episode in enumerate(summary["episodes"])
+        if index != summary["episode"] and episode["notable"]
+    ]
+    notable.sort(key=lambda index: (summary["episodes"][index]["resolved"] is not False, -index))
+    for position, index in enumerate(notable[:2]):
+        yield _Item("also", _shorten(Entry(content.episode_line(summary, index))), 2 + 3 * position)
+    if episodes:
+        text = f"{format_count(len(episodes), 'other episode')}: select one with --episode N or --at TIME"
+        yield _Item("also", Entry(text), 1)
+    if references := summary.get("broken_references"):
+        rest = f" (and {len(references) - 1} more)" if len(references) > 1 else ""
+        yield _Item(
+            "also", _shorten(Entry(f"no client is seen to use it, but {references[0]['title']}{rest}")), 3
+        )

@@ -1,0 +1,260 @@
+"""Decide which failing objects depend on which others.
+
+An object depends on another only if that can explain how it fails. A pod that cannot pull its image does not
+depend on a failing etcd member.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+
+from meshlab.incident.detect.bursts import group_by
+from meshlab.incident.graph.clients import Clients
+from meshlab.incident.graph.interface import Failure
+from meshlab.incident.graph.objects import ObjectIndex
+from meshlab.incident.graph.workloads import is_ignored_by_scheduler, list_claims
+from meshlab.model.parsing.coercion import as_strings
+
+_SERVICE_DEPENDENCIES = {
+    "kubelet": ("cri", "containerd"),
+    "etcd": ("cri", "containerd"),
+    "apid": ("containerd",),
+    "trustd": ("containerd",),
+}
+"""The Talos services that each service runs on (talos, internal/app/machined/pkg/system/services)."""
+_NODE_SERVICES = ("kubelet", "cri", "containerd")
+_CNI_POD_PATTERN = re.compile(
+    r"cilium|calico-node|flannel|weave-net|kube-router|aws-node|antrea-agent|canal|kube-ovn"
+)
+_ETCD_PATTERN = re.compile(r"etcd|:2379\b|storage backend|creating leases|deadline exceeded", re.IGNORECASE)
+_API_PATTERN = re.compile(r":(?:6443|7445)\b|leader ?election|kubernetes\.default", re.IGNORECASE)
+_NODE_TAINT_PATTERN = re.compile(
+    r"node\.kubernetes\.io/(?:not-ready|unreachable|[a-z]+-pressure)|untolerated taint\(s\)"
+)
+
+
+class Dependencies:
+    """The failing objects, indexed so that a lookup costs about as much as the dependencies that it returns."""
+
+    def __init__(self, failures: Sequence[Failure], objects: ObjectIndex, clients: Clients) -> None:
+        self._objects = objects
+        self._clients = clients
+        self._by_kind = group_by(failures, lambda failure: failure.check.kind)
+        self._by_node = group_by(failures, lambda failure: (failure.check.kind, failure.check.node))
+        self._by_record = group_by(failures, lambda failure: failure.record)
+        self._pods_by_workload = group_by(
+            (failure for failure in failures if failure.kind == "Pod"), lambda failure: failure.workload
+        )
+        self._static_pods = [failure for failure in failures if failure.is_static]
+        self._cni_pods = group_by(
+            (
+                failure
+                for failure in failures
+                if failure.kind == "Pod" and _CNI_POD_PATTERN.search(failure.check.name)
+            ),
+            lambda failure: failure.check.node,
+        )
+        self._missing_services = {
+            failure.path: failure
+            for failure in self._by_kind.get("reference", ())
+            if failure.kind == "Service"
+        }
+        self._known_nodes = {check.node for check in objects.capture.checks if check.kind == "node"}
+        self._responding = {check.node for check in objects.capture.checks if check.kind == "service"}
+        self._calls = group_by(clients.errors, lambda error: objects.get_workload(error.client))
+
+    def find(self, failure: Failure) -> list[Failure]:
+        """Return the failing objects that a failure depends on directly."""
+        finders = {
+            "machine": self._find_for_machine,
+            "service": self._find_for_service,
+            "tunnel": self._find_for_tunnel,
+            "etcd": self._find_for_etcd_member,
+            "apiserver": self._find_for_api,
+            "scheduler": self._find_for_scheduler,
+            "node": self._find_for_node,
+            "seal": self._find_for_vault,
+            "autopilot": self._find_for_vault,
+            "pod": self._find_for_pod,
+            "container": self._find_for_pod,
+            "deployment": self._find_for_controller,
+            "statefulset": self._find_for_controller,
+            "daemonset": self._find_for_controller,
+            "endpoints": self._find_for_endpoints,
+        }
+        finder = finders.get(failure.check.kind)
+        return [other for other in dict.fromkeys(finder(failure) if finder else ()) if other is not failure]
+
+    def _on(self, node: str, *kinds: str) -> list[Failure]:
+        return [failure for kind in kinds for failure in self._by_node.get((kind, node), ())] if node else []
+
+    def _find_services(self, node: str, names: Iterable[str]) -> list[Failure]:
+        return [failure for failure in self._on(node, "service") if failure.check.name in names]
+
+    def _find_static_pods(self, program: str, node: str = "") -> list[Failure]:
+        return [
+            failure
+            for failure in self._static_pods
+            if failure.check.name.startswith(program) and node in ("", failure.check.node)
+        ]
+
+    def _find_hardware(self, node: str) -> list[Failure]:
+        """Return the instance and the machine of a node if they are down, rather than waiting for what they run."""
+        return [
+            *self._on(node, "instance"),
+            *(one for one in self._on(node, "machine") if not _is_waiting(one)),
+        ]
+
+    def _find_for_machine(self, machine: Failure) -> Iterator[Failure]:
+        node = machine.check.node
+        yield from self._on(node, "instance")
+        if _is_waiting(machine):
+            yield from self._on(node, "service", "node")
+            yield from self._find_static_pods("", node) if node else ()
+            if node not in self._known_nodes:
+                yield from self._find_static_pods("kube-apiserver")
+
+    def _find_for_service(self, service: Failure) -> Iterator[Failure]:
+        check = service.check
+        yield from self._find_hardware(check.node)
+        awaited = re.findall(r'service "([\w-]+)"', service.explanation.lines[0].text)
+        yield from self._find_services(check.node, (*awaited, *_SERVICE_DEPENDENCIES.get(check.name, ())))
+        # A running member fails its health check when the others are down.
+        if check.name == "etcd" and check.status == "Unhealthy":
+            yield from self._find_stopped_etcd_peers(check.node)
+
+    def _find_stopped_etcd_peers(self, node: str) -> Iterator[Failure]:
+        for failure in self._by_kind.get("service", ()):
+            if failure.check.name == "etcd" and failure.check.status != "Unhealthy":
+                yield failure
+        for failure in self._by_kind.get("node", ()):
+            is_voter = failure.record is not None and self._objects.is_control_plane(failure.record)
+            if is_voter and failure.check.node not in (node, *self._responding):
+                yield failure
+
+    def _find_for_tunnel(self, tunnel: Failure) -> Iterator[Failure]:
+        peer = tunnel.check.name
+        yield from self._find_hardware(peer)
+        if peer not in self._responding:
+            yield from self._on(peer, "node")
+
+    def _find_for_etcd_member(self, member: Failure) -> Iterator[Failure]:
+        node = member.check.node
+        yield from self._find_hardware(node)
+        yield from self._find_services(node, ("etcd",))
+        if member.check.status == "no leader":
+            yield from self._find_stopped_etcd_peers(node)
+            yield from self._on(node, "tunnel")
+
+    def _find_etcd(self, node: str) -> Iterator[Failure]:
+        yield from self._find_services(node, ("etcd",))
+        yield from self._on(node, "etcd")
+        yield from self._find_static_pods("etcd", node)
+
+    def _find_for_api(self, _: Failure) -> Iterator[Failure]:
+        yield from self._find_static_pods("kube-apiserver")
+        yield from self._by_kind.get("etcd", ())
+        yield from (failure for failure in self._by_kind.get("service", ()) if failure.check.name == "etcd")
+
+    def _find_for_scheduler(self, _: Failure) -> list[Failure]:
+        return self._find_static_pods("kube-scheduler")
+
+    def _find_for_node(self, failure: Failure) -> Iterator[Failure]:
+        node = failure.check.node
+        yield from self._find_hardware(node)
+        yield from self._find_services(node, _NODE_SERVICES)
+        if failure.explanation.fault.id == "network-plugin":
+            yield from self._cni_pods.get(node, ())
+        elif failure.explanation.fault.id == "node-unreachable" and node in self._responding:
+            yield from self._on(node, "tunnel")
+
+    def _find_for_vault(self, failure: Failure) -> Iterator[Failure]:
+        yield from self._find_host(failure.check.node)
+        if failure.check.kind == "autopilot":
+            yield from (
+                seal for seal in self._by_kind.get("seal", ()) if seal.check.name == failure.check.name
+            )
+
+    def _find_host(self, node: str) -> Iterator[Failure]:
+        yield from self._on(node, "node", "instance")
+        if node not in self._known_nodes:
+            yield from self._find_hardware(node)
+            yield from self._find_services(node, _NODE_SERVICES)
+
+    def _find_for_pod(self, pod: Failure) -> Iterator[Failure]:
+        node = pod.check.node
+        explanation = pod.explanation
+        text = " ".join(line.text for line in explanation.lines)
+        is_cni = pod in self._cni_pods.get(node, ())
+        hosts = list(self._find_host(node))
+        # Static pods and the CNI agent start before their node is Ready.
+        if pod.is_static or is_cni:
+            hosts = [host for host in hosts if host.explanation.fault.id != "network-plugin"]
+        yield from hosts
+        if (
+            not node
+            and explanation.role == "symptom"
+            and pod.record
+            and not self._objects.get_node(pod.record)
+        ):
+            yield from self._by_kind.get("node", ())
+        if pod.check.name.startswith("kube-apiserver"):
+            if explanation.role != "cause" or _ETCD_PATTERN.search(explanation.lines[0].text):
+                yield from self._find_etcd(node)
+        elif _API_PATTERN.search(text) or (pod.is_static and explanation.role != "cause"):
+            yield from self._find_static_pods("kube-apiserver")
+        if explanation.fault.id in ("network-plugin", "addresses-used-up") and not is_cni:
+            yield from self._cni_pods.get(node, ())
+        if explanation.fault.id == "no-place" and _NODE_TAINT_PATTERN.search(text):
+            yield from (*self._by_kind.get("node", ()), *self._by_kind.get("pressure", ()))
+        if pod.record and is_ignored_by_scheduler(pod.record, self._objects):
+            yield from self._by_kind.get("scheduler", ())
+        for claim in list_claims(pod, self._objects):
+            yield from self._by_record.get(claim, ())
+        yield from (seal for seal in self._by_kind.get("seal", ()) if seal.check.name == pod.check.name)
+        yield from self._find_called_services(pod, text)
+
+    def _find_called_services(self, failure: Failure, text: str) -> Iterator[Failure]:
+        """Yield the failing Services that an object's explanation, or the log of an unready pod, fails to reach."""
+        addresses = [
+            address for address, _ in self._clients.find_addresses(text, failure.check.namespace or "default")
+        ]
+        if failure.workload and failure.explanation.role != "cause":
+            addresses += [
+                error.address for error in self._calls.get(failure.workload, ()) if error.is_ongoing
+            ]
+        for address in addresses:
+            if service := self._clients.find_service(address):
+                yield from self._by_record.get(service, ())
+            elif missing := self._missing_services.get(f"{address.namespace}/{address.name}"):
+                yield missing
+        if addresses and failure.workload:
+            yield from (
+                one for one in self._by_record.get(failure.workload, ()) if one.check.kind == "reference"
+            )
+
+    def _find_for_controller(self, controller: Failure) -> Iterator[Failure]:
+        explanation = controller.explanation
+        if explanation.role != "symptom":
+            yield from self._find_called_services(controller, explanation.lines[0].text)
+            return
+        pods = self._pods_by_workload.get(controller.record, [])
+        yield from pods
+        if not pods:
+            yield from self._by_kind.get("node", ())
+            yield from self._find_static_pods("kube-controller-manager")
+
+    def _find_for_endpoints(self, service: Failure) -> Iterator[Failure]:
+        if service.record is None or service.check.status != "no endpoints":
+            return
+        for target in self._objects.find_targets(service.record):
+            yield from self._by_record.get(target, ())
+
+
+def _is_waiting(machine: Failure) -> bool:
+    """Return whether a machine is up, and reports that something it runs is not ready."""
+    record = machine.record
+    return record is not None and bool(
+        as_strings(record.status.get("unmet")) or "not ready" in machine.check.status
+    )

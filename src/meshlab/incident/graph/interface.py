@@ -1,0 +1,185 @@
+"""A failing object, its explanation, and the root causes that follow from them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from meshlab.incident.catalogue.interface import FaultDefinition
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.detect.capture import DERIVED_LABELS, StatusCheck
+from meshlab.incident.detect.interface import IncidentFinding
+from meshlab.model.snapshot import Record
+
+STATUS, EVENT, LOG = "its status", "its own event", "its last log lines"
+"""The usual sources of an explanation."""
+ROLES = ("cause", "intermediate", "symptom")
+CONFIDENCES = ("high", "medium", "low")
+LAYERS = (
+    "instance",
+    "machine",
+    "service",
+    "tunnel",
+    "etcd",
+    "static-pod",
+    "apiserver",
+    "scheduler",
+    "node",
+    "pressure",
+    "seal",
+    "autopilot",
+    "workload",
+)
+"""The layers of a cluster, from the lowest. Except for two, they are kinds of `StatusCheck`."""
+
+
+class Line(NamedTuple):
+    """An object's own words, and their ``file:line``."""
+
+    place: str
+    text: str
+
+
+@dataclass(frozen=True)
+class Explanation:
+    """Why an object fails, according to its own condition, event or log.
+
+    Parameters
+    ----------
+    fault
+        The catalogue entry that names the fault.
+    role
+        ``cause`` if the lines state the reason, ``intermediate`` if they narrow it down, else ``symptom``.
+    lines
+        The decisive line first.
+    source
+        Where that line comes from, such as "its last log lines".
+    detail
+        A few words that follow the fault's title.
+    doubt
+        What is inferred instead of observed. It lowers the confidence.
+    """
+
+    fault: FaultDefinition
+    role: str
+    lines: tuple[Line, ...]
+    source: str
+    detail: str = ""
+    doubt: str = ""
+
+    @property
+    def confidence(self) -> str:
+        return CONFIDENCES[min(ROLES.index(self.role) + bool(self.doubt), len(CONFIDENCES) - 1)]
+
+
+def explain(
+    fault_id: str, *lines: Line, source: str, role: str = "", detail: str = "", doubt: str = ""
+) -> Explanation:
+    """Return an explanation by a built-in fault. The role defaults to that of the fault."""
+    fault = FAULTS[fault_id]
+    return Explanation(fault, role or fault.role, lines, source, detail, doubt)
+
+
+@dataclass(frozen=True, eq=False)
+class Failure:
+    """An object that fails at capture.
+
+    Parameters
+    ----------
+    kind
+        As users write it: ``Pod``, ``Service``, ``Talos service``.
+    workload
+        The controller of a pod, else the object itself. Its replicas share one cause.
+    is_static
+        Whether it is a static pod.
+    """
+
+    kind: str
+    check: StatusCheck
+    explanation: Explanation
+    workload: Record | None = None
+    is_static: bool = False
+
+    @property
+    def record(self) -> Record | None:
+        return self.check.record
+
+    @property
+    def path(self) -> str:
+        """The namespace and name, or the name and machine."""
+        return f"{self.check.namespace}/{self.check.name}" if self.check.namespace else self.check.label
+
+    @property
+    def label(self) -> str:
+        return f"{self.kind} {self.path}".strip()
+
+    @property
+    def layer(self) -> str:
+        if self.is_static:
+            return "static-pod"
+        return self.check.kind if self.check.kind in LAYERS else "workload"
+
+    def to_dict(self) -> dict[str, Any]:
+        return {
+            "object": self.label,
+            "kind": self.kind,
+            "namespace": self.check.namespace,
+            "name": self.check.name,
+            "node": self.check.node,
+            "status": self.check.status,
+            "fault": self.explanation.fault.id,
+            "explanation": self.explanation.lines[0].text,
+            "proof": [line.place for line in self.explanation.lines],
+        }
+
+
+@dataclass(frozen=True, eq=False)
+class RootCause:
+    """Failing objects that depend on no other failing object and have the same explanation.
+
+    `consequences` are the failing objects that depend on them, and `clients` the workloads that log failed
+    connections to a Service among all those. `finding` places the cause in an episode.
+    """
+
+    name: str
+    failures: tuple[Failure, ...]
+    consequences: tuple[Failure, ...]
+    clients: tuple[str, ...]
+    finding: IncidentFinding
+
+    @property
+    def lead(self) -> Failure:
+        return self.failures[0]
+
+    @property
+    def explanation(self) -> Explanation:
+        return self.lead.explanation
+
+
+@dataclass(frozen=True)
+class ObjectDiagnosis:
+    """The failing objects of a snapshot and their root causes, the lowest layer first.
+
+    `unused` are broken references that no client is seen to use. They do not make the cluster unhealthy.
+    """
+
+    failures: tuple[Failure, ...] = ()
+    causes: tuple[RootCause, ...] = ()
+    unused: tuple[Failure, ...] = ()
+    names: Mapping[Failure, str] = field(default_factory=dict)
+
+    @property
+    def derived_checks(self) -> tuple[StatusCheck, ...]:
+        """The failures that no object's own status shows."""
+        return tuple(failure.check for failure in self.failures if failure.check.kind in DERIVED_LABELS)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the keys that the diagnosis adds to the summary of an incident."""
+        causes = {failure: cause.name for cause in reversed(self.causes) for failure in cause.consequences}
+        return {
+            "failing": [{**failure.to_dict(), "caused_by": causes.get(failure)} for failure in self.failures],
+            "broken_references": [
+                {**failure.to_dict(), "title": self.names[failure]} for failure in self.unused
+            ],
+        }

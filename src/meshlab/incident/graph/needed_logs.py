@@ -1,0 +1,100 @@
+"""Choose the logs that can explain a snapshot, so that the triage of a running cluster reads no others."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from itertools import islice
+from typing import NamedTuple
+
+from meshlab.incident.catalogue.table import BUILT_IN
+from meshlab.incident.detect.capture import capture_state
+from meshlab.incident.detect.interface import Evidence
+from meshlab.incident.graph.causes import diagnose_objects
+from meshlab.incident.graph.clients import Clients
+from meshlab.incident.graph.interface import Failure, ObjectDiagnosis
+from meshlab.incident.graph.logs import LogIndex
+from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses
+from meshlab.model import Topology
+from meshlab.model.parsing.coercion import dig
+from meshlab.model.snapshot import Record, Snapshot
+
+MAX_LOGS = 24
+MAX_OBJECTS_PER_CAUSE = 2
+
+
+class ContainerLog(NamedTuple):
+    """A log that the Kubernetes API serves."""
+
+    namespace: str
+    pod: str
+    container: str
+    previous: bool = False
+
+
+class MachineLog(NamedTuple):
+    """A log that the Talos API serves: that of a service, a static pod or the ``kernel``."""
+
+    machine: str
+    program: str
+    is_static_pod: bool = False
+
+
+def list_needed_logs(snapshot: Snapshot, topology: Topology) -> list[ContainerLog | MachineLog]:
+    """Return the logs of the root causes, and then those of the clients of broken Services; at most `MAX_LOGS`."""
+    evidence = Evidence((), topology)
+    objects = ObjectIndex(capture_state(snapshot, evidence, math.nan))
+    no_logs = LogIndex(objects, evidence)
+    diagnosis = diagnose_objects(objects, no_logs, evidence, BUILT_IN)
+    logs: list[ContainerLog | MachineLog] = []
+    if not any(server.health.state == "up" for server in snapshot.get_records("ApiServer")):
+        members = (service for service in snapshot.get_records("TalosService") if service.name == "etcd")
+        logs += (MachineLog(service.node, "kube-apiserver", is_static_pod=True) for service in members)
+    for cause in diagnosis.causes:
+        for failure in cause.failures[:MAX_OBJECTS_PER_CAUSE]:
+            logs += _list_own_logs(failure)
+    logs += _list_client_logs(diagnosis, objects, Clients(objects, no_logs))
+    return list(islice(dict.fromkeys(logs), MAX_LOGS))
+
+
+def _list_own_logs(failure: Failure) -> Iterator[ContainerLog | MachineLog]:
+    check = failure.check
+    if failure.kind == "Pod" and failure.record:
+        yield from _list_container_logs(failure.record, only_failing=True)
+    elif failure.layer != "workload" and check.node:
+        programs = {"service": check.name, "etcd": "etcd", "node": "kubelet", "pressure": "kubelet"}
+        yield MachineLog(check.node, programs.get(check.kind, "controller-runtime"))
+        yield MachineLog(check.node, "kernel")
+
+
+def _list_container_logs(pod: Record, *, only_failing: bool) -> Iterator[ContainerLog]:
+    """Yield the logs of the containers that have started."""
+    for status in iter_container_statuses(pod):
+        has_exited = bool(dig(status, "lastState", "terminated"))
+        if only_failing and status.get("ready") and not has_exited:
+            continue
+        log = ContainerLog(pod.namespace, pod.name, str(status.get("name")))
+        if dig(status, "state", "running") is not None or (
+            only_failing and dig(status, "state", "terminated")
+        ):
+            yield log
+        if only_failing and has_exited:
+            yield log._replace(previous=True)
+
+
+def _list_client_logs(
+    diagnosis: ObjectDiagnosis, objects: ObjectIndex, clients: Clients
+) -> Iterator[ContainerLog]:
+    """Yield the logs that can show whether a broken reference is used."""
+    broken = [*(cause.lead for cause in diagnosis.causes), *diagnosis.unused]
+    broken = [failure for failure in broken if failure.check.kind in ("endpoints", "reference")]
+    paths = {failure.path for failure in broken}
+    workloads = [failure.workload for failure in broken if failure.workload]
+    workloads += (
+        setting.workload
+        for setting in clients.settings
+        if f"{setting.address.namespace}/{setting.address.name}" in paths
+    )
+    for workload in workloads:
+        for pod in objects.get_pods(workload)[:1]:
+            yield from _list_container_logs(pod, only_failing=False)

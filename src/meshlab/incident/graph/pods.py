@@ -1,0 +1,280 @@
+"""Explain why a pod fails, from its own status, events and logs."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Any
+
+from meshlab.incident.catalogue.table import Catalogue
+from meshlab.incident.detect.formatting import summarize_names
+from meshlab.incident.graph.interface import EVENT, LOG, STATUS, Explanation, Line, explain
+from meshlab.incident.graph.logs import LogIndex, ProgramLog, quote_messages
+from meshlab.incident.graph.naming import refine
+from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses, quote_event
+from meshlab.model.parsing.coercion import as_mapping, as_number, as_string, dig
+from meshlab.model.snapshot import Record
+
+RESTART_WINDOW_S = 300.0
+"""The kubelet's longest back-off. A container that has run for longer is not in a crash loop."""
+_IMAGE_REASONS = ("ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull")
+_SIGNAL_EXIT_CODES = (0, 137, 143)
+"""The exit codes of a container that the kubelet stopped."""
+_UNINFORMATIVE_REASONS = ("BackOff", "Unhealthy", "FailedScheduling", "ProbeWarning", "DNSConfigForming")
+_SCHEDULER_REASONS_PATTERN = re.compile(
+    r"nodes are available: (.+?)(?:\. +(?:preemption:|no new claims).*|\.?)$"
+)
+_CONTROL_PLANE_REASON_PATTERN = re.compile(r"node-role\.kubernetes\.io/(?:control-plane|master)")
+_BAD_PROBE_PATTERN = re.compile(
+    r"malformed HTTP|HTTP response to HTTPS|statuscode: 40[45]|not found in \$PATH"
+)
+
+
+@dataclass(frozen=True)
+class PodExplainer:
+    """Finds the explanation of one pod. The checks follow the order in which a pod starts."""
+
+    pod: Record
+    objects: ObjectIndex
+    logs: LogIndex
+    catalogue: Catalogue
+
+    def explain(self) -> Explanation:
+        return (
+            self._explain_scheduling()
+            or self._explain_image()
+            or self._explain_memory_limit()
+            or self._explain_waiting()
+            or self._explain_liveness()
+            or self._explain_exit()
+            or self._explain_readiness()
+            or explain("unhealthy", self._status_line, source=STATUS, detail=self._reasons[0])
+        )
+
+    @cached_property
+    def _events(self) -> list[Record]:
+        return self.objects.list_events(self.pod)
+
+    @cached_property
+    def _statuses(self) -> list[dict[str, Any]]:
+        """The container statuses, those that are not ready or restart most often first."""
+        return sorted(
+            iter_container_statuses(self.pod),
+            key=lambda status: (status.get("ready") is True, -as_number(status.get("restartCount"))),
+        )
+
+    @cached_property
+    def _reasons(self) -> list[str]:
+        """The pod's reason in each of its records."""
+        return [copy.health.reason.removeprefix("Init:") for copy in self.objects.get_copies(self.pod)]
+
+    @cached_property
+    def _status_line(self) -> Line:
+        health = self.pod.health
+        restarts = int(sum(as_number(status.get("restartCount")) for status in self._statuses))
+        text = f"{health.reason}, {restarts} restarts" if restarts else health.reason
+        return Line(self.pod.source, f"{text}: {health.message}" if health.message else text)
+
+    @cached_property
+    def _termination(self) -> tuple[str, dict[str, Any]]:
+        """The name and last termination of the container that fails; empty if none has terminated."""
+        for status in self._statuses:
+            for key in ("state", "lastState"):
+                terminated = as_mapping(dig(status, key, "terminated"))
+                if terminated and (terminated.get("exitCode") or status.get("restartCount")):
+                    return as_string(status.get("name")), terminated
+        return "", {}
+
+    @cached_property
+    def _termination_line(self) -> Line:
+        container, terminated = self._termination
+        if not terminated:
+            return self._status_line
+        text = f"container {container} terminated: {terminated.get('reason')}, exit code {terminated.get('exitCode')}"
+        message = " ".join(as_string(terminated.get("message")).split())
+        return Line(self.pod.source, f"{text}: {message}" if message else text)
+
+    @cached_property
+    def _is_restarting(self) -> bool:
+        """Whether a container keeps exiting. Restarts of a container that has run since then do not count."""
+        if {"CrashLoopBackOff", "Error", "OOMKilled"}.intersection(self._reasons):
+            return True
+        if any(dig(status, "state", "terminated", "exitCode") for status in self._statuses):
+            return True
+        return get_restart_age(self.pod, self.objects) is not None
+
+    def _find_events(self, pattern: str) -> Iterator[Line]:
+        lines = (quote_event(event) for event in self._events)
+        return (line for line in lines if re.search(pattern, line.text))
+
+    def _explain_scheduling(self) -> Explanation | None:
+        if self.objects.get_node(self.pod) or "Pending" not in self._reasons:
+            return None
+        message = as_string(self.pod.condition("PodScheduled").get("message"))
+        line = next(self._find_events("^FailedScheduling: (?!skip schedule)"), None)
+        source = STATUS if message else EVENT
+        if message:
+            line = Line(self.pod.source, message)
+        if line is None:
+            return None
+        detail = self._summarize_scheduling(line.text)
+        explanation = refine(
+            explain("no-place", line, source=source, role="cause", detail=detail),
+            self.catalogue,
+            subject="pod",
+        )
+        if "persistentvolumeclaim" in explanation.detail:
+            resources = ("persistentvolumeclaims", "requests.storage")
+            if quota := self.objects.describe_exhausted_quota(self.pod.namespace, *resources):
+                return replace(explanation, lines=(line, quota))
+        return explanation
+
+    def _summarize_scheduling(self, message: str) -> str:
+        """Return the scheduler's reasons, without those that only exclude the control plane."""
+        match = _SCHEDULER_REASONS_PATTERN.search(message)
+        if match is None:
+            return ""
+        nodes = self.objects.snapshot.get_records("Node")
+        cordoned = [node for node in nodes if self.objects.get(node, "spec", "unschedulable")]
+        cordoned_workers = [node.name for node in cordoned if not self.objects.is_control_plane(node)]
+        reasons = re.split(r", (?=\d)", match[1])
+        relevant = []
+        for reason in reasons:
+            if "were unschedulable" in reason and cordoned_workers:
+                relevant.append(f"{reason} ({summarize_names(cordoned_workers, 3)} cordoned)")
+            elif not (
+                ("were unschedulable" in reason and cordoned) or _CONTROL_PLANE_REASON_PATTERN.search(reason)
+            ):
+                relevant.append(reason)
+        return ", ".join(relevant or reasons)
+
+    def _explain_image(self) -> Explanation | None:
+        if not set(_IMAGE_REASONS).intersection(self._reasons):
+            return None
+        events = list(self._find_events(r"Failed to pull image|^InspectFailed|^ErrImageNeverPull"))
+        secrets = list(self._find_events("^FailedToRetrieveImagePullSecret"))
+        if events:
+            return explain("image", events[0], *secrets[:1], source=EVENT, role="cause")
+        return explain("image", self._waiting_line or self._status_line, source=STATUS)
+
+    @cached_property
+    def _waiting_line(self) -> Line | None:
+        for status in self._statuses:
+            waiting = as_mapping(dig(status, "state", "waiting"))
+            if waiting.get("message") and waiting.get("reason") != "CrashLoopBackOff":
+                return Line(self.pod.source, f"{waiting.get('reason')}: {waiting['message']}")
+        return None
+
+    def _explain_memory_limit(self) -> Explanation | None:
+        container, terminated = self._termination
+        if not self._is_restarting or "OOMKilled" not in (terminated.get("reason"), *self._reasons):
+            return None
+        specs = (spec for spec in self.objects.get_containers(self.pod) if spec.get("name") == container)
+        limit = dig(next(specs, {}), "resources", "limits", "memory")
+        return explain(
+            "container-oom",
+            self._termination_line,
+            source=STATUS,
+            role="cause",
+            detail=f"OOMKilled at {limit}" if limit else "OOMKilled",
+            doubt="" if limit else "its limit is unknown or unset, so the node may have run out of memory",
+        )
+
+    def _explain_waiting(self) -> Explanation | None:
+        """Explain a container that cannot be created, or a pod that waits for its sandbox or volumes."""
+        line = self._waiting_line
+        source = STATUS
+        has_started = self._is_restarting or self.pod.health.reason in ("Running", "NotReady")
+        if line is None and not has_started:
+            warnings = (
+                event
+                for event in self._events
+                if event.get("type") == "Warning" and event.get("reason") not in _UNINFORMATIVE_REASONS
+            )
+            # The kubelet's timeout while it waits for volumes only repeats the error of one of them.
+            lines = sorted(
+                map(quote_event, warnings), key=lambda line: "Unable to attach or mount" in line.text
+            )
+            line = next(iter(lines), None)
+            source = EVENT
+        if line is None:
+            return None
+        fault = (
+            "volume" if re.match("Failed(?:Mount|AttachVolume|MapVolume)", line.text) else "container-create"
+        )
+        return refine(explain(fault, line, source=source, role="cause"), self.catalogue, subject="pod")
+
+    def _explain_liveness(self) -> Explanation | None:
+        if not self._is_restarting:
+            return None
+        _, terminated = self._termination
+        kills = list(self._find_events(r"^Killing: .*failed (?:liveness|startup) probe"))
+        probes = list(self._find_events(r"^Unhealthy: (?:Liveness|Startup) probe"))
+        if not kills and not (probes and terminated.get("exitCode", 0) in _SIGNAL_EXIT_CODES):
+            return None
+        # A probe also fails while the application is exiting for a reason of its own.
+        if terminated.get("exitCode", 0) not in _SIGNAL_EXIT_CODES and any(
+            map(self.logs.ends_in_error, self._own_logs)
+        ):
+            return None
+        lines = [*probes[:1], *kills[:1]]
+        role = "cause" if _BAD_PROBE_PATTERN.search(lines[0].text) else "intermediate"
+        return explain("liveness-fails", *lines, *self._last_errors[:1], source=EVENT, role=role)
+
+    @cached_property
+    def _own_logs(self) -> list[ProgramLog]:
+        """The logs of the failing container, that of its exited instance first."""
+        failing = self._termination[0] or as_string(next(iter(self._statuses), {}).get("name"))
+        names = {status.get("name") for status in self._statuses}
+        logs = self.logs.get_logs(self.pod)
+        own = [log for log in logs if not failing or log.container == failing or log.container not in names]
+        return sorted(own, key=lambda log: log.exited != self._is_restarting)
+
+    @cached_property
+    def _last_errors(self) -> tuple[Line, ...]:
+        return quote_messages(next(filter(None, map(self.logs.find_last_errors, self._own_logs)), []))
+
+    def _explain_exit(self) -> Explanation | None:
+        if not self._is_restarting:
+            return None
+        fault = "api-server-exits" if self.pod.name.startswith("kube-apiserver-") else "container-exits"
+        if self._last_errors:
+            is_final = any(map(self.logs.ends_in_error, self._own_logs))
+            doubt = "" if is_final else "the log continues after this error"
+            return explain(fault, *self._last_errors, source=LOG, role="cause", doubt=doubt)
+        if self._termination[1].get("message"):
+            explanation = explain(fault, self._termination_line, source=STATUS, role="cause")
+            return refine(explanation, self.catalogue, subject="pod", event="crash")
+        if start_error := next(self._find_events("^Failed(?:PostStartHook)?: (?!.*(?:Pull|pull))"), None):
+            return refine(
+                explain(fault, start_error, source=EVENT, role="cause"), self.catalogue, subject="pod"
+            )
+        last_messages = next(filter(None, map(self.logs.get_messages, self._own_logs)), [])
+        return explain(
+            "ends-again", self._termination_line, *quote_messages(last_messages[-1:]), source=STATUS
+        )
+
+    def _explain_readiness(self) -> Explanation | None:
+        probe = next(self._find_events(r"^Unhealthy: (?:Readiness|Startup) probe"), None)
+        if probe is not None:
+            role = "cause" if _BAD_PROBE_PATTERN.search(probe.text) else "intermediate"
+            return explain("probes-fail", probe, *self._last_errors[:2], source=EVENT, role=role)
+        if self._last_errors:
+            doubt = "no event shows which probe fails"
+            return explain("probes-fail", *self._last_errors, source=LOG, role="intermediate", doubt=doubt)
+        return None
+
+
+def get_restart_age(pod: Record, objects: ObjectIndex) -> float | None:
+    """Return the seconds since a container of a pod last exited, if that was within `RESTART_WINDOW_S`."""
+    age_s = objects.get(pod, "status", "restartAgeSeconds")
+    if age_s is None:
+        exits = (
+            dig(status, "lastState", "terminated", "finishedAt") for status in iter_container_statuses(pod)
+        )
+        age_s = min(
+            (age for age in map(objects.get_age, filter(None, exits)) if age is not None), default=None
+        )
+    return as_number(age_s) if age_s is not None and as_number(age_s) < RESTART_WINDOW_S else None

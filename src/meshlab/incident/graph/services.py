@@ -1,0 +1,311 @@
+"""Find broken references between clients, Services and pods.
+
+Healthy clusters have such references too: a leftover Service, or a variable that nothing reads. One counts as a
+failure if it cannot be intended, or if a client is seen to fail on it. The others are only listed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from difflib import get_close_matches
+from functools import cached_property
+from typing import Any
+
+from meshlab.incident.detect.bursts import group_by
+from meshlab.incident.detect.capture import StatusCheck
+from meshlab.incident.detect.formatting import join_names, summarize_names
+from meshlab.incident.graph.clients import Address, ClientError, Clients, Setting
+from meshlab.incident.graph.interface import Explanation, Failure, Line, explain
+from meshlab.incident.graph.objects import ObjectIndex
+from meshlab.incident.graph.workloads import build_check
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, dig
+from meshlab.model.snapshot import Detail, Record
+
+SPEC = "a comparison of the objects"
+NO_CLIENT = "no client is seen to fail on it"
+Port = dict[str, Any]
+
+
+@dataclass
+class ServiceFailures:
+    """Checks every Service and every reference to one. `failing` are the pods and controllers that fail."""
+
+    objects: ObjectIndex
+    clients: Clients
+    failing: set[Record]
+    failures: list[Failure] = field(default_factory=list)
+    unused: list[Failure] = field(default_factory=list)
+    _labels_known: dict[str, bool] = field(default_factory=dict)
+
+    def find(self) -> None:
+        """Fill `failures` and `unused`."""
+        for service in self.objects.snapshot.get_records("Service"):
+            self._check_service(service)
+        for setting in self.clients.settings:
+            self._check_setting(setting)
+        self._check_unresolved_names()
+        self.failures += self._find_unreachable_services()
+
+    @cached_property
+    def _errors(self) -> dict[tuple[str, str], list[ClientError]]:
+        return group_by(self.clients.errors, lambda error: (error.address.namespace, error.address.name))
+
+    @cached_property
+    def _configured(self) -> set[tuple[str, str]]:
+        return {(setting.address.namespace, setting.address.name) for setting in self.clients.settings}
+
+    def _find_error(self, namespace: str, name: str, port: int = 0) -> tuple[Line, ...]:
+        """Return a line in which a client fails to connect to a Service that exists, if there is one."""
+        errors = (error for error in self._errors.get((namespace, name), ()) if not error.is_unresolved)
+        return tuple(error.line for error in errors if not port or error.address.port in (0, port))[:1]
+
+    def _add(self, failure: Failure, errors: tuple[Line, ...], *, is_certain: bool) -> None:
+        explanation = failure.explanation
+        explanation = replace(
+            explanation, lines=(*explanation.lines, *errors), doubt="" if errors else NO_CLIENT
+        )
+        (self.failures if errors or is_certain else self.unused).append(
+            replace(failure, explanation=explanation)
+        )
+
+    def _check_service(self, service: Record) -> None:
+        selected = self.objects.select(service)
+        pods = [record for record in selected if record.kind == "Pod"]
+        has_endpoints = self._has_endpoints(service, pods)
+        if has_endpoints is False:
+            self._explain_missing_endpoints(service, self.objects.find_targets(service))
+        if has_endpoints is not False or pods:
+            self._check_ports(service, pods or selected)
+
+    def _has_endpoints(self, service: Record, pods: list[Record]) -> bool | None:
+        """Return whether a Service has a ready endpoint; None if that is unknown or it needs none."""
+        get = self.objects.get
+        if get(service, "spec", "type") == "ExternalName":
+            return None
+        if any(self.objects.snapshot.health(pod).state == "up" for pod in pods):
+            return True
+        endpoints = self.objects.find("Endpoints", service.namespace, service.name)
+        reports = [get(record, "status", "hasEndpoints") for record in (service, endpoints) if record]
+        if reports := [report for report in reports if report is not None]:
+            return any(reports)
+        is_computable = self._are_labels_known(service.namespace) and get(service, "spec", "selector")
+        return False if is_computable else None
+
+    def _are_labels_known(self, namespace: str) -> bool:
+        if namespace not in self._labels_known:
+            pods = self.objects.list_records("Pod", namespace)
+            self._labels_known[namespace] = self.objects.is_listed("Pod", namespace) and all(
+                pod.detail >= Detail.DESCRIBED or self.objects.get_labels(pod) for pod in pods
+            )
+        return self._labels_known[namespace]
+
+    def _explain_missing_endpoints(self, service: Record, selected: list[Record]) -> None:
+        selector = as_mapping(self.objects.get(service, "spec", "selector"))
+        namesake = self.objects.find_namesake(service.namespace, service.name)
+        errors = self._find_error(service.namespace, service.name)
+        is_used = (service.namespace, service.name) in self._configured
+        check = build_check("endpoints", service, "no endpoints")
+        idle = [record for record in selected if record.kind != "Pod" and record.get("spec", "replicas") == 0]
+        if not self.failing.isdisjoint(selected):
+            line = Line(service.source, "none of its pods is ready")
+            self.failures.append(
+                Failure("Service", check, explain("no-endpoints", line, source=SPEC), service)
+            )
+        elif idle and len(idle) == len(selected):
+            line = Line(idle[0].source, f"{idle[0].kind} {idle[0].name} has 0 replicas")
+            explanation = explain(
+                "zero-replicas", line, source="its spec", detail=f"Service {service.name} has no endpoints"
+            )
+            failure = Failure(
+                idle[0].kind, build_check("reference", idle[0], "0 replicas"), explanation, idle[0]
+            )
+            self._add(failure, errors, is_certain=not self._is_autoscaled(idle[0]))
+        elif not selected:
+            text = f"no pod matches the selector {_format_labels(selector)}" if selector else "no endpoints"
+            if namesake and (labels := self.objects.get_labels(namesake)):
+                text += f"; the pods of {namesake.kind} {namesake.name} have {_format_labels(labels)}"
+            explanation = explain("no-endpoints", Line(service.source, text), source=SPEC)
+            is_certain = is_used or not self._may_be_empty(service, selector, namesake)
+            self._add(Failure("Service", check, explanation, service), errors, is_certain=is_certain)
+        elif namesake and not self.objects.select(service) and namesake.health.state == "up":
+            line = Line(service.source, f"no endpoints, although {namesake.kind} {namesake.name} is ready")
+            failure = Failure("Service", check, explain("no-endpoints", line, source=SPEC), service)
+            self._add(failure, errors, is_certain=True)
+
+    def _is_autoscaled(self, controller: Record) -> bool:
+        """Return whether an operator or an autoscaler may have stopped a controller."""
+        scalers = self.objects.snapshot.get_records("ScaledObject", controller.namespace)
+        return bool(controller.owner) or any(
+            scaler.get("spec", "scaleTargetRef", "name") == controller.name for scaler in scalers
+        )
+
+    def _may_be_empty(self, service: Record, selector: dict[str, Any], namesake: Record | None) -> bool:
+        """Return whether a Service is of a type that often has no endpoints in a healthy cluster.
+
+        Those are scrape targets, Services of operators, and Services for a role such as the standby of a database.
+        """
+        if self.objects.get(service, "spec", "clusterIP") == "None" or service.owner or not selector:
+            return True
+        matches_some = any(self.objects.get_labelled(service.namespace, *label) for label in selector.items())
+        return namesake is None and (matches_some or service.namespace == "kube-system")
+
+    def _check_ports(self, service: Record, targets: list[Record]) -> None:
+        ports = [port for port in as_mappings(service.get("spec", "ports")) if port.get("targetPort")]
+        per_target = [self.objects.get_containers(target) for target in targets]
+        containers = [container for containers in per_target for container in containers]
+        declared = [port for container in containers for port in as_mappings(container.get("ports"))]
+        if not (ports and all(per_target) and any(port.get("containerPort") for port in declared)):
+            return
+        has_names = all(target.detail == Detail.FULL for target in targets)
+        wrong = [port for port in ports if not _is_declared(port, declared, has_names)]
+        if not wrong:
+            return
+        offered = join_names(dict.fromkeys(_format_port(port, "containerPort") for port in declared))
+        target = _format_port(wrong[0], "targetPort")
+        text = f"port {wrong[0].get('port')} targets {target}, but its pods declare {offered}"
+        explanation = explain("service-port", Line(service.source, text), source=SPEC)
+        failure = Failure("Service", build_check("endpoints", service, "wrong port"), explanation, service)
+        # Declaring a port is optional, so the pods may listen on others.
+        is_main = self.objects.get_workload(targets[0]).name == service.name
+        is_used = (service.namespace, service.name) in self._configured
+        declares_all = all(container.get("ports") for container in containers)
+        is_certain = len(wrong) == len(ports) and declares_all and (is_main or is_used)
+        errors = self._find_error(service.namespace, service.name, wrong[0].get("port") or 0)
+        self._add(failure, errors, is_certain=is_certain)
+
+    def _check_setting(self, setting: Setting) -> None:
+        workload, address, line = setting
+        service = self.clients.find_service(address)
+        errors = self._errors.get((address.namespace, address.name), [])
+        if service is not None:
+            ports = _list_ports(service)
+            is_headless = self.objects.get(service, "spec", "clusterIP") in (None, "None")
+            if is_headless or not address.port or not ports or address.port in ports:
+                return
+            detail = f"Service {service.name} has no port {address.port}"
+            lines = self._find_error(address.namespace, address.name, address.port)
+            is_certain = True
+        elif not self.objects.is_listed("Service", address.namespace):
+            return
+        elif self.objects.find_namesake(address.namespace, address.name):
+            if address.port or errors:
+                self._add_missing_service(address, (line, *(error.line for error in errors[:1])))
+            return
+        else:
+            similar = self._find_similar_service(address)
+            if not (similar or errors):
+                return
+            detail = f"no Service is named {address.name}" + (
+                f" (did you mean {similar}?)" if similar else ""
+            )
+            lines = tuple(error.line for error in errors[:1])
+            namesake = self.objects.find("Service", address.namespace, similar)
+            has_port = namesake is not None and address.port in _list_ports(namesake)
+            is_certain = has_port or workload.namespace in self.clients.namespaces_with_errors
+        explanation = explain("wrong-address", line, source=SPEC, detail=detail)
+        failure = Failure(
+            workload.kind, build_check("reference", workload, "wrong address"), explanation, workload
+        )
+        self._add(failure, lines, is_certain=is_certain)
+
+    def _find_similar_service(self, address: Address) -> str:
+        names = [service.name for service in self.objects.list_records("Service", address.namespace)]
+        extended = [name for name in names if address.name.startswith(name) or address.name.endswith(name)]
+        return next(iter(get_close_matches(address.name, names, 1, 0.85)), max(extended, key=len, default=""))
+
+    def _check_unresolved_names(self) -> None:
+        """Report the names that clients cannot resolve, although no known variable holds them."""
+        for (namespace, name), errors in self._errors.items():
+            error = next((error for error in errors if error.is_unresolved), None)
+            if (
+                error is None
+                or (namespace, name) in self._configured
+                or self.clients.find_service(error.address)
+            ):
+                continue
+            if not self.objects.is_listed("Service", namespace):
+                continue
+            if self.objects.find_namesake(namespace, name):
+                self._add_missing_service(error.address, (error.line,))
+            elif error.is_ongoing:
+                workload = self.objects.get_workload(error.client)
+                detail = f"no Service is named {name}"
+                explanation = explain("wrong-address", error.line, source="its log", detail=detail)
+                check = build_check("reference", workload, "wrong address")
+                self.failures.append(Failure(workload.kind, check, explanation, workload))
+
+    def _add_missing_service(self, address: Address, lines: tuple[Line, ...]) -> None:
+        namespace, name, _ = address
+        if any(
+            (failure.check.status, failure.path) == ("missing", f"{namespace}/{name}")
+            for failure in self.failures
+        ):
+            return
+        quota = self.objects.describe_exhausted_quota(namespace, "services", "count/services")
+        explanation = explain(
+            "missing-service",
+            *lines[::-1],
+            *filter(None, (quota,)),
+            source=SPEC,
+            detail=quota.text if quota else "",
+        )
+        check = StatusCheck("reference", name, "", False, "missing", None, lines[0].place, namespace)
+        self.failures.append(Failure("Service", check, explanation))
+
+    def _find_unreachable_services(self) -> Iterator[Failure]:
+        """Yield the clients that keep failing to reach a Service for which no other check finds a fault."""
+        explained = {failure.record for failure in self.failures}
+        errors = [
+            error
+            for error in self.clients.errors
+            if error.is_ongoing and self.objects.get_workload(error.client) not in explained
+            if (service := self.clients.find_service(error.address)) and service not in explained
+            if (targets := self.objects.select(service)) and self.failing.isdisjoint(targets)
+        ]
+        for workload, own_errors in group_by(
+            errors, lambda error: self.objects.get_workload(error.client)
+        ).items():
+            pods = self.objects.get_pods(workload)
+            if self.failing.isdisjoint((workload, *pods)):
+                clients = {error.client for error in own_errors}
+                nodes = {self.objects.get_node(pod) for pod in pods if pod in clients or workload in clients}
+                check = build_check("reference", workload, "cannot connect")
+                check = replace(check, node=nodes.pop() if len(nodes) == 1 else "")
+                yield Failure(workload.kind, check, _explain_unreachable(own_errors, check.node), workload)
+
+
+def _explain_unreachable(errors: list[ClientError], node: str) -> Explanation:
+    names = summarize_names(sorted({error.address.name for error in errors}), 3)
+    problem = "cannot be resolved" if all(error.is_unresolved for error in errors) else "unreachable"
+    return explain(
+        "service-unreachable",
+        errors[0].line,
+        source="its log",
+        detail=f"{names} {problem}" + (f" from {node}" if node else ""),
+        doubt="only the client's log shows it",
+    )
+
+
+def _is_declared(port: Port, declared: list[Port], has_names: bool) -> bool:
+    """Return whether a Service's port has a matching container port. Older descriptions omit port names."""
+    target = port["targetPort"]
+    if isinstance(target, str) and not has_names and not any(dig(other, "name") for other in declared):
+        return True
+    return any(
+        target in (other.get("containerPort"), other.get("name"))
+        and (other.get("protocol") or "TCP") == (port.get("protocol") or "TCP")
+        for other in declared
+    )
+
+
+def _list_ports(service: Record) -> list[object]:
+    return [port.get("port") for port in as_mappings(service.get("spec", "ports"))]
+
+
+def _format_port(port: Port, key: str) -> str:
+    return f"{port.get(key)}/{port.get('protocol') or 'TCP'}"
+
+
+def _format_labels(labels: dict[str, Any]) -> str:
+    return ",".join(f"{key}={value}" for key, value in labels.items() if not key.endswith("-hash"))

@@ -1,0 +1,192 @@
+"""Order the causes of the episode that holds the objects failing at capture.
+
+The object graph gives the order. A fault from the logs takes the place of a root cause only if it concerns that
+object or something it depends on, no later check refutes it, and it explains more than the object's own words.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import islice
+
+from meshlab.incident.detect.formatting import format_count
+from meshlab.incident.detect.interface import Evidence
+from meshlab.incident.episodes.grouping import Episode, episodes
+from meshlab.incident.episodes.signals import Signal
+from meshlab.incident.graph.interface import LOG, ROLES, Failure, ObjectDiagnosis, RootCause
+from meshlab.incident.rank.hypotheses import EpisodeRanking, Hypothesis, rank_episode
+
+MAX_ROOT_CAUSES = 20
+"""Further ones are listed only among the failing objects."""
+_CLIENT_KINDS = ("refused", "timeout", "dns")
+"""The symptoms that healthy clients of a failing object log."""
+_CONTROL_PLANE_PROGRAMS = ("etcd", "kube-apiserver")
+_UNEXPLAINED_SHARE = {"high": 0.05, "medium": 0.2, "low": 0.5}
+"""The estimated probability that no listed cause is right, by the confidence of the first."""
+
+
+def separate_current(
+    all_episodes: Sequence[Episode], diagnosis: ObjectDiagnosis, evidence: Evidence
+) -> tuple[Episode | None, list[Episode]]:
+    """Return the episode of the failing objects, and the others. Unrelated signals get episodes of their own."""
+    findings = {id(cause.finding) for cause in diagnosis.causes}
+    current = [
+        episode for episode in all_episodes if any(id(one.finding) in findings for one in episode.signals)
+    ]
+    if not current:
+        return None, list(all_episodes)
+    scope = _Scope(diagnosis.failures)
+    signals = [signal for episode in current for signal in episode.signals]
+    related = {
+        signal: None
+        for signal in signals
+        if id(signal.finding) in findings or scope.includes(signal) or _is_client_symptom(signal)
+    }
+    context = {signal: None for episode in current for signal in episode.context if scope.includes(signal)}
+    others = [episode for episode in all_episodes if all(episode is not one for one in current)]
+    others += episodes([signal for signal in signals if signal not in related], evidence)
+    return Episode(tuple(related), tuple(context)), others
+
+
+def _is_client_symptom(signal: Signal) -> bool:
+    if signal.burst:
+        return signal.burst.template.kind in _CLIENT_KINDS
+    return signal.role == "symptom" and signal.finding is not None and signal.finding.kind in _CLIENT_KINDS
+
+
+class _Scope:
+    """Some failing objects, and what they depend on."""
+
+    def __init__(self, failures: Sequence[Failure]) -> None:
+        self._objects = {failure.record or failure.check for failure in failures}
+        self._names = {failure.check.name for failure in failures}
+        self._names |= {failure.workload.name for failure in failures if failure.workload}
+        self._nodes = {failure.check.node for failure in failures} - {""}
+        self._nodes |= {failure.check.name for failure in failures if failure.check.kind == "tunnel"}
+        self._has_platform_failure = any(failure.layer != "workload" for failure in failures)
+
+    def owns(self, signal: Signal) -> bool:
+        """Return whether a signal is about one of the objects, or was logged by it."""
+        return signal.check is not None and (signal.check.record or signal.check) in self._objects
+
+    def includes(self, signal: Signal) -> bool:
+        """Return whether a signal concerns the objects or their dependencies, or may do so."""
+        if self.owns(signal) or _is_control_plane(signal):
+            return True
+        check = signal.check
+        if check and (check.kind not in ("node", "service", "pressure")):
+            # The clients and peers of a failing node report it too.
+            return self._has_platform_failure and signal.role == "symptom"
+        if signal.finding and signal.fault and signal.fault.subject == "pod":
+            named = {signal.component.rpartition("/")[2], signal.finding.details.get("pod", "")}
+            is_known = "pod" in signal.finding.details
+            return self._has_platform_failure or not is_known or not self._names.isdisjoint(named)
+        if not self._nodes.isdisjoint((*signal.component.split("--"), signal.node)):
+            return True
+        if check is None:
+            return True
+        return self._has_platform_failure and signal.role == "symptom"
+
+    def shares_node(self, signal: Signal) -> bool:
+        return not self._nodes.isdisjoint(signal.component.split("--"))
+
+
+def _is_control_plane(signal: Signal) -> bool:
+    is_etcd_fault = signal.fault is not None and signal.fault.group == "etcd"
+    return (
+        is_etcd_fault
+        or signal.component == "kubernetes-api"
+        or signal.program.startswith(_CONTROL_PLANE_PROGRAMS)
+    )
+
+
+def rank_current(episode: Episode, diagnosis: ObjectDiagnosis, evidence: Evidence) -> EpisodeRanking:
+    """Return each root cause, preceded by a fault that explains it, and then the other faults of the episode."""
+    by_finding = {id(signal.finding): signal for signal in episode.signals}
+    own_signals = {cause: by_finding[id(cause.finding)] for cause in diagnosis.causes}
+    from_logs = list(rank_episode(episode, evidence, only_effects=set(own_signals.values())).hypotheses)
+    ranked = []
+    for cause, signal in islice(own_signals.items(), MAX_ROOT_CAUSES):
+        scope = _Scope(cause.failures)
+        repeats = [one for one in from_logs if one.lead.fault is signal.fault and scope.includes(one.lead)]
+        from_logs = [one for one in from_logs if all(one is not repeat for repeat in repeats)]
+        own = _build_hypothesis(cause, signal, repeats)
+        deeper = next((one for one in from_logs if _explains(one, cause, signal, scope)), None)
+        if deeper is None:
+            ranked.append(own)
+            continue
+        from_logs = [one for one in from_logs if one is not deeper]
+        ranked.append(replace(deeper, root=cause))
+        if not scope.owns(deeper.lead):
+            ranked.append(own)
+    ranked += [_demote(one) for one in from_logs if one.lead.fault and one.lead.role != "symptom"]
+
+    unexplained = _UNEXPLAINED_SHARE[ranked[0].confidence]
+    weights = [1 / position**3 for position in range(1, len(ranked) + 1)]
+    scale = (1 - unexplained) / sum(weights)
+    hypotheses = (
+        replace(one, probability=weight * scale) for one, weight in zip(ranked, weights, strict=True)
+    )
+    return EpisodeRanking(tuple(hypotheses), unexplained, 0.0)
+
+
+def _build_hypothesis(cause: RootCause, signal: Signal, repeats: Sequence[Hypothesis]) -> Hypothesis:
+    explanation = cause.explanation
+    reasons = ["nothing that it depends on is seen to fail", f"the line is from {explanation.source}"]
+    if cause.consequences:
+        reasons.append(f"it explains {format_count(len(cause.consequences), 'other failing object')}")
+    if explanation.doubt:
+        reasons.append(explanation.doubt)
+    elif explanation.role != "cause":
+        reasons.append("the line does not state the reason")
+    return Hypothesis(
+        (signal, *(other for repeat in repeats for other in repeat.signals if not other.refuted)),
+        0.0,
+        explains=tuple(effect for repeat in repeats for effect in repeat.explains),
+        confidence=explanation.confidence,
+        confidence_evidence=tuple(reasons),
+        root=cause,
+    )
+
+
+def _explains(hypothesis: Hypothesis, cause: RootCause, signal: Signal, scope: _Scope) -> bool:
+    """Return whether a fault from the logs says more about a root cause than the object's own explanation."""
+    lead = hypothesis.lead
+    explanation = cause.explanation
+    if lead.refuted or lead.background or not scope.includes(lead):
+        return False
+    if explanation.role == "symptom":
+        return lead.serious or (
+            lead.fault is not None and (lead.role != "symptom" or lead.fault.severity != "minor")
+        )
+    if lead.fault is None or lead.role == "symptom":
+        return False
+    leads_to_it = signal in hypothesis.explains
+    if explanation.role == "intermediate":
+        is_deeper = ROLES.index(lead.role) < ROLES.index(explanation.role)
+        is_near = scope.owns(lead) or scope.shares_node(lead)
+        return leads_to_it or (is_deeper and is_near) or (is_deeper and cause.lead.layer != "workload")
+    if scope.owns(lead):
+        # A rule only names the object's own last error.
+        assert lead.finding is not None
+        is_quoted = not {line.place for line in explanation.lines}.isdisjoint(lead.finding.proof)
+        return explanation.source == LOG and (is_quoted or (lead.failing and lead.role == "cause"))
+    is_active_cause = lead.resolved is False and lead.role == "cause"
+    if _is_control_plane(lead):
+        return is_active_cause and (
+            lead.fault.severity == "critical" or (leads_to_it and cause.lead.is_static)
+        )
+    return is_active_cause and leads_to_it and scope.shares_node(lead) and explanation.fault.role != "cause"
+
+
+def _demote(hypothesis: Hypothesis) -> Hypothesis:
+    """Return a fault that does not explain any root cause, with that as its doubt."""
+    lead = hypothesis.lead
+    if lead.refuted and lead.check:
+        doubt = f"{lead.check.label} passed its check afterwards"
+    else:
+        doubt = "the failing objects have another explanation"
+    return replace(
+        hypothesis, confidence="low", confidence_evidence=(hypothesis.confidence_evidence[0], doubt)
+    )
