@@ -14,8 +14,8 @@ from pathlib import Path
 from meshlab.emulate.faults.recipes import recipe
 from meshlab.incident.catalogue.interface import FaultDefinition
 from meshlab.incident.catalogue.table import BUILT_IN, FAULTS
+from meshlab.incident.rank.fault_ids import get_fault_id
 from meshlab.incident.rank.simulation.candidates import candidates
-from meshlab.incident.rank.watched import word_of
 from meshlab.model.spec import reference
 
 PAGE = Path(__file__).parents[1] / "docs" / "faults.md"
@@ -176,7 +176,7 @@ def render_page() -> str:
 def _render_benchmark_rows() -> Iterator[str]:
     cluster = reference()
     recordable_fault_ids = {
-        word_of(candidate, cluster) for candidate in candidates(cluster) if candidate.fault
+        get_fault_id(candidate, cluster) for candidate in candidates(cluster) if candidate.fault
     }
     for problem, fault_id in BENCHMARK_FAULTS.items():
         injection = FAULTS[fault_id].injection

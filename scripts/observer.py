@@ -24,14 +24,19 @@ import numpy as np
 
 from meshlab.incident.cases import NO_FAULT, KnownCause, find_cases, load_case
 from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.rank.fault_ids import get_fault_id
 from meshlab.incident.rank.simulation.candidates import Candidate, candidates
-from meshlab.incident.rank.simulation.explain import staged
-from meshlab.incident.rank.simulation.likelihood import Seen, seen
-from meshlab.incident.rank.simulation.observation_model import ANSWERED, SIGNS, ObservationModel, sorts_of
-from meshlab.incident.rank.simulation.scores import Scales, Score
+from meshlab.incident.rank.simulation.explain import create_simulator
+from meshlab.incident.rank.simulation.likelihood import Observations, build_observations
+from meshlab.incident.rank.simulation.observation_model import (
+    ANSWERED,
+    SIGNS,
+    ObservationModel,
+    get_series_kinds,
+)
+from meshlab.incident.rank.simulation.scores import Score, Scorer
 from meshlab.incident.rank.simulation.search import Search
 from meshlab.incident.rank.simulation.window import Window, with_parts, without_stalls
-from meshlab.incident.rank.watched import word_of
 from meshlab.incident.record import Incident
 from meshlab.model import State, Topology
 from meshlab.parameters import Parameters
@@ -64,8 +69,8 @@ class ObservationCounts:
         self.spurious_changes: Counter[str] = Counter()
         self.lags: dict[str, list[float]] = defaultdict(list)
 
-    def add_quiet_period(self, observations: Seen, until: float) -> None:
-        for series_kind, intervals in zip(observations.sorts, observations.stretches, strict=True):
+    def add_quiet_period(self, observations: Observations, until: float) -> None:
+        for series_kind, intervals in zip(observations.kinds, observations.runs, strict=True):
             self.quiet_s[series_kind] += sum(
                 min(interval.end, until) - interval.start for interval in intervals if interval.start < until
             )
@@ -73,11 +78,11 @@ class ObservationCounts:
                 interval.sign > 0 and interval.start < until for interval in intervals[1:]
             )
 
-    def add(self, observations: Seen, score: Score, model: ObservationModel) -> None:
+    def add(self, observations: Observations, score: Score, model: ObservationModel) -> None:
         self.add_quiet_period(observations, score.time - 2.0)
-        prediction = score.foretold
+        prediction = score.forecast
         for row, (series_kind, intervals) in enumerate(
-            zip(observations.sorts, observations.stretches, strict=True)
+            zip(observations.kinds, observations.runs, strict=True)
         ):
             series = prediction.expected[prediction.rows.index(row)] if row in prediction.rows else None
             seconds: Counter[tuple[int, int]] = Counter()
@@ -163,7 +168,7 @@ def find_true_candidates(truth: KnownCause, topology: Topology) -> list[Candidat
         candidate
         for candidate in candidates(topology)
         if candidate.fault
-        and truth.kind in (fault_id := word_of(candidate, topology), *FAULTS[fault_id].explained_by)
+        and truth.kind in (fault_id := get_fault_id(candidate, topology), *FAULTS[fault_id].explained_by)
         if {*candidate.components, *candidate.fault.names}.issuperset(truth.components)
     ]
 
@@ -177,19 +182,19 @@ def count_observations(cases: Sequence[Path], model: ObservationModel) -> Observ
         topology = incident.topology
         timeline = without_stalls(with_parts(incident.recorded_timeline), incident.topology)
         window = Window(0.0, timeline.horizon, ())
-        observations = seen(timeline, sorts_of(topology), window, model)
+        observations = build_observations(timeline, get_series_kinds(topology), window, model)
         if true_causes[0].kind == NO_FAULT:
             counts.add_quiet_period(observations, timeline.horizon)
         elif (
-            observations.troubles
+            observations.symptoms
             and len(true_causes) == 1
             and (true_candidates := find_true_candidates(true_causes[0], topology))
         ):
-            stage = staged(
-                topology, timeline, window, observations.troubles[0].start, Parameters.embedded(), 0, {}
+            stage = create_simulator(
+                topology, timeline, window, observations.symptoms[0].start, Parameters.embedded(), 0, {}
             )
             hypotheses = (
-                Search(stage, Scales(observations, model), window, true_candidates, {}, None).found().ranked
+                Search(stage, Scorer(observations, model), window, true_candidates, {}, None).run().ranked
             )
             for best in [hypothesis for hypothesis in hypotheses if len(hypothesis.parts) == 1][:1]:
                 counts.add(observations, best.score, model)

@@ -134,17 +134,17 @@ def simulations() -> list[tuple[object, dict]]:
 def shared_simulations(simulations: list[tuple[object, dict]]) -> Iterator[None]:
     """Let `explain` reuse its simulations for an equal topology and parameters. Not for tests of reproducibility."""
     explain = import_module("meshlab.incident.rank.simulation.explain")
-    staged = explain.staged
+    create_simulator = explain.create_simulator
 
     def shared(*arguments: object) -> object:
-        stage = staged(*arguments)
+        stage = create_simulator(*arguments)
         inputs = (stage.topology, stage.parameters)
         if all(inputs != known for known, _ in simulations):
             simulations.append((inputs, {}))
-        return replace(stage, memory=next(memory for known, memory in simulations if known == inputs))
+        return replace(stage, cache=next(memory for known, memory in simulations if known == inputs))
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(explain, "staged", shared)
+        patch.setattr(explain, "create_simulator", shared)
         yield
 
 

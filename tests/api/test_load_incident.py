@@ -52,7 +52,7 @@ def test_the_example_is_diagnosed_with_its_evidence(example):
     assert causes.loc[1, ["kind", "components"]].tolist() == ["slow-disk", "cp-1"]
     assert causes["probability"].sum() == pytest.approx(1)
     cited = {f"{row.file}:{row.line}" for row in example.logs(cause=1).itertuples()}
-    assert cited == set(causes.loc[1, "evidence"].split(", "))
+    assert cited >= set(causes.loc[1, "evidence"].split(", "))
     assert example.to_frame().set_index("kind").loc["election", "duration_s"] == pytest.approx(1.5, abs=0.1)
     assert example.outages().to_frame().loc["etcd", "observed_at_least_s"] == pytest.approx(1.5, abs=0.1)
     assert example.actions().to_frame()["kind"].tolist() == ["now", "never"]

@@ -14,7 +14,7 @@ from fakes.probe_samples import REFUSED, TIMED_OUT, ProbeResponse, merge_samples
 from meshlab.incident.collect.observe.live_probes import BLOCK_INTERVALS_S
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.rank.simulation.candidates import Candidate
-from meshlab.incident.rank.simulation.hypotheses import Part, scenario_of
+from meshlab.incident.rank.simulation.hypotheses import TimedFault, build_scenario
 from meshlab.model import State, Timeline, Topology, Workload
 from meshlab.parameters import Parameters
 from meshlab.simulate import Scenario
@@ -42,7 +42,7 @@ def simulate_recording(
     causes = (truth,) if isinstance(truth, Candidate) else tuple(truth)
     rng = Random(f"{seed} {' and '.join(candidate.name for candidate in causes)}")
     parts = [
-        Part(
+        TimedFault(
             candidate,
             rng.uniform(15.0, 35.0) if rng.random() < 0.5 else math.inf,
             index and rng.uniform(0.0, 20.0),
@@ -51,7 +51,7 @@ def simulate_recording(
     ]
     leader_rng = Random(seed if isinstance(seed, int) else seed[0])
     initial = {group.name: leader_rng.choice(group.voters) for group in topology.raft_groups}
-    scenario = scenario_of(parts, rng.uniform(15.0, 25.0), horizon, initial)
+    scenario = build_scenario(parts, rng.uniform(15.0, 25.0), horizon, initial)
     merged_parameters = (parameters or Parameters.defaults()).joined(topology)
     (history,) = simulate_with_parts(
         topology, scenario, merged_parameters, replicates=1, seed=1_000_003 + rng.randrange(10**6)

@@ -15,7 +15,7 @@ from meshlab.incident.episodes.selection import select
 from meshlab.incident.loading import open_incident
 from meshlab.incident.pipeline import SUMMARY_FILE, analyse_files, load_summary
 from meshlab.incident.record import Incident
-from meshlab.incident.report.from_logs.simulated import simulated
+from meshlab.incident.report.from_logs.replay import simulate_cause
 from meshlab.model import InputError
 from meshlab.model.spec import reference
 
@@ -328,7 +328,7 @@ def test_legacy_summary_opens_as_one_episode(triage: Triage, tmp_path: Path) -> 
 def test_failure_at_capture_is_simulated_as_open_ended(triage: Triage, tmp_path: Path) -> None:
     ((_, listed),) = make_nodes(False, "container runtime network not ready: cni plugin not initialized")
     summary = triage({"nodes.json": [(0, listed.replace("cp-", "worker-"))]}, topology=reference())
-    simulation = simulated(Incident.load(tmp_path / "incident"), summary).to_dict()
+    simulation = simulate_cause(Incident.load(tmp_path / "incident"), summary).to_dict()
     assert (get_top_cause(summary)["fault"], simulation["why_not"], simulation["end_seen"]) == (
         "network-plugin",
         None,

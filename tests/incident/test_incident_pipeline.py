@@ -12,11 +12,11 @@ from meshlab.commands.incidents.screen import render_screen
 from meshlab.incident.pipeline import SUMMARY_FILE, analyse_files, load_summary, read_incident
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.record import SAMPLES_FILE, Incident, begin_recording
-from meshlab.incident.report.from_logs.page import log_report
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.store.events import iter_events
 from meshlab.model import InputError
 from meshlab.model.spec import reference
+from support.log_reports import build_log_report
 
 STATUS_TABLE = """\
 +----------------+------------------+---------+---------+-----------+-------------------------------+
@@ -122,4 +122,4 @@ def test_clock_contradiction_cites_both_lines(tmp_path: Path) -> None:
     message = result.summary["contradictions"][0]
     assert "etcd-cp-1.log:1" in message and "etcd-cp-1.log:2" in message
     assert "contradicts" in render_screen(result.summary)
-    assert "contradicts" in markdown(log_report(result.incident, result.summary))
+    assert "contradicts" in markdown(build_log_report(result.incident, result.summary))

@@ -12,19 +12,20 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from meshlab.incident.advise.recorded_causes import serialize_explanation
-from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.files.store import SOURCES
+from meshlab.incident.edits.applying import remove_edits
+from meshlab.incident.edits.editing import EpisodeEditor
+from meshlab.incident.edits.model import NO_FAULT, Edits, KnownCause, parse_known_cause
+from meshlab.incident.edits.storage import load_edits, save_edits
 from meshlab.incident.loading import get_stored_options
 from meshlab.incident.pipeline import analyse_files, load_summary, read_incident
-from meshlab.incident.rank.joined import explained
-from meshlab.incident.rank.scenario import NotPlayedError, fact_of, staged
-from meshlab.incident.rank.simulation.candidates import Candidate, candidates
-from meshlab.incident.rank.watched import word_of
+from meshlab.incident.rank.combined import explain_incident
+from meshlab.incident.rank.fault_ids import find_candidates
+from meshlab.incident.rank.scenario import NoScenarioError, build_finding_scenario, get_first_finding
 from meshlab.incident.record import Incident
 from meshlab.model import InputError, Topology
 from meshlab.model.formats import check_document
 from meshlab.model.parsing import read_json
-from meshlab.model.suggestions import suggest_names
 from meshlab.parameters import Parameters
 from meshlab.simulate.scenario.dump import dump_scenario
 from meshlab.simulate.scenario.scenario import Scenario
@@ -32,19 +33,6 @@ from meshlab.simulate.scenario.scenario import Scenario
 CASE_FILE = "case.json"
 SCENARIO_FILE = "scenario.yaml"
 FORMAT = "meshlab-case-1"
-NO_FAULT = "nothing"
-"""The fault kind that marks a false alarm."""
-
-
-@dataclass(frozen=True)
-class KnownCause:
-    """A confirmed fault: its catalogue id and the components that it affected."""
-
-    kind: str
-    components: tuple[str, ...] = ()
-
-    def __str__(self) -> str:
-        return f"{self.kind}={'+'.join(self.components)}" if self.components else self.kind
 
 
 @dataclass(frozen=True)
@@ -64,25 +52,10 @@ class CaseResult:
         return before.rank is not None and (self.rank is None or self.rank > before.rank)
 
 
-def parse_known_cause(text: str) -> KnownCause:
-    """Parse ``machine-lost=master-1``, ``mesh-pair-down=master-1+worker-2`` or ``nothing``.
-
-    Raises
-    ------
-    InputError
-        The fault is not in the catalogue.
-    """
-    kind, _, components = text.partition("=")
-    if kind != NO_FAULT and kind not in FAULTS:
-        suggestions = suggest_names(kind, [*FAULTS, NO_FAULT])
-        hint = f"did you mean {suggestions[0]!r}?" if suggestions else "docs/faults.md lists the faults"
-        raise InputError.single("--cause", f"there is no fault {kind[:60]!r}", hint)
-    return KnownCause(kind, tuple(filter(None, components.split("+"))))
-
-
 def save_case(folder: Path, causes: Sequence[KnownCause]) -> tuple[CaseResult, Path | None]:
     """Save the known causes and their current rank in an incident folder.
 
+    The causes also become the confirmed causes of the report. The rank is that of the analysis without edits.
     Return the rank and the path of the scenario file, which is written only if the cause can be simulated.
 
     Raises
@@ -91,24 +64,25 @@ def save_case(folder: Path, causes: Sequence[KnownCause]) -> tuple[CaseResult, P
         The folder is not an incident, or a cause names an unknown component.
     """
     incident = read_incident(folder)
-    component_names = {component.name for component in incident.topology} | {
-        row.component for row in incident.rows
-    }
-    # A finding about a pair of machines has the component "a--b".
-    component_names |= {name for finding in incident.findings for name in finding.component.split("--")}
-    for name in (name for cause in causes for name in cause.components if name not in component_names):
-        hint = next(
-            (f"did you mean {suggestion!r}?" for suggestion in suggest_names(name, component_names)),
-            "`meshlab triage` lists the components",
-        )
-        raise InputError.single("--cause", f"this incident has no component called {name[:60]!r}", hint)
+    edits = _confirm_causes(incident, causes)
     result, scenario = _evaluate_case(incident, causes)
+    save_edits(folder, edits)
     _write_case(folder, causes, result)
     (folder / SCENARIO_FILE).unlink(missing_ok=True)
     if scenario is not None and scenario.faults:
         (folder / SCENARIO_FILE).write_text(dump_scenario(scenario), encoding="utf-8")
         return result, folder / SCENARIO_FILE
     return result, None
+
+
+def _confirm_causes(incident: Incident, causes: Sequence[KnownCause]) -> Edits:
+    """Return the incident's edits with these causes confirmed. Wording and evidence chosen for them are retained."""
+    assert incident.folder is not None
+    summary = load_summary(incident.folder)
+    assert summary is not None
+    ranked = [] if incident.samples else summary["ranking"]["causes"]
+    editor = EpisodeEditor(incident, summary, ranked, load_edits(incident.folder))
+    return editor.confirm(*(editor.describe_fault(cause, "--cause") for cause in causes))
 
 
 def save_unranked_case(folder: Path, causes: Sequence[KnownCause]) -> None:
@@ -161,12 +135,14 @@ def _evaluate_case(
     scenarios: dict[str, Scenario] = {}
     if incident.recorded_timeline is None:
         assert incident.folder is not None
-        ranking = (load_summary(incident.folder) or {})["ranking"]
+        ranking = remove_edits(load_summary(incident.folder) or {})["ranking"]
     else:
         embedded = (profile or incident.about.get("profile")) == "embedded"
-        explanation = explained(incident, parameters=Parameters.embedded() if embedded else None)
+        explanation = explain_incident(incident, parameters=Parameters.embedded() if embedded else None)
         ranking = serialize_explanation(explanation, incident.timeline, incident.topology)
-        scenarios = {(cause.behind or cause).name: cause.scenario for cause in reversed(explanation.causes)}
+        scenarios = {
+            (cause.logged_cause or cause).name: cause.scenario for cause in reversed(explanation.causes)
+        }
     entries = list_ranking_entries(ranking)
     matching_positions = (
         position
@@ -183,7 +159,7 @@ def _evaluate_case(
         )
     scenario = scenarios.get(entries[index]["name"])
     for candidate in (
-        _find_matching_candidates(causes[0], incident.topology)
+        find_candidates(causes[0].kind, causes[0].components, incident.topology)
         if scenario and len(scenario.faults) == 1
         else ()
     ):
@@ -199,25 +175,11 @@ def _evaluate_case(
 
 def _build_scenario_from_logs(incident: Incident, entry: Mapping[str, Any]) -> Scenario | None:
     """Return the scenario of a cause found in logs, or None if the logs and the spec do not determine one."""
-    finding = fact_of(incident, entry) if "chain" in entry else None
+    finding = get_first_finding(incident, entry) if "chain" in entry else None
     try:
-        return staged(incident, finding).scenario if finding else None
-    except NotPlayedError:
+        return build_finding_scenario(incident, finding).scenario if finding else None
+    except NoScenarioError:
         return None
-
-
-def _find_matching_candidates(cause: KnownCause, topology: Topology) -> list[Candidate]:
-    """Return the candidates that match a known cause. A cause without components matches all of its kind."""
-    same_kind = (
-        candidate
-        for candidate in candidates(topology)
-        if candidate.fault and word_of(candidate, topology) == cause.kind
-    )
-    return [
-        candidate
-        for candidate in same_kind
-        if not cause.components or {*cause.components} == {*candidate.components}
-    ]
 
 
 def list_ranking_entries(ranking: Mapping[str, Any]) -> list[Mapping[str, Any]]:
@@ -244,7 +206,10 @@ def matches_known_causes(entry: Mapping[str, Any], causes: Sequence[KnownCause],
         cause.kind in kinds and components.issuperset(cause.components) for cause in causes
     ):
         return True
-    names = ([candidate.name for candidate in _find_matching_candidates(cause, topology)] for cause in causes)
+    names = (
+        [candidate.name for candidate in find_candidates(cause.kind, cause.components, topology)]
+        for cause in causes
+    )
     accepted_names = {
         " and ".join(order) for combination in product(*names) for order in permutations(combination)
     }

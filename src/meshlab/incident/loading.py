@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import filecmp
 import shutil
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from meshlab.incident.collect.files.store import SOURCES, is_incident_folder
+from meshlab.incident.collect.files.store import INDEX_FILE, SOURCES, is_incident_folder
+from meshlab.incident.edits.applying import apply_saved_edits
+from meshlab.incident.edits.model import Edits
+from meshlab.incident.edits.storage import load_edits, save_edits
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.pipeline import analyse_files, get_requested_period, load_summary
 from meshlab.incident.record import HEADER_FILE, SAMPLES_FILE, Incident
@@ -38,19 +42,24 @@ def open_incident(
     """
     first_path = paths[0]
     name = paths[0].resolve().name
+    edits: Edits = ()
     if len(paths) > 1:
         name += f" and {len(paths) - 1} more"
     elif (first_path / HEADER_FILE).is_file() and is_incident_folder(first_path):
         if reuse and not options:
             incident, summary = _open_stored(first_path, folder)
             return incident, summary if at is None else select(summary, at=at)
+        edits = load_edits(first_path)
         if not (first_path / SAMPLES_FILE).is_file():
             stored_incident = Incident.load(first_path)
             paths = [first_path / SOURCES]
             name = stored_incident.name
             options = get_stored_options(stored_incident) | options
     analysis = analyse_files(paths, folder, name=name, progress=progress, at=at, **options)
-    return analysis.incident, analysis.to_dict()
+    if not edits:
+        return analysis.incident, analysis.to_dict()
+    save_edits(folder, edits)
+    return analysis.incident, apply_saved_edits(analysis.summary, folder, select_edited=at is None)
 
 
 def get_stored_options(incident: Incident) -> dict[str, Any]:
@@ -66,6 +75,31 @@ def get_stored_options(incident: Incident) -> dict[str, Any]:
         "year": options.get("year"),
         "period": get_requested_period(incident),
     }
+
+
+def save_incident(stored: Path, folder: Path, edits: Edits) -> None:
+    """Copy a stored incident with these edits. If `folder` already has the same evidence, only write the edits.
+
+    Raises
+    ------
+    InputError
+        The folder contains anything else, or cannot be written.
+    """
+    if not _has_same_evidence(stored, folder):
+        if folder.is_file() or (folder.is_dir() and any(folder.iterdir())):
+            raise InputError.single(
+                folder, "exists and does not contain this incident", "choose a new folder"
+            )
+        if folder.resolve().is_relative_to(stored.resolve()):
+            raise InputError.single(folder, "is inside the incident's folder", "choose another folder")
+        _copy_regular_files(stored, folder)
+    save_edits(folder, edits)
+
+
+def _has_same_evidence(first: Path, second: Path) -> bool:
+    """Compare the samples of two recordings, or else the indexes, which have a digest of every file."""
+    name = SAMPLES_FILE if (first / SAMPLES_FILE).is_file() else INDEX_FILE
+    return (second / name).is_file() and filecmp.cmp(first / name, second / name, shallow=False)
 
 
 def _open_stored(original: Path, scratch: Path) -> tuple[Incident, dict[str, Any]]:
@@ -95,5 +129,5 @@ def _copy_regular_files(original: Path, copy: Path) -> None:
                 target.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(path, target)
             except OSError as error:
-                hint = "check its permissions and the free space in the temporary directory"
+                hint = "check its permissions and the free space on the destination disk"
                 raise InputError.single(path, f"cannot be copied: {error.strerror}", hint) from None

@@ -32,6 +32,7 @@ from meshlab.incident.detect.state import (
 from meshlab.incident.detect.table import detect_findings, sort_findings
 from meshlab.incident.detect.timeline import build_observed_timeline
 from meshlab.incident.diagnosis import diagnose
+from meshlab.incident.edits.applying import apply_saved_edits
 from meshlab.incident.episodes.baseline import Baseline
 from meshlab.incident.episodes.selection import select, with_episodes
 from meshlab.incident.graph.causes import add_findings, diagnose_objects
@@ -47,6 +48,7 @@ from meshlab.incident.record import (
     begin_recording,
     read_incident_header,
 )
+from meshlab.incident.report.from_logs.client_failures import find_client_failures
 from meshlab.incident.store.events import iter_evidence_rows
 from meshlab.incident.store.ingest import (
     IngestResult,
@@ -357,6 +359,7 @@ def _analyse(
     summary["silent"] = find_machines_without_logs(
         summary, [machine.name for machine in cluster.machines] if has_spec else ()
     )
+    summary["client_failures"] = find_client_failures(messages)
     named_rows = _resolve_member_ids(evidence, samples)
     metadata = (
         _build_recording_metadata(ingested, samples)
@@ -373,6 +376,7 @@ def _analyse(
         about={**base_incident.about, **metadata},
     ).save(folder)
     (folder / SUMMARY_FILE).write_text(json.dumps(summary, indent=2, ensure_ascii=False), encoding="utf-8")
+    summary = apply_saved_edits(summary, folder, select_edited=at is None)
     return PipelineResult(incident, ingested, all_findings, summary, snapshot)
 
 
@@ -462,7 +466,7 @@ def load_summary(folder: Path) -> dict[str, Any] | None:
             folder / SUMMARY_FILE, f"has missing or invalid keys: {', '.join(invalid)}", _REINGEST_HINT
         )
     try:
-        return select(with_episodes(summary), index=summary.get("episode"))
+        return apply_saved_edits(select(with_episodes(summary), index=summary.get("episode")), folder)
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         raise InputError.single(
             folder / SUMMARY_FILE, f"has an invalid diagnosis: {error!r}", _REINGEST_HINT

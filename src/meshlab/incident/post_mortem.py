@@ -3,36 +3,48 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from meshlab.incident.advise.recorded_causes import serialize_explanation
+from meshlab.incident.edits.applying import edit_ranking
+from meshlab.incident.edits.model import Edits
+from meshlab.incident.edits.recordings import edit_explanation
+from meshlab.incident.edits.storage import load_edits
 from meshlab.incident.pipeline import read_incident
-from meshlab.incident.rank.joined import explained
+from meshlab.incident.rank.combined import explain_incident
 from meshlab.incident.rank.simulation.explain import Explanation
 from meshlab.incident.rank.simulation.hypotheses import Progress
 from meshlab.incident.rank.simulation.replay import Replay, replay
 from meshlab.incident.record import Incident
 from meshlab.incident.report.document import Report, build_report
+from meshlab.incident.report.from_recording.facts import collect_recording_facts
 from meshlab.model import InputError
 from meshlab.parameters import Parameters
 
 
 @dataclass(frozen=True)
 class PostMortem:
-    """An incident with its ranked causes, a replay of the most probable one, and the report."""
+    """An incident with its ranked causes, a replay of the first one, and the report.
+
+    `explanation` and `ranking`, its JSON form, include the operator's edits. `automatic` is the explanation
+    without them.
+    """
 
     incident: Incident
     explanation: Explanation
     replay: Replay
     report: Report
+    ranking: Mapping[str, Any]
+    automatic: Explanation
 
     def to_dict(self) -> dict[str, Any]:
         return {
             "incident": self.incident.name,
             **self.explanation.to_dict(),
-            **serialize_explanation(self.explanation, self.incident.timeline, self.incident.topology),
+            **self.ranking,
             "services": {outage.service: outage.to_dict() for outage in self.replay.outages},
         }
 
@@ -45,6 +57,8 @@ def post_mortem(
     seed: int = 0,
     author: str = "",
     progress: Progress | None = None,
+    edits: Edits | None = None,
+    automatic: Explanation | None = None,
 ) -> PostMortem:
     """Find the most probable cause of an incident, replay it and build the report.
 
@@ -57,6 +71,10 @@ def post_mortem(
         defaults merged with the spec.
     progress
         Called with (completed, total, candidate) while candidates are simulated.
+    edits
+        The operator's edits. By default, those saved in the folder.
+    automatic
+        `PostMortem.automatic` of an earlier call, which saves simulating every candidate again.
 
     Raises
     ------
@@ -74,7 +92,15 @@ def post_mortem(
         )
     if parameters is None and loaded.about.get("profile") == "embedded":
         parameters = Parameters.embedded()
-    explanation = explained(loaded, parameters=parameters, seed=seed, progress=progress)
+    if edits is None:
+        edits = load_edits(loaded.folder) if loaded.folder else ()
+    explanation = automatic = automatic or explain_incident(
+        loaded, parameters=parameters, seed=seed, progress=progress
+    )
+    ranking = serialize_explanation(automatic, loaded.timeline, loaded.topology)
+    if edits:
+        ranking = edit_ranking(ranking, edits[-1], (), loaded.topology)
+        explanation = edit_explanation(automatic, ranking, loaded.topology)
     replayed = replay(
         loaded.topology,
         recording,
@@ -83,8 +109,10 @@ def post_mortem(
         seed=seed,
         parameters=parameters,
     )
-    report = build_report(loaded, replayed, explanation, parameters=parameters, author=author)
+    report = build_report(
+        collect_recording_facts(loaded, explanation, ranking, replayed, parameters), author=author
+    )
     if loaded.folder is not None:
         path = loaded.folder / "explanation.json"
-        path.write_text(json.dumps(explanation.to_dict(), indent=2), encoding="utf-8")
-    return PostMortem(loaded, explanation, replayed, report)
+        path.write_text(json.dumps(automatic.to_dict(), indent=2), encoding="utf-8")
+    return PostMortem(loaded, explanation, replayed, report, ranking, automatic)

@@ -86,15 +86,15 @@ class Incident:
             "not_collected": list(self.not_collected),
             "about": dict(self.about),
         }
-        _write_atomically(folder / TIMELINE_FILE, self.timeline.to_json())
-        _write_atomically(folder / TOPOLOGY_FILE, dump(self.topology))
-        _write_atomically(folder / NOTES_FILE, self.notes)
+        write_atomically(folder / TIMELINE_FILE, self.timeline.to_json())
+        write_atomically(folder / TOPOLOGY_FILE, dump(self.topology))
+        write_atomically(folder / NOTES_FILE, self.notes)
         write_rows(self.rows, folder / ROWS_FILE)
-        _write_atomically(
+        write_atomically(
             folder / FINDINGS_FILE,
             json.dumps({"findings": [finding.to_dict() for finding in self.findings]}, indent=2),
         )
-        _write_atomically(folder / HEADER_FILE, json.dumps(header, indent=2))
+        write_atomically(folder / HEADER_FILE, json.dumps(header, indent=2))
         return replace(self, folder=folder)
 
     @classmethod
@@ -145,9 +145,9 @@ class Incident:
 def begin_recording(folder: Path, topology: Topology, name: str, about: Mapping[str, Any]) -> None:
     """Write the topology and header before recording, so that an interrupted recording is still readable."""
     folder.mkdir(parents=True, exist_ok=True)
-    _write_atomically(folder / TOPOLOGY_FILE, dump(topology))
+    write_atomically(folder / TOPOLOGY_FILE, dump(topology))
     header = {"format": FORMAT, "name": name, "unfinished": True, "about": dict(about)}
-    _write_atomically(folder / HEADER_FILE, json.dumps(header, indent=2))
+    write_atomically(folder / HEADER_FILE, json.dumps(header, indent=2))
 
 
 def read_incident_header(folder: Path) -> dict[str, Any]:
@@ -204,7 +204,8 @@ def _read_json_object(path: Path) -> dict[str, Any]:
     return data if isinstance(data, dict) else {"items": data}
 
 
-def _write_atomically(path: Path, text: str) -> None:
+def write_atomically(path: Path, text: str) -> None:
+    """Replace a file, so that an interrupted write leaves the old content."""
     temporary = path.with_name(path.name + ".part")
     temporary.write_text(text, encoding="utf-8")
     temporary.replace(path)

@@ -21,6 +21,7 @@ VERSIONS = {
     "sources": 1,
     "collection": 1,
     "case": 1,
+    "edits": 1,
     "evidence": 1,
     "calibration": 1,
     "snapshot": 1,

@@ -265,7 +265,7 @@ def causes(explanation: Explanation, limit: int = 6) -> Sheet:
 
     rows = [
         {
-            "cause": cause.name + (f", because {cause.behind.name}" if cause.behind else ""),
+            "cause": cause.name + (f", because {cause.logged_cause.name}" if cause.logged_cause else ""),
             "probability": percent(cause.probability),
             "looks the same": ", ".join(cause.alike),
             "why": str(cause.why),
@@ -280,9 +280,9 @@ def causes(explanation: Explanation, limit: int = 6) -> Sheet:
             "looks the same": "",
             "why": cause.text,
         }
-        for cause in explanation.named[:limit]
+        for cause in explanation.logged_causes[:limit]
     ]
-    rows = [*named_cause_rows, *rows] if explanation.first_named else [*rows, *named_cause_rows]
+    rows = [*named_cause_rows, *rows] if explanation.leading_logged_cause else [*rows, *named_cause_rows]
     if unknown_probability := unknown_share(explanation):
         rows.append(
             {"cause": UNKNOWN_CAUSE, "probability": unknown_probability, "looks the same": "", "why": ""}

@@ -19,7 +19,7 @@ from diagnosis_scores import DiagnosisScore, compute_top_k_accuracy, format_accu
 from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.cases import NO_FAULT, find_cases, load_case
 from meshlab.incident.pipeline import analyse_recording
-from meshlab.incident.rank.joined import explained
+from meshlab.incident.rank.combined import explain_incident
 from meshlab.model.spec import load
 from meshlab.parameters import Parameters
 from support.needs import format_skip_reason
@@ -68,7 +68,7 @@ def score_case(case: Path, folder: Path) -> DiagnosisScore:
             folder / "logs", Random(case.name), 25.0 if kinds <= KINDS_WITHOUT_SYMPTOMS else 5000.0
         )
     incident = analyse_recording(folder, load(case / "topology.yaml"))
-    explanation = explained(incident, parameters=Parameters.embedded())
+    explanation = explain_incident(incident, parameters=Parameters.embedded())
     ranking = serialize_explanation(explanation, incident.timeline, incident.topology)
     shutil.rmtree(folder)
     return score_ranking(

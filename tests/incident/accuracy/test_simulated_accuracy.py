@@ -17,12 +17,12 @@ from simulated_recordings import simulate_recording
 
 from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.cases import NO_FAULT, KnownCause
+from meshlab.incident.rank.fault_ids import get_fault_id
 from meshlab.incident.rank.simulation.candidates import Candidate, candidates
 from meshlab.incident.rank.simulation.explain import explain
-from meshlab.incident.rank.simulation.hypotheses import Memory
-from meshlab.incident.rank.simulation.together import machines_of
+from meshlab.incident.rank.simulation.hypotheses import SimulationCache
+from meshlab.incident.rank.simulation.pairs import get_fault_machines
 from meshlab.incident.rank.simulation.window import with_parts
-from meshlab.incident.rank.watched import word_of
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.spec import dump, parse, reference
 from meshlab.planning.explore.dimensions import DIMENSIONS
@@ -73,7 +73,7 @@ def draw_faults(cluster: Topology, rng: Random) -> Iterator[Sequence[Candidate]]
         (fault_count,) = rng.choices((0, 1, 2, 3), (0.1, 0.75, 0.1, 0.05))
         while True:
             faults = rng.choices(possible, [candidate.rate for candidate in possible], k=fault_count)
-            affected = [machines_of(candidate.fault, cluster) for candidate in faults]
+            affected = [get_fault_machines(candidate.fault, cluster) for candidate in faults]
             if fault_count < 2 or (all(affected) and not any(a & b for a, b in combinations(affected, 2))):
                 break
         yield faults
@@ -97,14 +97,14 @@ def generate_incidents(cluster: Topology, rng: Random) -> Iterator[tuple[Sequenc
 
 
 def score_topology(name: str, cluster: Topology, count: int) -> Iterator[DiagnosisScore]:
-    memory: Memory = {}
+    memory: SimulationCache = {}
     candidate_count = len(candidates(cluster))
     for number, (faults, timeline) in enumerate(
         islice(generate_incidents(cluster, Random(f"{name} {SEED}")), count)
     ):
-        truths = [KnownCause(word_of(candidate, cluster), candidate.components) for candidate in faults]
+        truths = [KnownCause(get_fault_id(candidate, cluster), candidate.components) for candidate in faults]
         truths = truths if len(faults) < 3 else [KnownCause("")]
-        ranking = serialize_explanation(explain(cluster, timeline, memory=memory), timeline, cluster)
+        ranking = serialize_explanation(explain(cluster, timeline, cache=memory), timeline, cluster)
         label = f"{name} {number}: {' and '.join(candidate.name for candidate in faults)}"
         yield score_ranking(
             label, truths or [KnownCause(NO_FAULT)], ranking, timeline, cluster, candidate_count

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.rank.fault_ids import classify_fault, get_fault_id
 from meshlab.incident.rank.simulation.candidates import candidates
-from meshlab.incident.rank.watched import kind_of, word_of
 from meshlab.model import State, Topology
 from meshlab.simulate import Scenario, parse_scenario, simulate
 from meshlab.simulate.scenario.kinds.maintenance import MaintenanceKind
@@ -34,11 +34,13 @@ def test_fault_ids_and_scenario_kinds_correspond(
     unplanned_kinds = {name for name, kind in KINDS.items() if not isinstance(kind, MaintenanceKind)}
     assert {fault.kind for group in faults.values() for fault in group} == unplanned_kinds
     assert {
-        word_of(candidate, cluster) for candidate in candidates(cluster) if candidate.fault
+        get_fault_id(candidate, cluster) for candidate in candidates(cluster) if candidate.fault
     } <= SIMULATED.keys()
-    reported = {kind_of(candidate.fault, cluster) for candidate in candidates(cluster) if candidate.fault}
-    reported |= {kind_of(fault, cluster) for group in faults.values() for fault in group}
-    assert {fault_id: kind_of(faults[fault_id][0], cluster) for fault_id in reported} == {
+    reported = {
+        classify_fault(candidate.fault, cluster) for candidate in candidates(cluster) if candidate.fault
+    }
+    reported |= {classify_fault(fault, cluster) for group in faults.values() for fault in group}
+    assert {fault_id: classify_fault(faults[fault_id][0], cluster) for fault_id in reported} == {
         fault_id: fault_id for fault_id in reported
     }
 

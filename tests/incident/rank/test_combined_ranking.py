@@ -29,11 +29,11 @@ from meshlab.incident.collect.observe.margin import compute_quorum_margins
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.pipeline import analyse_files, analyse_recording, read_incident
 from meshlab.incident.post_mortem import post_mortem
-from meshlab.incident.rank.joined import _each_once, explained
+from meshlab.incident.rank.combined import _merge_duplicates, explain_incident
 from meshlab.incident.record import Incident, build_incident_from_samples
-from meshlab.incident.report.actions import actions
+from meshlab.incident.report.from_recording.actions import recommend_actions
 from meshlab.incident.report.markdown import markdown
-from meshlab.incident.report.quotes import CHANGED, quoted
+from meshlab.incident.report.quotes import CHANGED, read_quotes
 from meshlab.incident.store.events import iter_events
 from meshlab.model import InputError, Topology
 
@@ -68,7 +68,7 @@ def make_asg_termination(time: float, address: str = "10.20.2.11") -> dict[str, 
 
 
 def rank_causes(incident: Incident) -> dict[str, Any]:
-    ranking = serialize_explanation(explained(incident), incident.timeline, incident.topology)
+    ranking = serialize_explanation(explain_incident(incident), incident.timeline, incident.topology)
     probabilities = (
         *(cause["probability"] for cause in ranking["causes"]),
         ranking["none_of_these"],
@@ -270,9 +270,9 @@ def test_modified_source_is_not_quoted(tmp_path: Path, cluster: Topology) -> Non
     )
     copy = tmp_path / "sources/logs/cloudtrail.jsonl"
     location = "logs/cloudtrail.jsonl:1"
-    assert "autoscaling" in quoted(tmp_path, tmp_path / "sources", [location])[location]
+    assert "autoscaling" in read_quotes(tmp_path, tmp_path / "sources", [location])[location]
     copy.write_text(copy.read_text().replace("autoscaling", "somebody-ok"))
-    assert quoted(tmp_path, tmp_path / "sources", [location]) == {location: CHANGED}
+    assert read_quotes(tmp_path, tmp_path / "sources", [location]) == {location: CHANGED}
     with pytest.raises(InputError, match="was changed since it was read"):
         next(iter_events(tmp_path))
 
@@ -390,14 +390,16 @@ def test_brief_timeouts_at_end_advise_probing_again(cluster: Topology, silent_s:
     }
     incident = build_incident_from_samples(record_with_overrides(late), cluster, "night")
     texts = [
-        action.text for action in actions(incident, explained(incident), ()) if action.kind in ("now", "wake")
+        action.text
+        for action in recommend_actions(incident, explain_incident(incident), ())
+        if action.kind in ("now", "wake")
     ]
     assert ("bring back or replace master-1, master-2" in texts) is lost
     assert (texts == ["probe master-1, master-2 again before restarting or draining any node"]) is not lost
 
 
 def test_logged_and_simulated_cause_are_merged(cluster: Topology, tmp_path: Path) -> None:
-    explanation = explained(
+    explanation = explain_incident(
         analyse_recording(
             write_recording(
                 record_with_overrides(MACHINE_LOST), tmp_path, make_asg_termination(FAULT_START_S - 40)
@@ -406,9 +408,9 @@ def test_logged_and_simulated_cause_are_merged(cluster: Topology, tmp_path: Path
         )
     )
     lost = replace(explanation.best, probability=0.25)
-    reason = explanation.best.behind
+    reason = explanation.best.logged_cause
     assert reason is not None
     less, more = (replace(reason, probability=share) for share in (0.125, 0.5))
     other = replace(more, proof=("another.log:1",))
-    assert _each_once([lost], [less, other]) == ([replace(lost, probability=0.375)], [other])
-    assert _each_once([lost], [more]) == ([], [replace(more, probability=0.75)])
+    assert _merge_duplicates([lost], [less, other]) == ([replace(lost, probability=0.375)], [other])
+    assert _merge_duplicates([lost], [more]) == ([], [replace(more, probability=0.75)])

@@ -22,8 +22,8 @@ from meshlab.incident.rank.simulation.candidates import NOTHING, candidates
 from meshlab.incident.rank.simulation.explain import explain
 from meshlab.incident.rank.simulation.replay import replay
 from meshlab.incident.rank.simulation.window import without_stalls
-from meshlab.incident.report import sections
 from meshlab.incident.report.formatting import UNKNOWN_CAUSE, answer_line
+from meshlab.incident.report.from_recording import details
 from meshlab.model import Interval, State, Timeline
 from meshlab.parameters import Parameters
 from meshlab.reporting.blocks import Table
@@ -73,12 +73,12 @@ def test_lost_machine_and_failure_time_are_identified(explanation):
 
 
 def test_single_machine_zone_is_indistinguishable(explanation):
-    assert "us-east-1a lost" in explanation.cannot_tell
-    assert explanation.best.name in explanation.cannot_tell
+    assert "us-east-1a lost" in explanation.indistinguishable
+    assert explanation.best.name in explanation.indistinguishable
 
 
 def test_restart_is_distinguished_from_loss(explanation):
-    assert "master-1 restarted" not in explanation.cannot_tell
+    assert "master-1 restarted" not in explanation.indistinguishable
     restarted = next(
         candidate
         for candidate in explanation.causes
@@ -135,7 +135,7 @@ def test_healthy_recording_has_no_cause(cluster):
 def test_simulated_incidents_are_traced_to_their_cause(cluster, simulation_cache, truth, also):
     (cause,) = get_candidates(cluster, truth)
     timeline = simulate_recording(cluster, cause, seed=3)
-    best = explain(cluster, timeline, memory=simulation_cache).best
+    best = explain(cluster, timeline, cache=simulation_cache).best
     assert {truth, *also} & {best.name, *best.alike}
 
 
@@ -162,7 +162,7 @@ def test_two_lost_probes_count_only_without_other_loss(cluster):
 def test_service_exit_on_all_machines_is_one_cause(cluster, simulation_cache):
     (cause,) = get_candidates(cluster, "etcd exited on all its machines")
     assert (
-        explain(cluster, simulate_recording(cluster, cause, seed=3), memory=simulation_cache).best.name
+        explain(cluster, simulate_recording(cluster, cause, seed=3), cache=simulation_cache).best.name
         == cause.name
     )
 
@@ -170,7 +170,7 @@ def test_service_exit_on_all_machines_is_one_cause(cluster, simulation_cache):
 def test_unstarted_voter_is_detected_and_reduces_margin(cluster, simulation_cache):
     (cause,) = get_candidates(cluster, "etcd has a voter that never started")
     timeline = simulate_recording(cluster, cause, seed=3, missed=0.0)
-    result = explain(cluster, timeline, memory=simulation_cache)
+    result = explain(cluster, timeline, cache=simulation_cache)
     assert result.known and result.best.name == cause.name
     assert {
         margin.spare for margin in compute_quorum_margins(cluster, timeline) if margin.group == "etcd"
@@ -213,7 +213,7 @@ def test_three_faults_are_unknown_with_two_matched(cluster, simulation_cache):
     three = get_candidates(
         cluster, "tron's process crashed", "solana's process crashed", "kubelet on master-1 down"
     )
-    result = explain(cluster, simulate_recording(cluster, three, seed=3), memory=simulation_cache)
+    result = explain(cluster, simulate_recording(cluster, three, seed=3), cache=simulation_cache)
     assert not result.known
     assert len({cause.name for cause in result.best.parts} & {cause.name for cause in three}) == 2
 
@@ -277,7 +277,7 @@ def test_unexplained_outage_is_an_unknown_cause(cluster, outages):
     assert sum(cause.probability for cause in result.causes if cause.fault is None) < 0.01
     assert result.none_of_these + sum(cause.probability for cause in result.causes) == pytest.approx(1.0)
     assert UNKNOWN_CAUSE in answer_line(result)
-    table = sections.causes(result).blocks[0]
+    table = details.tabulate_causes(result).blocks[0]
     assert isinstance(table, Table) and table.rows[-1][1] == UNKNOWN_CAUSE
     assert UNKNOWN_CAUSE in tables.causes(result).index
 

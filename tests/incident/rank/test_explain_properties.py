@@ -61,7 +61,7 @@ def test_outage_over_30_s_is_never_dismissed(cluster, simulation_cache, lasted):
     for name in ("master-1", "worker-1", *cluster.service_names):
         state = UNREACHABLE if name in ("master-1", "worker-1") else State.DOWN
         timeline = make_timeline(cluster, lasted + 60, (name, state, 30.0, 30.0 + lasted))
-        result = explain(cluster, timeline, among=invisible, memory=simulation_cache)
+        result = explain(cluster, timeline, among=invisible, cache=simulation_cache)
         no_fault_probability = sum(cause.probability for cause in result.causes if cause.fault is None)
         assert no_fault_probability < max(
             result.none_of_these, result.best.probability if result.best.fault else 0
@@ -81,7 +81,7 @@ def test_blackout_suggests_observer_connection(cluster, simulation_cache, lasted
         cluster,
         make_timeline(cluster, 70.0, *outages),
         among=get_candidates(cluster, "us-east-1 lost"),
-        memory=simulation_cache,
+        cache=simulation_cache,
     )
     assert result.to_dict()["all_silent"] is doubted
     assert answer_line(result).startswith(ALL_SILENT) is doubted
@@ -103,7 +103,7 @@ def test_short_blackout_is_ignored_if_writes_succeed(cluster, simulation_cache, 
     outages = [(machine.name, UNREACHABLE, 20.0, 20.0 + lasted) for machine in cluster.machines]
     timeline = make_timeline(cluster, 70.0, *outages, ("kubernetes-api", api, 19.0, 21.0 + lasted))
     result = explain(
-        cluster, timeline, among=get_candidates(cluster, "us-east-1 lost"), memory=simulation_cache
+        cluster, timeline, among=get_candidates(cluster, "us-east-1 lost"), cache=simulation_cache
     )
     assert (result.known and result.best.fault is None) is doubted
     assert any(note.startswith("ignored") for note in result.notes) is doubted
@@ -132,9 +132,9 @@ def prepend_healthy_period(timeline, horizon):
 def test_recording_length_does_not_change_result(cluster, simulation_cache):
     (truth,) = get_candidates(cluster, "master-2 lost")
     timeline = simulate_recording(cluster, truth, seed=4, horizon=75.0)
-    short = explain(cluster, timeline, memory=simulation_cache).best
+    short = explain(cluster, timeline, cache=simulation_cache).best
     for horizon in (2 * HOUR_S, 24 * HOUR_S):
-        long = explain(cluster, prepend_healthy_period(timeline, horizon), memory=simulation_cache).best
+        long = explain(cluster, prepend_healthy_period(timeline, horizon), cache=simulation_cache).best
         assert (long.name, long.alike) == (short.name, short.alike)
         assert long.probability == pytest.approx(short.probability, abs=0.02)
         assert long.fault.at - (horizon - 75.0) == pytest.approx(short.fault.at, abs=0.6)
@@ -154,7 +154,7 @@ def test_recording_length_does_not_change_result(cluster, simulation_cache):
 def test_site_with_a_responding_machine_is_not_lost(cluster, simulation_cache, two, site, followed):
     outages = {**dict.fromkeys(two, UNREACHABLE), **followed}
     timeline = make_timeline(cluster, 120.0, *((name, state, 30.0, 120.0) for name, state in outages.items()))
-    result = explain(cluster, timeline, among=list_failure_candidates(cluster), memory=simulation_cache)
+    result = explain(cluster, timeline, among=list_failure_candidates(cluster), cache=simulation_cache)
     assert f"{site} lost" not in (result.best.name, *result.best.alike)
     assert {*result.best.components} == {*two}
     assert result.known
@@ -166,7 +166,7 @@ def test_simultaneous_faults_form_a_compound_cause(cluster, simulation_cache):
         cluster,
         simulate_recording(cluster, pair, seed=3),
         among=list_failure_candidates(cluster),
-        memory=simulation_cache,
+        cache=simulation_cache,
     )
     assert result.best.name == "master-2 lost and omni down"
     assert [part.name for part in result.best.parts] == ["master-2 lost", "omni down"]
@@ -207,14 +207,14 @@ def test_two_lost_nodes_are_not_blamed_on_survivor(cluster, simulation_cache):
     among = get_candidates(
         cluster, "master-1 lost", "master-3 lost", "master-2 disconnected", "etcd on master-2 exited"
     )
-    result = explain(cluster, make_two_node_outage(cluster), among=among, memory=simulation_cache)
+    result = explain(cluster, make_two_node_outage(cluster), among=among, cache=simulation_cache)
     assert result.known and result.best.name == "master-1 lost and master-3 lost"
 
 
 def test_unreadiness_does_not_explain_unreachable_machine(cluster, simulation_cache):
     among = get_candidates(cluster, "master-1 lost", "master-2 disconnected", "etcd on master-2 exited")
     assert (
-        explain(cluster, make_two_node_outage(cluster), among=among, memory=simulation_cache).none_of_these
+        explain(cluster, make_two_node_outage(cluster), among=among, cache=simulation_cache).none_of_these
         > 0.9
     )
 
@@ -230,7 +230,7 @@ def test_second_fault_is_dated_by_its_own_symptoms(cluster, simulation_cache):
     """Fitted in isolation, it would be placed at the onset of the first fault."""
     pair = get_candidates(cluster, "us-east-1a lost", "master-3 restarted")
     among = [*pair, *get_candidates(cluster, "master-1 lost", "master-3 lost", "etcd on master-3 exited")]
-    result = explain(cluster, simulate_recording(cluster, pair, seed=9), among=among, memory=simulation_cache)
+    result = explain(cluster, simulate_recording(cluster, pair, seed=9), among=among, cache=simulation_cache)
     assert "us-east-1a lost and master-3 restarted" in (result.best.name, *result.best.alike)
 
 
@@ -264,7 +264,7 @@ def test_new_boot_id_rules_out_hang(cluster, simulation_cache):
             Interval("boot of master-2", boot_state, 70.0, 200.0),
         )
         assert (
-            explain(cluster, replace(timeline, parts=boots), among=among, memory=simulation_cache).best.name
+            explain(cluster, replace(timeline, parts=boots), among=among, cache=simulation_cache).best.name
             == name
         )
 
@@ -286,7 +286,7 @@ def test_new_boot_id_rules_out_hang(cluster, simulation_cache):
 def test_disk_and_mtu_probes_separate_similar_causes(cluster, simulation_cache, truth, rival):
     among = get_candidates(cluster, truth, rival)
     result = explain(
-        cluster, simulate_recording(cluster, among[0], seed=1), among=among, memory=simulation_cache
+        cluster, simulate_recording(cluster, among[0], seed=1), among=among, cache=simulation_cache
     )
     assert (result.known, result.best.name, result.best.alike) == (True, truth, ())
 

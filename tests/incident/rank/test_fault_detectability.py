@@ -10,9 +10,9 @@ from detector_harness import build_evidence
 from meshlab.emulate.faults.log_templates import list_injectable_logs
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.table import detect_findings
+from meshlab.incident.rank.fault_ids import get_fault_id
 from meshlab.incident.rank.ranking import rank
 from meshlab.incident.rank.simulation.candidates import candidates
-from meshlab.incident.rank.watched import word_of
 from meshlab.live import yaml_text
 from meshlab.model import Topology
 
@@ -25,7 +25,7 @@ FROM_CAPTURE = {"replicas-unavailable"}
 
 def test_every_fault_is_detectable(cluster: Topology) -> None:
     """The logs that the emulator injects are tested in tests/emulate/faults."""
-    simulated = {word_of(candidate, cluster) for candidate in candidates(cluster) if candidate.fault}
+    simulated = {get_fault_id(candidate, cluster) for candidate in candidates(cluster) if candidate.fault}
     without_signature = {name for name, fault in FAULTS.items() if not fault.signatures}
     assert (
         without_signature

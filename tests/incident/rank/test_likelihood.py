@@ -8,8 +8,14 @@ from itertools import product
 import numpy as np
 import pytest
 
-from meshlab.incident.rank.simulation.likelihood import Points, Stretch, log_likelihoods, points_of, stretches
-from meshlab.incident.rank.simulation.observation_model import SIGNS, fitted, sign
+from meshlab.incident.rank.simulation.likelihood import (
+    Points,
+    SignRun,
+    log_likelihoods,
+    sample_points,
+    split_into_runs,
+)
+from meshlab.incident.rank.simulation.observation_model import SIGNS, get_sign, load_observation_model
 from meshlab.incident.rank.simulation.window import Window
 from meshlab.model import Interval, State
 
@@ -19,8 +25,8 @@ UNREACHABLE = State.UNREACHABLE
 
 
 def make_points(*changes: tuple[State, float, float], sort: str = "management") -> Points:
-    periods = [Stretch("it", state, sign(sort, state), start, end) for state, start, end in changes]
-    return points_of([(periods, sort)], np.arange(0.0, periods[-1].end, 3.0).tolist(), lambda _: 1e-5)
+    periods = [SignRun("it", state, get_sign(sort, state), start, end) for state, start, end in changes]
+    return sample_points([(periods, sort)], np.arange(0.0, periods[-1].end, 3.0).tolist(), lambda _: 1e-5)
 
 
 def compute_log_likelihood(points: Points, down_probability: np.ndarray) -> float:
@@ -70,7 +76,7 @@ def test_brief_timeout_is_dropped_but_refusal_counts() -> None:
     def get_filtered_states(*changes: tuple[State, float, float]) -> list[State]:
         return [
             period.state
-            for period in stretches(
+            for period in split_into_runs(
                 [Interval("it", *period) for period in changes], "vault", Window(0, 60, ())
             )
         ]
@@ -81,5 +87,5 @@ def test_brief_timeout_is_dropped_but_refusal_counts() -> None:
 
 def test_fitted_model_has_no_zero_probabilities() -> None:
     for sort, signs in SIGNS.items():
-        probabilities = fitted().confusion(sort)[: len(signs), : len(signs)]
+        probabilities = load_observation_model().confusion(sort)[: len(signs), : len(signs)]
         assert probabilities.min() > 0 and probabilities.sum(axis=1) == pytest.approx(1.0)

@@ -53,7 +53,7 @@ def test_process_fault_maps_to_catalogue_id(cluster, simulation_cache, truth, se
     among = list_control_plane_candidates(cluster)
     (cause,) = (candidate for candidate in among if candidate.name == truth)
     timeline = simulate_recording(cluster, cause, seed)
-    explanation = explain(cluster, timeline, among=among, memory=simulation_cache)
+    explanation = explain(cluster, timeline, among=among, cache=simulation_cache)
     assert explanation.best.name == truth
     ranking = serialize_explanation(explanation, timeline, cluster)
     assert ranking["causes"][0]["kind"] == kind
@@ -70,7 +70,7 @@ def test_initially_sealed_pod_does_not_hide_later_fault(cluster, simulation_cach
         timeline, parts=(*others, Interval("vault on master-3", State.SEALED, 0.0, timeline.horizon))
     )
     explanation = explain(
-        cluster, sealed, among=list_control_plane_candidates(cluster), memory=simulation_cache
+        cluster, sealed, among=list_control_plane_candidates(cluster), cache=simulation_cache
     )
     assert "master-2 lost" in [candidate.name for candidate in explanation.best.parts or (explanation.best,)]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from meshlab.incident.rank.simulation.candidates import NOTHING, candidates
-from meshlab.incident.report.counterfactuals import evaluate, section
+from meshlab.incident.report.counterfactuals import build_section, evaluate
 from meshlab.planning.explore.dimensions import DIMENSIONS
 from meshlab.reporting.blocks import Statement
 from meshlab.simulate import Fault, Scenario
@@ -75,5 +75,5 @@ def test_earlier_alerts_reduce_downtime(cluster):
 def test_no_faults_yield_no_counterfactuals(cluster):
     assert candidates(cluster)[0] is NOTHING
     assert evaluate(cluster, make_scenario()) == ()
-    (block,) = section(()).blocks
+    (block,) = build_section(()).blocks
     assert isinstance(block, Statement)

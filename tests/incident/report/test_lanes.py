@@ -18,18 +18,18 @@ TIMESTAMPS = st.lists(st.floats(0, 1e9), min_size=1, max_size=30)
 
 def test_idle_period_is_compressed() -> None:
     axis = Axis([0, 10, 20, DAY, DAY + 20])
-    assert len(axis.stretches) == 2
+    assert len(axis.spans) == 2
     assert axis(20) - axis(0) == pytest.approx(axis(DAY + 20) - axis(DAY))
     assert axis(20) - axis(0) > 0.4
 
 
 def test_single_long_finding_is_not_split() -> None:
-    assert len(Axis([0, 10_000], around=[-3_000, 10_002]).stretches) == 1
+    assert len(Axis([0, 10_000], around=[-3_000, 10_002]).spans) == 1
 
 
 def test_old_evidence_does_not_compress_incident() -> None:
     axis = Axis([0, 3], around=[-DAY, 4])
-    assert len(axis.stretches) == 2
+    assert len(axis.spans) == 2
     assert axis(3) - axis(0) > 0.4
 
 

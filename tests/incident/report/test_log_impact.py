@@ -15,21 +15,22 @@ from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.pipeline import PipelineResult, analyse_files
-from meshlab.incident.rank.scenario import NotPlayedError, staged
+from meshlab.incident.rank.scenario import NoScenarioError, build_finding_scenario
 from meshlab.incident.record import Incident
-from meshlab.incident.report.blocks import OTHERWISE, REPLAY
-from meshlab.incident.report.counterfactuals import worthwhile
-from meshlab.incident.report.from_logs.downtime import shorter
-from meshlab.incident.report.from_logs.impact import Impact, impacts
-from meshlab.incident.report.from_logs.page import log_report
-from meshlab.incident.report.from_logs.simulated import simulated
+from meshlab.incident.report.blocks import COUNTERFACTUALS, REPLAY
+from meshlab.incident.report.counterfactuals import select_worthwhile
+from meshlab.incident.report.from_logs.facts import list_log_actions
+from meshlab.incident.report.from_logs.impact import Impact, assess_impact
+from meshlab.incident.report.from_logs.replay import simulate_cause
 from meshlab.incident.report.html import html
 from meshlab.incident.report.markdown import markdown
+from meshlab.incident.report.timeline import select_milestones
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.spec import reference
 from meshlab.reporting.blocks import Statement
 from meshlab.simulate import load_scenario
+from support.log_reports import build_log_report, get_blocks
 
 LogAnalyser = Callable[..., PipelineResult]
 
@@ -74,18 +75,20 @@ def make_finding(
 
 
 def get_impacts(incident: Incident) -> dict[str, Impact]:
-    return {impact.service: impact for impact in impacts(incident)}
+    return {impact.service: impact for impact in assess_impact(incident)}
 
 
 def get_downtime(impact: Impact) -> tuple[int | None, bool]:
     """Return the downtime in whole seconds, and whether its end is missing."""
-    assert impact.spells
-    return impact.least and round(impact.least), impact.goes_on
+    assert impact.periods
+    return impact.at_least_s and round(impact.at_least_s), impact.is_ongoing
 
 
 def get_statements(result: PipelineResult) -> dict[str, tuple[str, ...]]:
     blocks = (
-        block for section in log_report(result.incident, result.summary).sections for block in section.blocks
+        block
+        for section in build_log_report(result.incident, result.summary).sections
+        for block in section.blocks
     )
     return {block.text: block.evidence for block in blocks if isinstance(block, Statement)}
 
@@ -93,11 +96,11 @@ def get_statements(result: PipelineResult) -> dict[str, tuple[str, ...]]:
 def test_nospace_downtime_runs_from_alarm_to_disarm(analyse_log: LogAnalyser, cluster) -> None:
     by_service = get_impacts(analyse_log(NOSPACE_LOG, cluster).incident)
     assert get_downtime(by_service["etcd"]) == (1200, False) and "46 %" in by_service["etcd"].share
-    assert all(period.writes for period in by_service["etcd"].spells)
+    assert all(period.is_write_only for period in by_service["etcd"].periods)
     assert by_service["etcd"].proof == ("etcd-master-1.log:1", "etcd-master-1.log:2")
     assert (
         get_downtime(by_service["kubernetes-api"]) == (1200, False)
-        and by_service["kubernetes-api"].through == "etcd"
+        and by_service["kubernetes-api"].dependency == "etcd"
     )
     assert by_service["vault"] == Impact("vault") and by_service["vault"].to_dict()["away"] is None
 
@@ -109,7 +112,7 @@ def test_time_between_alarms_is_not_downtime(analyse_log: LogAnalyser) -> None:
         + make_alarm_line("04:00:00")
         + make_alarm_line("04:01:00", "disarmed")
     )
-    assert 60.0 <= get_impacts(analyse_log(log).incident)["etcd"].least <= 120.0
+    assert 60.0 <= get_impacts(analyse_log(log).incident)["etcd"].at_least_s <= 120.0
 
 
 def test_open_outage_counts_until_its_last_line(analyse_log: LogAnalyser) -> None:
@@ -131,7 +134,7 @@ def test_downtime_excludes_overlap_and_uncertainty() -> None:
     assert (
         get_impacts(
             make_incident(*(make_finding("election", "vault", *span, State.NO_LEADER) for span in spans))
-        )["vault"].least
+        )["vault"].at_least_s
         == 106
     )
     brief = get_impacts(make_incident(make_finding("election", "vault", 100, 101, State.NO_LEADER)))["vault"]
@@ -146,28 +149,28 @@ def test_a_lower_bound_is_not_rounded_up() -> None:
 def test_etcd_is_down_only_while_two_voters_are() -> None:
     first = make_finding("instance", "master-1", 100, 400)
     second = make_finding("instance", "master-2", 300, None)
-    assert not get_impacts(make_incident(first))["etcd"].spells
-    assert get_impacts(make_incident(first, second))["etcd"].least == 98
+    assert not get_impacts(make_incident(first))["etcd"].periods
+    assert get_impacts(make_incident(first, second))["etcd"].at_least_s == 98
     assert not get_impacts(make_incident(first, make_finding("instance", "master-2", 500, None)))[
         "etcd"
-    ].spells
+    ].periods
 
 
 def test_single_replica_failure_is_not_an_outage(cluster) -> None:
     sealed = [make_finding("sealed", name, 100, None, State.SEALED) for name in ("master-1", "master-2")]
     assert (
-        not get_impacts(make_incident(sealed[0]))["vault"].spells
-        and get_impacts(make_incident(*sealed))["vault"].goes_on
+        not get_impacts(make_incident(sealed[0]))["vault"].periods
+        and get_impacts(make_incident(*sealed))["vault"].is_ongoing
     )
     two = cluster.with_component(replace(cluster["tron"], replicas=2, machines=("worker-2", "worker-3")))
     assert not get_impacts(make_incident(make_finding("bad-block", "tron", 0, 99), topology=two))[
         "tron"
-    ].spells
+    ].periods
 
 
 def test_scenario_uses_finding_target_and_duration() -> None:
     slow = make_finding("slow-disk", "master-3", 100, 145)
-    (fault,) = staged(make_incident(slow), slow).scenario.faults
+    (fault,) = build_finding_scenario(make_incident(slow), slow).scenario.faults
     assert (fault.kind, fault.targets, fault.lasts) == ("stall-disk", ("master-3",), 45.0)
 
 
@@ -176,10 +179,12 @@ def test_scenario_kills_the_logged_program() -> None:
     line = EvidenceRow(
         99, 101, "", "master-3", "oom-kill", "", "a.log", 1, keys={"process": "kube-apiserver"}
     )
-    (fault,) = staged(make_incident(killed, rows=(line,)), killed).scenario.faults
+    (fault,) = build_finding_scenario(make_incident(killed, rows=(line,)), killed).scenario.faults
     assert (fault.targets, fault.machine) == (("kubernetes-api",), "master-3")
-    with pytest.raises(NotPlayedError, match="modelled"):
-        staged(make_incident(killed, rows=(replace(line, keys={"process": "vault-agent"}),)), killed)
+    with pytest.raises(NoScenarioError, match="modelled"):
+        build_finding_scenario(
+            make_incident(killed, rows=(replace(line, keys={"process": "vault-agent"}),)), killed
+        )
 
 
 @pytest.mark.parametrize(
@@ -189,7 +194,7 @@ def test_a_missing_cni_plugin_is_simulated_for_a_node_or_for_pods(
     component: str, expected: tuple[str, str]
 ) -> None:
     missing = make_finding("network-plugin", component, 100, None)
-    (fault,) = staged(make_incident(missing), missing).scenario.faults
+    (fault,) = build_finding_scenario(make_incident(missing), missing).scenario.faults
     assert (fault.kind, fault.machine) == expected
 
 
@@ -197,7 +202,7 @@ def test_initial_leader_is_logged_or_worst_case() -> None:
     slow = make_finding("slow-disk", "master-3", 100, 145)
     incident = make_incident(slow)
     leaders = [[0, "etcd", "master-1"], [50, "etcd", "master-2"], [105, "etcd", "master-1"]]
-    simulation = staged(replace(incident, about={**incident.about, "leaders": leaders}), slow)
+    simulation = build_finding_scenario(replace(incident, about={**incident.about, "leaders": leaders}), slow)
     assert (simulation.scenario.initial, simulation.logged) == (
         {"etcd": "master-2", "vault": "master-3"},
         {"etcd"},
@@ -208,20 +213,20 @@ def test_leader_placement_is_not_proposed_as_action(analyse_log: LogAnalyser, cl
     log = make_etcd_line("02:00:00", "starting member", **{"local-member-id": "1ad0c5b7a2d4c311"})
     log += make_etcd_line("02:00:05", "1ad0c5b7a2d4c311 became leader at term 2")
     result = analyse_log(log + make_etcd_line("03:00:40", "slow fdatasync", took="40s"), cluster)
-    simulation = simulated(result.incident, result.summary)
+    simulation = simulate_cause(result.incident, result.summary)
     assert simulation.to_dict()["leaders_assumed"] == ["vault"]
     (luck,) = (
         counterfactual
         for counterfactual in simulation.tried
         if counterfactual.chance and counterfactual.service == "etcd"
     )
-    assert luck.was > luck.would == 0 and luck.change not in worthwhile(simulation.tried)
+    assert luck.was > luck.would == 0 and luck.change not in select_worthwhile(simulation.tried)
 
 
 def test_simulated_outage_starts_at_power_off() -> None:
     termination = make_finding("terminated-by-person", "master-1", 100, 160, None)
     outage = make_finding("instance", "master-1", 160, 460)
-    simulation = staged(make_incident(termination, outage), termination)
+    simulation = build_finding_scenario(make_incident(termination, outage), termination)
     assert (simulation.zero + simulation.scenario.faults[0].at, simulation.scenario.faults[0].lasts) == (
         160,
         300,
@@ -242,8 +247,8 @@ def test_simulated_outage_starts_at_power_off() -> None:
     ],
 )
 def test_insufficient_evidence_is_not_simulated(finding: IncidentFinding, reason: str) -> None:
-    with pytest.raises(NotPlayedError, match=reason):
-        staged(make_incident(finding), finding)
+    with pytest.raises(NoScenarioError, match=reason):
+        build_finding_scenario(make_incident(finding), finding)
 
 
 @pytest.mark.parametrize("component", ["master-3", "tron", "etcd", "master-3--worker-2", "nobody"])
@@ -251,8 +256,8 @@ def test_scenarios_never_keep_example_targets(component: str) -> None:
     for fault_id in FAULTS:
         finding = make_finding(fault_id, component, 100, 200)
         try:
-            faults = staged(make_incident(finding), finding).scenario.faults
-        except NotPlayedError:
+            faults = build_finding_scenario(make_incident(finding), finding).scenario.faults
+        except NoScenarioError:
             continue
         targets = {
             name for fault in faults for name in (*fault.targets, fault.machine, *(fault.groups or [()])[0])
@@ -263,32 +268,27 @@ def test_scenarios_never_keep_example_targets(component: str) -> None:
 def test_report_without_spec_suggests_spec_flag(analyse_log: LogAnalyser) -> None:
     statements = get_statements(analyse_log(NOSPACE_LOG))
     assert any("--spec SPEC" in text for text in statements)
-    assert not {REPLAY, OTHERWISE} & {line for lines in statements.values() for line in lines}
+    assert not {REPLAY, COUNTERFACTUALS} & {line for lines in statements.values() for line in lines}
     assert not any("tron" in text for text in statements)
 
 
 def test_report_with_spec_includes_simulations(analyse_log, cluster) -> None:
     result = analyse_log(NOSPACE_LOG, cluster)
-    page = log_report(result.incident, result.summary)
-    blocks_by_title = {section.title: section.blocks for section in page.sections}
-    assert blocks_by_title["Impact"][2].rows[0] == (
-        "etcd",
-        "20 min",
-        "20 min",
-        "rejected writes for at least 20 min",
-    )
-    (follow_up,) = blocks_by_title["Follow-up actions"]
-    assert "80 %" in follow_up.rows[0][1] and "saves 20 min" in follow_up.rows[0][2]
-    assert follow_up.evidence[0] == (OTHERWISE,)
+    page = build_log_report(result.incident, result.summary)
+    assert get_blocks(page, "downtime")[0].rows[0][:3] == ("etcd", "20 min", "20 min")
+    (prevention,) = (action for action in page.actions if action.kind == "prevent")
+    assert "80 %" in prevention.text and "saves 20 min" in prevention.why
+    assert prevention.evidence == (COUNTERFACTUALS,)
+    assert page.facts.replay_check.reproduces is True
     assert f"### {REPLAY}" in markdown(page)
     rendered = html(page, {})
     assert set(re.findall(r'href="#([^"]+)"', rendered)) <= set(re.findall(r'id="([^"]+)"', rendered))
-    assert set(page.places()) <= page.quotes.keys()
+    assert set(page.list_citations()) <= page.quotes.keys()
 
 
 def test_action_names_spec_change_and_saving() -> None:
     killed = make_finding("oom-kill", "tron", 100, 700)
-    ranking = {"causes": [{"findings": [0], "probability": 0.9}]}
+    ranking = {"causes": [{"findings": [0], "probability": 0.9}], "decide_by": [], "advice": []}
     summary = {
         "ranking": ranking,
         "findings": [killed.to_dict()],
@@ -297,15 +297,17 @@ def test_action_names_spec_change_and_saving() -> None:
         "background": [],
     }
     summary["capture"] = Capture().to_dict()
-    (action,) = shorter(simulated(make_incident(killed), summary))[1].blocks[0].rows
-    assert "'replicas: 2'" in action[1] and re.search(r"saves .* \(.* to .*\) of tron", action[2])
+    (action,) = list_log_actions(summary, simulate_cause(make_incident(killed), summary))
+    assert "'replicas: 2'" in action.text and re.search(r"saves .* \(.* to .*\) of tron", action.why)
 
 
-def test_sequence_cites_only_logged_steps(analyse_log: LogAnalyser) -> None:
-    statements = get_statements(analyse_log(NOSPACE_LOG))
-    steps = {text.partition(":")[0]: (text, lines) for text, lines in statements.items()}
-    assert "03:20:00" in steps["Recovery"][0] and steps["Recovery"][1] == ("etcd-master-1.log:2",)
-    assert steps["Most likely trigger"][1] and not steps["Detection"][1]
+def test_timeline_has_only_logged_steps(analyse_log: LogAnalyser) -> None:
+    result = analyse_log(NOSPACE_LOG)
+    milestones, _ = select_milestones(build_log_report(result.incident, result.summary).facts)
+    by_label = {milestone.label: milestone for milestone in milestones}
+    assert by_label["Recovery"].evidence == ("etcd-master-1.log:2",)
+    assert by_label["Recovery"].time - by_label["Cause"].time == pytest.approx(1200, abs=1)
+    assert by_label.keys().isdisjoint({"Detection", "Response"})
 
 
 def test_case_has_scenario_only_with_spec(analyse_log: LogAnalyser, cluster, tmp_path: Path) -> None:

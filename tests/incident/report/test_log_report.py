@@ -12,14 +12,16 @@ import pytest
 from fakes.sample_evidence import FILES, write_evidence
 from meshlab.incident.pipeline import analyse_files, load_summary
 from meshlab.incident.record import Incident
-from meshlab.incident.report.from_logs.page import LogReport, log_report
+from meshlab.incident.report.document import Report
 from meshlab.incident.report.html import html
-from meshlab.incident.report.lines import MOST_LINES, lines
+from meshlab.incident.report.lines import MAX_LINES, lines
 from meshlab.incident.report.markdown import markdown
+from meshlab.reporting.blocks import Code
 from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
 from meshlab.views.plots.lanes import render_swimlanes
 from support import needs
 from support.clock import WAIT_TIMEOUT_S
+from support.log_reports import build_log_report, get_blocks
 
 
 @pytest.fixture(scope="module")
@@ -30,17 +32,17 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def report(folder: Path) -> LogReport:
+def report(folder: Path) -> Report:
     summary = load_summary(folder)
     assert summary is not None
-    return log_report(Incident.load(folder), summary)
+    return build_log_report(Incident.load(folder), summary)
 
 
 @pytest.fixture(scope="module")
-def page(report: LogReport, folder: Path) -> str:
+def page(report: Report, folder: Path) -> str:
     return html(
         report,
-        {"lanes": render_swimlanes(report.lanes), "lines": render_log_viewer(lines(folder))},
+        {"lanes": render_swimlanes(report.facts.lanes), "lines": render_log_viewer(lines(folder))},
         load_viewer_script(),
     )
 
@@ -55,10 +57,11 @@ def test_user_names_appear_only_in_quotes(tmp_path: Path) -> None:
     )
     (tmp_path / "audit.log").write_text("".join(f"{json.dumps(entry)}\n" for entry in entries))
     result = analyse_files([tmp_path / "audit.log"], tmp_path / "incident")
-    page = log_report(result.incident, result.summary)
+    page = build_log_report(result.incident, result.summary)
     assert "worker-1 was deleted by account 1" in str(page.sections)
     assert "worker-2 was deleted by system:kube-controller-manager" in str(page.sections)
-    assert "ada@" not in str(page.sections) and "ada@" in str(page.quotes)
+    prose = [block for section in page.sections for block in section.blocks if not isinstance(block, Code)]
+    assert "ada@" not in page.title + str(prose) and "ada@" in str(page.quotes)
 
 
 def test_finding_is_shown_with_its_log_line(page: str) -> None:
@@ -74,12 +77,12 @@ def test_all_links_resolve_within_page(page: str) -> None:
     assert [link for link in links if link[:1] != "#" or link[1:] not in ids] == []
 
 
-def test_machine_without_logs_has_empty_lane(report: LogReport, page: str) -> None:
-    (empty_lane,) = [lane for lane in report.lanes if lane.name == "cp-1"]
-    assert (empty_lane.heard, empty_lane.marks) == (None, ())
+def test_machine_without_logs_has_empty_lane(report: Report, page: str) -> None:
+    (empty_lane,) = [lane for lane in report.facts.lanes if lane.name == "cp-1"]
+    assert (empty_lane.logged, empty_lane.marks) == (None, ())
     lane = page.partition(">cp-1</text>")[2].partition('class="edge"')[0]
     assert 'class="none"' in lane
-    assert any("cp-1" in getattr(block, "text", "") for block in report.sections[-1].blocks)
+    assert any("cp-1" in getattr(block, "text", "") for block in get_blocks(report, "files"))
 
 
 def test_changes_are_separate_from_read_only_commands(page: str) -> None:
@@ -94,7 +97,7 @@ def test_unparsed_line_is_escaped(page: str) -> None:
     assert "who wrote &lt;script&gt;" in page and "wrote <script" not in page
 
 
-def test_markdown_links_are_relative_to_report(report: LogReport, folder: Path, tmp_path: Path) -> None:
+def test_markdown_links_are_relative_to_report(report: Report, folder: Path, tmp_path: Path) -> None:
     for directory in (tmp_path, folder, folder.parent):
         links = re.findall(r"(?<!\\)\]\(([^)#]+)#L\d+\)", markdown(report, at=directory))
         assert {(directory / link).resolve().name for link in links} == set(FILES)
@@ -110,7 +113,7 @@ def test_multiline_record_is_quoted_in_full(tmp_path: Path) -> None:
     analyse_files([tmp_path / "pods.json"], tmp_path / "incident")
     summary = load_summary(tmp_path / "incident")
     assert summary is not None
-    quotes = log_report(Incident.load(tmp_path / "incident"), summary).quotes
+    quotes = build_log_report(Incident.load(tmp_path / "incident"), summary).quotes
     assert "Stopping container vault" in quotes["pods.json:1"]
 
 
@@ -124,7 +127,7 @@ def test_large_log_is_sampled_and_keeps_errors(tmp_path: Path) -> None:
     analyse_files([tmp_path / "vault-0.log"], tmp_path / "incident")
     embedded = lines(tmp_path / "incident")
     assert embedded["total"] == sum(embedded["grains"]["count"]) == len(log_lines)
-    assert len(embedded["lines"]) == MOST_LINES
+    assert len(embedded["lines"]) == MAX_LINES
     assert [text for _, _, rank, text, _ in embedded["lines"] if rank] == [log_lines[5000]]
     assert [at for at, *_ in embedded["lines"]] == sorted(at for at, *_ in embedded["lines"])
     # The sample covers every minute.

@@ -21,23 +21,30 @@ from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.observe.margin import compute_quorum_margins
 from meshlab.incident.pipeline import analyse_recording
 from meshlab.incident.post_mortem import post_mortem
+from meshlab.incident.rank.fault_ids import classify_fault
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.simulation.replay import Outage
-from meshlab.incident.rank.watched import kind_of
 from meshlab.incident.record import build_incident_from_samples
-from meshlab.incident.report import sections
-from meshlab.incident.report.actions import actions
 from meshlab.incident.report.blocks import REPLAY, Page
-from meshlab.incident.report.counterfactuals import CHANGES, IN_THE_SPEC, Counterfactual
-from meshlab.incident.report.formatting import blur, outage_lines, percent, through_the_cluster
-from meshlab.incident.report.logs import bursts
+from meshlab.incident.report.counterfactuals import CHANGES, SPEC_CHANGES, Counterfactual
+from meshlab.incident.report.formatting import (
+    describe_outages,
+    find_indirect_outages,
+    format_uncertainty,
+    percent,
+)
+from meshlab.incident.report.from_recording import details
+from meshlab.incident.report.from_recording.actions import recommend_actions
+from meshlab.incident.report.from_recording.facts import describe_final_state
+from meshlab.incident.report.logs import fold_bursts
 from meshlab.incident.report.markdown import markdown
-from meshlab.incident.report.sections import _at_the_end
+from meshlab.incident.report.timeline import select_milestones
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import Estimate, Interval, State, Timeline
 from meshlab.parameters import Parameters
 from meshlab.reporting.blocks import Section, Statement, Table
 from meshlab.views.plots.report_figures import write_report
+from support.log_reports import get_blocks
 
 pytestmark = pytest.mark.usefixtures("shared_simulations")
 
@@ -94,19 +101,19 @@ def page(files):
 
 def test_report_has_expected_sections(analysis):
     assert [section.anchor for section in analysis.report.sections] == [
-        *("summary", "actions", "sequence", "impact", "states", "timeline", "causes", "ruled-out"),
-        *("automation", "margin", "follow-up", "counterfactuals", "before", "events", "explorer", "limits"),
+        *("summary", "impact", "timeline", "cause", "actions", "all-actions", "lessons", "counterfactuals"),
+        *("downtime", "states", "state-changes", "causes", "ruled-out", "automation", "margin", "before"),
+        *("limits", "explorer", "events"),
     ]
 
 
-def test_sequence_cites_trigger_and_recovery(analysis):
-    (sequence,) = [section for section in analysis.report.sections if section.anchor == "sequence"]
-    steps = {block.text.partition(":")[0]: block for block in sequence.blocks}
-    assert (
-        "master-1 lost" in steps["Trigger"].text and "master-1 (unreachable)" in steps["What went badly"].text
-    )
-    assert any(block.text.startswith("Near miss: etcd") for block in sequence.blocks)
-    assert all(block.evidence for label, block in steps.items() if label != "Response")
+def test_timeline_cites_cause_and_symptoms(analysis):
+    milestones, _ = select_milestones(analysis.report.facts)
+    (cause,) = (milestone for milestone in milestones if milestone.label == "Cause")
+    assert "master-1 lost" in cause.text
+    assert "Symptom" in {milestone.label for milestone in milestones}
+    assert all(milestone.evidence for milestone in milestones)
+    assert any(block.text.startswith("Near miss: etcd") for block in get_blocks(analysis.report, "lessons"))
 
 
 def test_page_is_self_contained(page):
@@ -157,8 +164,9 @@ def test_markdown_links_are_relative_to_report(files):
 
 def test_report_leads_with_cause_and_actions(analysis):
     assert analysis.report.title == "Post-mortem of hybrid: master-1 lost"
-    now = analysis.report.sections[1].blocks[0]
-    assert ("now", "bring back or replace master-1") in [row[:2] for row in now.rows]
+    assert any(
+        "bring back or replace master-1" in block.text for block in get_blocks(analysis.report, "actions")
+    )
 
 
 def test_similar_log_lines_are_collapsed():
@@ -167,8 +175,8 @@ def test_similar_log_lines_are_collapsed():
 
     slow = [make_row(n, n * 0.5, f"apply request took too long, took {n}.557451881s") for n in range(1, 41)]
     other = make_row(41, 5.0, "became leader")
-    later = make_row(42, 90.0, "apply request took too long, took 2.5s")
-    collapsed = bursts(sorted([*slow, other, later], key=lambda row: row.time))
+    later = make_row(42, 190.0, "apply request took too long, took 2.5s")
+    collapsed = fold_bursts(sorted([*slow, other, later], key=lambda row: row.time))
     assert [burst.text for burst in collapsed] == [
         "apply request took too long, took 1.55s (40 similar lines in 19.5 s)",
         "became leader",
@@ -179,10 +187,10 @@ def test_similar_log_lines_are_collapsed():
 
 def test_state_changes_are_separate_from_log_lines(analysis):
     by_id = {section.anchor: section for section in analysis.report.sections}
-    states = by_id["timeline"].blocks[0]
+    states = by_id["state-changes"].blocks[0]
     logs = by_id["events"]
     assert not any("became leader" in row[4] for row in states.rows)
-    assert logs.folded and "became leader at term 3" in logs.blocks[0].rows[0][4]
+    assert logs.folded and "became leader at term 3" in logs.blocks[0].rows[0][3]
 
 
 def test_steps_before_recording_are_excluded(analysis):
@@ -196,13 +204,13 @@ def test_steps_before_recording_are_excluded(analysis):
     incident = replace(
         analysis.incident, rows=(make_step(-300.0, "step aws/vpc done"), make_step(12.0, "step talos/x done"))
     )
-    section_text = " ".join(block.text for block in sections.automation(incident).blocks)
+    section_text = " ".join(block.text for block in details.list_automatic_actions(incident).blocks)
     assert "talos/x" in section_text and "aws/vpc" not in section_text
 
 
 def test_time_uncertainty_is_rounded():
-    assert blur(3.5e-05) == "±1 ms"
-    assert blur(0.24567) == "±250 ms"
+    assert format_uncertainty(3.5e-05) == "±1 ms"
+    assert format_uncertainty(0.24567) == "±250 ms"
 
 
 def test_probability_is_never_shown_as_100_percent(files):
@@ -230,10 +238,10 @@ def test_first_symptom_is_explained_by_cause(cluster):
     )
     assert result.explanation.best.name == "master-1 lost"
     assert result.explanation.first_deviation is not None
-    first = result.explanation.first_sign
+    first = result.explanation.first_symptom
     assert first is not None and first.start == pytest.approx(20.0, abs=1.0)
     assert [interval.component for interval in result.explanation.unexplained] == ["kubernetes-api"]
-    cited = {block.evidence: block.text for block in result.report.sections[0].blocks}
+    cited = {block.evidence: block.text for block in get_blocks(result.report, "cause")}
     assert "kubernetes-api" in cited[result.explanation.unexplained[0].evidence]
 
 
@@ -263,7 +271,9 @@ def test_indistinguishable_causes_are_listed(analysis, files):
     text = files.markdown.read_text()
     assert analysis.explanation.best.name == "master-1 lost"
     candidate_count = analysis.explanation.candidates - 1
-    assert re.search(rf"\b{candidate_count}\b.*master-1 lost.*us-east-1a lost", text)
+    assert re.search(
+        rf"\b{candidate_count}\b.*master-1 lost.*us-east-1a lost", text.partition("## Actions")[0], re.S
+    )
 
 
 def test_uncollected_evidence_is_listed(files):
@@ -343,7 +353,7 @@ def test_json_causes_use_catalogue_ids(analysis):
 
 
 def test_every_candidate_is_in_catalogue(cluster):
-    kinds = {kind_of(candidate.fault, cluster) for candidate in candidates(cluster) if candidate.fault}
+    kinds = {classify_fault(candidate.fault, cluster) for candidate in candidates(cluster) if candidate.fault}
     assert kinds <= FAULTS.keys() and len(kinds) == 26
 
 
@@ -353,7 +363,7 @@ def test_unobserved_service_is_not_called_available():
         Outage(name, no_downtime, 0.0, 0.0, 0.0, unseen, True)
         for name, unseen in (("vault", 40.2), ("tron", 0.5))
     ]
-    unobserved, available = outage_lines(outages)
+    unobserved, available = describe_outages(outages)
     assert (unobserved[1:], available[1:]) == ((("vault",), False), (("tron",), False))
     assert "40 s" in unobserved.text
 
@@ -362,14 +372,14 @@ def test_comparison_flag_is_independent_of_service_name():
     outages = [
         Outage("expected", Estimate.from_samples([9.0, 9.0], method="by hand"), 9.0, 9.0, 0.0, 0.0, True)
     ]
-    assert [outage_lines(outages, foreseen=predicted)[0].compared for predicted in (True, False)] == [
+    assert [describe_outages(outages, is_predicted=predicted)[0].compared for predicted in (True, False)] == [
         True,
         False,
     ]
 
 
 def test_summary_shows_error_budget_and_status(analysis):
-    texts = [block.text for block in analysis.report.sections[0].blocks]
+    texts = [block.text for block in (*analysis.report.facts.status, *get_blocks(analysis.report, "impact"))]
     assert any(
         text.startswith("vault: unavailable") and "% of a month's error budget" in text for text in texts
     )
@@ -377,7 +387,7 @@ def test_summary_shows_error_budget_and_status(analysis):
 
 
 def test_causal_chain_starts_at_cause(analysis):
-    (chain,) = [block for block in analysis.report.sections[2].blocks if block.text.startswith("Chain")]
+    (chain,) = [block for block in get_blocks(analysis.report, "cause") if block.text.startswith("Chain")]
     assert chain.text.startswith("Chain: master-1 lost → ") and "vault" in chain.text
 
 
@@ -385,7 +395,7 @@ def test_every_table_cites_evidence_or_simulation(analysis, files):
     blocks = [block for section in analysis.report.sections for block in section.blocks]
     for table in (block for block in blocks if isinstance(block, Table) and block.rows):
         assert table.source or (table.evidence and all(table.evidence)), table.caption
-    assert set(analysis.report.places()) <= analysis.report.quotes.keys()
+    assert set(analysis.report.list_citations()) <= analysis.report.quotes.keys()
     assert "60 replicates, seed 0" in analysis.report.quotes[REPLAY]
     assert f"](#{REPLAY})" in files.markdown.read_text() and f"### {REPLAY}" in files.markdown.read_text()
 
@@ -395,16 +405,16 @@ def test_only_significant_savings_are_proposed(analysis):
         Counterfactual(CHANGES[0][0], "etcd", 60.0, 2.0, (50.0, 58.0, 59.0)),
         Counterfactual(CHANGES[3][0], "vault", 9.0, 7.0, (-4.0, 2.0, 8.0)),
     )
-    proposed = actions(analysis.incident, analysis.explanation, (), counterfactuals)
+    proposed = recommend_actions(analysis.incident, analysis.explanation, (), counterfactuals)
     (proposal,) = [action for action in proposed if action.why.startswith("in this incident")]
     assert "role: control-plane" in proposal.text and "saves 58 s (50 s to 59 s) of etcd" in proposal.why
-    assert IN_THE_SPEC.keys() == dict(CHANGES).keys()
+    assert SPEC_CHANGES.keys() == dict(CHANGES).keys()
 
 
 def test_pod_path_failure_requires_responsive_machine(cluster):
     unreachable = [Interval(name, State.UNREACHABLE, 0.0, 9.0) for name in ("solana", "ethereum", "worker-2")]
     timeline = Timeline("observed", 9.0, (*unreachable, Interval("worker-1", State.UP, 0.0, 9.0)))
-    assert through_the_cluster(timeline, cluster) == ["solana"]
+    assert find_indirect_outages(timeline, cluster) == ["solana"]
 
 
 @pytest.mark.parametrize(
@@ -414,4 +424,4 @@ def test_pod_path_failure_requires_responsive_machine(cluster):
 def test_unhealthy_subcomponent_keeps_incident_ongoing(part: str, state: State, over: bool) -> None:
     healthy = (Interval("worker-1", State.UP, 0.0, 60.0),)
     timeline = Timeline("observed", 60.0, healthy, parts=(Interval(part, state, 20.0, 60.0),))
-    assert _at_the_end(timeline).text.startswith("Resolved") is over
+    assert describe_final_state(timeline).text.startswith("Resolved") is over

@@ -11,13 +11,13 @@ from typing import Any
 import matplotlib
 import pytest
 
+import meshlab
 from fakes.probe_samples import write_leader_failure
 from fakes.sample_evidence import write_evidence
-from meshlab.incident.pipeline import analyse_files, analyse_recording, load_summary
+from meshlab.incident.pipeline import analyse_files, analyse_recording
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.model import Topology
 from meshlab.parameters import Parameters
-from meshlab.views.plots.log_report import render_log_report
 from meshlab.views.plots.report_figures import write_report
 from support import needs
 from support.clock import WAIT_TIMEOUT_S
@@ -27,6 +27,7 @@ pytestmark = [pytest.mark.browser, pytest.mark.long, pytest.mark.usefixtures("sh
 
 PAPER_WIDTHS_PX = {"A4": 687, "Letter": 710}
 """Pixels between the margins."""
+LETTER_HEIGHT_PX = 942
 FIND_SPLIT_WORDS_JS = """() => [...document.querySelectorAll(':is(td, th):not(.long)')].flatMap(cell =>
   [...cell.childNodes].filter(node => node.nodeType === Node.TEXT_NODE).flatMap(node =>
     [...node.data.matchAll(/\\w+/g)].filter(word => {
@@ -63,12 +64,7 @@ def report(
         result = post_mortem(incident, parameters=Parameters.embedded(), replicates=20)
         return write_report(result.report, tmp_path_factory.mktemp("out")).html
     analyse_files([write_evidence(directory / "saved")], directory / "incident")
-    summary = load_summary(directory / "incident")
-    assert summary is not None
-    (directory / "report.html").write_text(
-        render_log_report(directory / "incident", summary, directory)[0], encoding="utf-8"
-    )
-    return directory / "report.html"
+    return meshlab.load_incident(directory / "incident").report(directory / "report.html")
 
 
 @pytest.fixture
@@ -81,9 +77,18 @@ def report_page(browser: Any, report: Path) -> Iterator[Any]:
 
 
 def test_impact_and_actions_are_above_the_fold(report_page: Any) -> None:
-    for pattern in (re.compile("error budget"), re.compile("bring back or|I/O load|unseal")):
+    for pattern in (re.compile("error budget|downtime is unknown"), re.compile("^(Do|If it recurs): ")):
         box = report_page.locator(".first :is(li, tr)", has_text=pattern).first.bounding_box()
         assert box["y"] + box["height"] <= 800
+
+
+def test_first_page_fits_one_sheet(report_page: Any) -> None:
+    report_page.emulate_media(media="print")
+    report_page.set_viewport_size({"width": PAPER_WIDTHS_PX["A4"], "height": 1000})
+    titles = report_page.locator(".first h2").all_inner_texts()
+    box = report_page.locator(".first").bounding_box()
+    assert titles == ["Summary", "Impact", "Timeline", "Cause", "Actions"]
+    assert box["y"] + box["height"] <= LETTER_HEIGHT_PX
 
 
 @pytest.mark.parametrize("paper", PAPER_WIDTHS_PX)

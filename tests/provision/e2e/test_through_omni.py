@@ -20,7 +20,7 @@ from meshlab.emulate import lifecycle
 from meshlab.emulate.control import SupervisorClient
 from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.collect.observe.connections import connect as watching
-from meshlab.incident.rank.joined import explained
+from meshlab.incident.rank.combined import explain_incident
 from meshlab.incident.watch import watch
 from meshlab.live.kubernetes import connect
 from meshlab.live.omni import resources as types
@@ -163,7 +163,7 @@ def test_broken_omni_link_is_not_diagnosed_as_node_loss(
         pause_s=1.0,
     )
     diagnosis = serialize_explanation(
-        explained(incident, parameters=Parameters.embedded()), incident.timeline, topology
+        explain_incident(incident, parameters=Parameters.embedded()), incident.timeline, topology
     )
     assert (diagnosis["causes"][0]["kind"], diagnosis["causes"][0]["components"]) == (
         "omni-link",

@@ -14,11 +14,12 @@ from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
-from meshlab.incident.report.from_logs.content import Step, citation, quotes
+from meshlab.incident.report.from_logs.content import citation, quotes
 from meshlab.incident.report.from_logs.summary import numbers, seconds, selected
 
 if TYPE_CHECKING:
     from meshlab.incident.rank.simulation.replay import Outage
+    from meshlab.incident.report.actions import Action
     from meshlab.incident.report.counterfactuals import Counterfactual
     from meshlab.incident.report.from_logs.impact import Impact
 
@@ -203,7 +204,7 @@ def tabulate_recorded_outages(outages: Iterable[Outage]) -> pd.DataFrame:
     """Return the measured downtime and the prediction for the best simulated candidate."""
     rows = [
         (
-            *(outage.service, outage.measured, *(outage.measured_range or (None, None)), outage.goes_on),
+            *(outage.service, outage.measured, *(outage.measured_range or (None, None)), outage.is_ongoing),
             *(outage.expected.low, outage.expected.mid, outage.expected.high, outage.inside),
         )
         for outage in outages
@@ -225,13 +226,17 @@ def tabulate_logged_outages(
 ) -> pd.DataFrame:
     """Return the lower bound on downtime that the logs prove, and the prediction if there is one.
 
-    ``ongoing`` is missing for a service without logged outage intervals (`spells`), and False if the episode is
+    ``ongoing`` is missing for a service without logged outages or client failures, and False if the episode is
     `resolved`.
     """
     predicted = simulation.get("predicted_s", {})
     rows = [
         (
-            *(impact.service, impact.least, impact.goes_on and not resolved if impact.spells else None),
+            *(
+                impact.service,
+                impact.at_least_s,
+                impact.is_ongoing and not resolved if impact.periods or impact.client_failures else None,
+            ),
             *(predicted.get(impact.service, {}).get(quantile) for quantile in ("p05", "p50", "p95")),
             impact.text,
         )
@@ -260,9 +265,9 @@ def tabulate_counterfactuals(results: Iterable[Counterfactual]) -> pd.DataFrame:
     )
 
 
-def tabulate_actions(steps: Iterable[Step]) -> pd.DataFrame:
+def tabulate_actions(actions: Iterable[Action]) -> pd.DataFrame:
     """Return one row per recommended action."""
-    rows = [(step.kind, step.text, step.reason, "\n".join(step.commands)) for step in steps]
+    rows = [(action.kind, action.text, action.why, "\n".join(action.commands)) for action in actions]
     return _number_rows(
         _build_frame(rows, kind=TEXT_DTYPE, action=TEXT_DTYPE, reason=TEXT_DTYPE, commands=TEXT_DTYPE),
         "priority",

@@ -9,28 +9,33 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, Self
 
 from meshlab.api.arguments import check_integer, require_widgets
 from meshlab.api.incidents import frames
+from meshlab.api.incidents.corrections import Corrections
 from meshlab.api.incidents.inputs import (
     PathArgument,
     TimeArgument,
     parse_time_range,
     parse_timestamp,
 )
-from meshlab.api.incidents.logs import LogTable
+from meshlab.api.incidents.logs import CauseEvidence, LogTable
 from meshlab.api.incidents.notes import describe_caveats, describe_coverage
 from meshlab.api.incidents.outputs import check_output_file, write_output_file
 from meshlab.api.result import Result, Table, finish_plot
 from meshlab.incident import record
+from meshlab.incident.edits.applying import apply_edits
+from meshlab.incident.edits.editing import EpisodeEditor
+from meshlab.incident.edits.model import Edits
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.pipeline import get_requested_period
-from meshlab.incident.rank.scenario import NO_DESIGN, modelled
+from meshlab.incident.rank.scenario import NO_DESIGN, has_topology
 from meshlab.incident.report.formatting import percent
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.summary import (
     MIN_PROBABILITY,
+    list_confirmed,
     numbered,
     numbers,
     period,
@@ -47,29 +52,34 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from meshlab.incident.post_mortem import PostMortem
-    from meshlab.incident.report.from_logs.simulated import NotSimulated, Simulated
+    from meshlab.incident.rank.simulation.explain import Explanation
+    from meshlab.incident.report.document import Report
+    from meshlab.incident.report.from_logs.replay import CauseSimulation, NotSimulated
     from meshlab.views.panels.components.panel import Panel
     from meshlab.views.panels.incident import IncidentPanel
 
 
-class Incident(Result):
+class Incident(Corrections, Result):
     """The logs, findings and ranked causes of one incident. Create it with `load_incident`.
 
     Saved logs are split into episodes. Causes, outages, actions, the plot and the report describe the selected one;
     see `select`. A recording also holds health probe results, so its causes are ranked by simulating every candidate
-    fault, once, when they are first needed.
+    fault, once, when they are first needed. `with_cause` and `without_cause` correct the ranking.
     """
 
-    def __init__(self, stored: record.Incident, summary: Mapping[str, Any], scratch: Path, seed: int) -> None:
-        """Wrap the `stored` evidence and its `summary`, the JSON document of the log diagnosis."""
+    def __init__(
+        self, stored: record.Incident, summary: Mapping[str, Any], scratch: Path, seed: int, edits: Edits = ()
+    ) -> None:
+        """Wrap the `stored` evidence and its `summary`, the JSON of the log diagnosis with `edits` applied."""
         assert stored.folder is not None
         self._stored_incident = stored
         self._summary = summary
         self._folder = stored.folder
         self._seed = seed
+        self._edits = edits
         self._temporary_dir = scratch
         self._parent: Incident | None = None
-        self._simulations: dict[int | None, Simulated | NotSimulated] = {}  # by episode index
+        self._simulations: dict[int | None, CauseSimulation | NotSimulated] = {}  # by episode index
 
     @property
     def recorded(self) -> bool:
@@ -84,11 +94,15 @@ class Incident(Result):
     @property
     def topology(self) -> Topology | None:
         """The given or derived cluster; None if the nodes are unknown. `meshlab.load` makes it a `Cluster`."""
-        return self._stored_incident.topology if self.recorded or modelled(self._stored_incident) else None
+        return (
+            self._stored_incident.topology if self.recorded or has_topology(self._stored_incident) else None
+        )
 
     @property
     def title(self) -> str:
         """The conclusion in one line."""
+        if confirmed := list_confirmed(self._ranking):
+            return f"Confirmed cause: {' and '.join(cause['name'] for cause in confirmed)}"
         if not self._anything_parsed:
             return "No diagnosis: no line is in a recognised log format"
         if not self.recorded:
@@ -158,9 +172,7 @@ class Incident(Result):
             )
         index = None if episode is None else check_integer("episode", episode, 1, episode_count) - 1
         summary = select(self._summary, index=index, at=None if at is None else parse_timestamp("at", at))
-        incident = Incident(self._stored_incident, summary, self._temporary_dir, self._seed)
-        incident._parent = self  # The temporary folder is deleted with the first incident.
-        return incident
+        return self._copy(summary, self._edits)
 
     def anomalies(self) -> pd.DataFrame:
         """Return the message templates that are new, surging or specific to one node in the selected episode.
@@ -203,7 +215,8 @@ class Incident(Result):
         parsed
             False selects the lines that no parser recognised, True all others.
         cause
-            A rank in `causes`: selects the records cited as evidence for that cause.
+            A rank in `causes`: selects the records cited for that cause and its symptoms, with every repeat of
+            its own messages. For a cause with evidence that you chose, it selects exactly those records.
 
         Returns
         -------
@@ -231,7 +244,7 @@ class Incident(Result):
                 time_range=parse_time_range(since, until),
                 parsed=parsed,
                 contains=contains,
-                citations=None if cause is None else self._get_citations(cause),
+                evidence=None if cause is None else self._get_evidence(cause),
                 progress=bar.update,
             )
 
@@ -269,16 +282,19 @@ class Incident(Result):
 
         A recording gives ``observed_s`` (including stalled writes), its range ``observed_min_s`` to
         ``observed_max_s``, and ``as_predicted``: whether that range overlaps the predicted one.
-        Logs give only ``observed_at_least_s``, described in ``logged``.
+        Logs give only ``observed_at_least_s``, described in ``logged``: a proven outage, or a period in which
+        clients kept failing.
         ``predicted_p05_s``, ``predicted_p50_s`` and ``predicted_p95_s`` need a cluster and a cause that can be
         simulated.
         """
-        from meshlab.incident.report.from_logs.impact import impacts
-        from meshlab.incident.report.from_logs.simulated import episode_of
+        from meshlab.incident.report.from_logs.impact import assess_episode_impact
 
         if self.recorded:
             result = self._post_mortem
-            notes = [f"Predicted for the best simulated candidate: {result.explanation.best.name}."]
+            notes = [
+                f"Predicted for: {result.explanation.best.name}.",
+                result.report.facts.replay_check.describe(),
+            ]
             notes.append(
                 "Observed time includes stalled writes. 'As predicted' means that the observed and "
                 "simulated downtime ranges overlap."
@@ -289,7 +305,7 @@ class Incident(Result):
                 frames.tabulate_recorded_outages(result.replay.outages),
                 notes,
             )
-        logged_impacts = impacts(episode_of(self._stored_incident, self._summary))
+        logged_impacts = assess_episode_impact(self._stored_incident, self._summary)
         resolved = selected(self._summary).get("resolved")
         note = "Logs give a lower bound on downtime. A missing service or value means unknown, not zero."
         frame = frames.tabulate_logged_outages(logged_impacts, self._simulation.to_dict(), bool(resolved))
@@ -318,18 +334,16 @@ class Incident(Result):
         """Return the actions to take and to avoid, most urgent first: ``kind``, ``action``, ``reason``,
         ``commands``.
         """
+        from meshlab.incident.report.from_logs.facts import list_log_actions
+
         title = "Recommended actions"
         if self.recorded:
-            steps = [
-                content.Step(action.kind, action.text, action.why)
-                for action in self._post_mortem.report.actions
-            ]
-        elif (steps := content.steps(self._ranking)) and self._ranking["causes"]:
+            actions = self._post_mortem.report.actions
+        elif (actions := list_log_actions(self._summary, self._simulation)) and self._ranking["causes"]:
             top_cause = self._ranking["causes"][0]
-            title = (
-                f"If this {'recurs' if top_cause.get('resolved') else 'is confirmed'}: {top_cause['name']}"
-            )
-        return Table(title if steps else "No action to recommend", frames.tabulate_actions(steps))
+            condition = "For the confirmed cause" if list_confirmed(self._ranking) else "If this is confirmed"
+            title = f"{'If this recurs' if top_cause.get('resolved') else condition}: {top_cause['name']}"
+        return Table(title if actions else "No action to recommend", frames.tabulate_actions(actions))
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw the findings and log activity over time; for a recording, predicted and observed states.
@@ -403,12 +417,16 @@ class Incident(Result):
         InputError
             The suffix is not supported, or the file cannot be written.
         """
+        from meshlab.incident.report.markdown import markdown
+        from meshlab.views.plots.report_figures import render_report_figures, render_report_page
+
         file = check_output_file(path, ".html", ".md")
         with NotebookProgressBar("Writing the report"):
-            return write_output_file(
-                file,
-                self._render_markdown(file.parent) if file.suffix.lower() == ".md" else self._render_html(),
-            )
+            report = self._build_report()
+            if file.suffix.lower() == ".html":
+                return write_output_file(file, render_report_page(report, render_report_figures(report)))
+            is_temporary = self._folder.is_relative_to(self._temporary_dir)
+            return write_output_file(file, markdown(report, at=file.parent, links=not is_temporary))
 
     def export_replay(self, path: PathArgument) -> Path:
         """Write the replay widget as an ``.html`` page that needs no kernel, and return its path.
@@ -423,7 +441,11 @@ class Incident(Result):
         file = check_output_file(path, ".html")
         with NotebookProgressBar("Writing the replay"):
             panel = self._build_replay_panel()
-            notes = () if self.recorded else self._simulation.notes
+            notes = (
+                [self._post_mortem.report.facts.replay_check.describe()]
+                if self.recorded
+                else self._simulation.notes
+            )
             return write_output_file(
                 file, render_incident_page(panel, "What happened?", " ".join([self.title, *notes]))
             )
@@ -437,26 +459,53 @@ class Incident(Result):
         from meshlab.incident.post_mortem import post_mortem
 
         with NotebookProgressBar("Simulating candidate faults") as bar:
-            return post_mortem(self._stored_incident, seed=self._seed, progress=bar.update)
+            return post_mortem(
+                self._stored_incident,
+                seed=self._seed,
+                progress=bar.update,
+                edits=self._edits,
+                automatic=self._find_explanation(),
+            )
+
+    def _find_explanation(self) -> Explanation | None:
+        """Return the ranking of the recording if this incident, or one that it was copied from, has computed it."""
+        if "_post_mortem" in vars(self):
+            return self._post_mortem.automatic
+        return self._parent._find_explanation() if self._parent else None
 
     @property
-    def _simulation(self) -> Simulated | NotSimulated:
-        from meshlab.incident.report.from_logs.simulated import simulated
+    def _editor(self) -> EpisodeEditor:
+        return EpisodeEditor(
+            self._stored_incident, self._summary, frames.sort_causes(self._ranking), self._edits
+        )
+
+    def _with_edits(self, edits: Edits) -> Self:
+        summary = apply_edits(
+            self._summary, edits, self._stored_incident.topology, select_edited=not selected(self._summary)
+        )
+        return self._copy(summary, edits)
+
+    def _copy(self, summary: Mapping[str, Any], edits: Edits) -> Self:
+        incident = type(self)(self._stored_incident, summary, self._temporary_dir, self._seed, edits)
+        incident._parent = self  # The temporary folder is deleted with the first incident.
+        return incident
+
+    @property
+    def _simulation(self) -> CauseSimulation | NotSimulated:
+        from meshlab.incident.report.from_logs.replay import simulate_cause
 
         summary = self._summary
         if summary["episode"] not in self._simulations:
-            with NotebookProgressBar("Simulating the most likely cause"):
-                self._simulations[summary["episode"]] = simulated(self._stored_incident, summary, self._seed)
+            with NotebookProgressBar("Simulating the first cause"):
+                self._simulations[summary["episode"]] = simulate_cause(
+                    self._stored_incident, summary, self._seed
+                )
         return self._simulations[summary["episode"]]
-
-    @cached_property
-    def _recorded_ranking(self) -> Mapping[str, Any]:
-        return self._post_mortem.to_dict()
 
     @property
     def _ranking(self) -> Mapping[str, Any]:
         """The ranked causes as JSON. ``"quiet"`` means that no fault was seen; a cause's ``"for"`` is its evidence."""
-        return self._recorded_ranking if self.recorded else dict(self._summary["ranking"])
+        return self._post_mortem.ranking if self.recorded else dict(self._summary["ranking"])
 
     @property
     def _anything_parsed(self) -> bool:
@@ -472,46 +521,39 @@ class Incident(Result):
                 "a recording is analysed as a whole; episodes can be selected only in saved logs"
             )
 
-    def _get_citations(self, rank: int) -> list[Mapping[str, Any]]:
+    def _get_evidence(self, rank: int) -> CauseEvidence:
         causes = frames.sort_causes(self._ranking)
         if rank not in range(1, len(causes) + 1):
             raise InputError.single("cause", f"expected a rank from 1 to {len(causes)}, got {rank!r}")
-        return list(causes[rank - 1]["for"])
+        cause = causes[rank - 1]
+        indexes = () if cause.get("evidence_chosen") else cause.get("findings", ())
+        return CauseEvidence(
+            [content.citation(line) for line in (cause.get("quote"), *cause["for"]) if line],
+            [self._stored_incident.findings[index] for index in indexes],
+        )
 
     def _build_replay_panel(self) -> IncidentPanel:
-        from meshlab.incident.report.from_logs.simulated import replay
+        from meshlab.incident.report.from_logs.replay import build_replay_timelines
         from meshlab.views.panels.incident import IncidentPanel
 
         if not self.recorded:
             if self.topology is None or not selected(self._summary).get("from"):
                 reason = NO_DESIGN if self.topology is None else "the logs have no dated episode"
                 raise MeshlabError(f"cannot replay this incident: {reason}")
-            return IncidentPanel(
-                self.topology, *replay(self._stored_incident, self._summary, self._simulation)
-            )
-        result = self._post_mortem
-        return IncidentPanel(self._stored_incident.topology, result.report.observed, result.replay.predicted)
+            timelines = build_replay_timelines(self._stored_incident, self._summary, self._simulation)
+            return IncidentPanel(self.topology, *timelines, note=self._simulation.check.describe())
+        report = self._post_mortem.report
+        return IncidentPanel(
+            report.topology, report.observed, report.predicted, note=report.facts.replay_check.describe()
+        )
 
-    def _render_html(self) -> str:
-        from meshlab.views.plots.log_report import render_log_report
-        from meshlab.views.plots.report_figures import render_report_figures, render_report_page
+    def _build_report(self) -> Report:
+        from meshlab.incident.report.document import build_report
+        from meshlab.incident.report.from_logs.facts import collect_log_facts
 
         if self.recorded:
-            return render_report_page(
-                self._post_mortem.report, render_report_figures(self._post_mortem.report)
-            )
-        return render_log_report(self._folder, self._summary, self._folder, self._simulation)[0]
-
-    def _render_markdown(self, folder: Path) -> str:
-        from meshlab.incident.report.from_logs.page import log_report
-        from meshlab.incident.report.markdown import markdown
-
-        page = (
-            self._post_mortem.report
-            if self.recorded
-            else log_report(self._stored_incident, self._summary, self._simulation)
-        )
-        return markdown(page, at=folder, links=not self._folder.is_relative_to(self._temporary_dir))
+            return self._post_mortem.report
+        return build_report(collect_log_facts(self._stored_incident, self._summary, self._simulation))
 
     def _repr_html_(self) -> str:
         from meshlab.views.diagnosis import render_diagnosis

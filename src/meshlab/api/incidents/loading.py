@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory, mkdtemp
 from typing import Any
 
-from meshlab.api.arguments import check_integer
+from meshlab.api.arguments import check_integer, explain_call_errors
 from meshlab.api.incidents.incident import Incident
 from meshlab.api.incidents.inputs import (
     PathArgument,
@@ -20,6 +20,7 @@ from meshlab.api.incidents.inputs import (
     parse_timestamp,
     resolve_source_paths,
 )
+from meshlab.incident.edits.storage import load_edits
 from meshlab.incident.loading import open_incident
 from meshlab.model import InputError, Topology
 from meshlab.model.snapshot import Snapshot
@@ -37,6 +38,7 @@ _ARGUMENT_BY_OPTION = {
 """The argument of `load_incident` for each command-line option that an error can name."""
 
 
+@explain_call_errors
 def load_incident(
     source: PathArgument | Iterable[PathArgument] | Snapshot,
     cluster: Topology | PathArgument | None = None,
@@ -125,6 +127,7 @@ def load_incident(
                 replace(problem, file=_ARGUMENT_BY_OPTION.get(problem.file, problem.file))
                 for problem in error.problems
             ) from None
-        incident = Incident(stored_incident, summary, temporary_dir, seed)
+        assert stored_incident.folder is not None
+        incident = Incident(stored_incident, summary, temporary_dir, seed, load_edits(stored_incident.folder))
         weakref.finalize(incident, cleanup.pop_all().close)
     return incident

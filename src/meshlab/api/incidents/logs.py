@@ -7,23 +7,25 @@ which secrets are masked.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import pandas as pd
 
 from meshlab.incident.collect.files.layouts import infer_origin
 from meshlab.incident.collect.files.store import SOURCES
+from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.parse.names import infer_program
 from meshlab.incident.parse.parsers.table import READERS
 from meshlab.incident.parse.records import FileParser
 from meshlab.incident.store.events import MAX_RAW_BYTES, iter_events_at, require_unchanged_sources
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.incident.store.store import ENTRIES_FILE, RESOLUTIONS_FILE, EntryResolution, read_columns
+from meshlab.incident.store.templates import mask_message
 from meshlab.model.topology import UnknownComponent
 
 LEVELS = ("debug", "info", "notice", "warning", "error", "critical")
@@ -40,6 +42,13 @@ DTYPES: dict[str, Any] = {
     "time_error_s": "float64",
     "parsed": "bool",
 }
+
+
+class CauseEvidence(NamedTuple):
+    """The ``file:line`` that a cause cites, and its own findings, which cite only a few of their lines."""
+
+    locations: Sequence[str]
+    findings: Sequence[IncidentFinding]
 
 
 class LogTable:
@@ -72,7 +81,7 @@ class LogTable:
         time_range: tuple[float, float],
         parsed: bool | None,
         contains: str | None,
-        citations: Iterable[Mapping[str, Any]] | None,
+        evidence: CauseEvidence | None,
         progress: Callable[[int, int], None],
     ) -> pd.DataFrame:
         """Return the matching records. `patterns` maps a column to names or glob patterns."""
@@ -86,15 +95,43 @@ class LogTable:
             rows = rows[rows["level"].isin(LEVELS[LEVELS.index(level.lower()) :])]
         if time_range != UNBOUNDED_WINDOW:
             rows = rows[rows["seconds"].between(*time_range)]
-        if citations is not None:
-            locations = [(line["file"], line["line"]) for line in citations]
-            rows = rows[pd.MultiIndex.from_frame(rows[["file", "line"]]).isin(locations)]
+        if evidence is not None:
+            repeats = (position for finding in evidence.findings for position in self._find_repeats(finding))
+            rows = rows[rows.index.isin([*self._locate(evidence.locations), *repeats])]
         if parsed is not None:
             rows = rows[rows["parsed"] == parsed]
         rows = self._load_text(rows, contains or "", progress)
         microseconds = (rows["seconds"].to_numpy(float) * 1e6).round().astype("datetime64[us]")
         rows = rows.assign(time=pd.to_datetime(microseconds, utc=True))
         return rows[list(DTYPES)].astype(DTYPES).reset_index(drop=True)
+
+    def _locate(self, locations: Iterable[str]) -> list[int]:
+        """Return the positions of the records that start at each ``file:line``, or else contain it."""
+        positions: list[int] = []
+        for file, _, number in (location.rpartition(":") for location in locations):
+            if number.isdecimal():
+                lines = self._index.loc[self._index["file"] == file, "line"]
+                positions += list(lines.index[lines == lines[lines <= int(number)].max()])
+        return positions
+
+    def _find_repeats(self, finding: IncidentFinding) -> list[int]:
+        """Return the positions of a finding's cited records, and of the same messages in its logs and period."""
+        cited = self._index.loc[list(dict.fromkeys(self._locate(finding.proof)))]
+        if finding.count and finding.count <= len(cited):
+            return list(cited.index)
+        # The latest line of a finding is always cited.
+        start, end = min(cited["seconds"].min(), finding.start[0]), cited["seconds"].max()
+        rows = self._index[
+            self._index["file"].isin(cited["file"]) & self._index["component"].isin(cited["component"])
+        ]
+        rows = rows[
+            rows["seconds"].between(start, end) | rows["seconds"].isna() | rows.index.isin(cited.index)
+        ]
+        rows = rows[rows["kind"].isin(cited["kind"]) & rows["level"].isin(cited["level"])]
+        rows = self._load_text(rows, finding.details.get("pod", ""), lambda done, total: None)
+        templates = rows["message"].map(mask_message)
+        repeats = rows.index[templates.isin(templates[rows.index.isin(cited.index)])]
+        return [*cited.index, *repeats]
 
     def _match_names(self, column: str, selection: str | Iterable[str]) -> Iterator[str]:
         names = sorted(self._index[column].dropna().unique())

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 from meshlab.api.result import format_name_list
 from meshlab.incident.detect.formatting import format_count
-from meshlab.incident.rank.scenario import designed, modelled
+from meshlab.incident.rank.scenario import has_spec, has_topology
 from meshlab.incident.record import Incident
-from meshlab.incident.report.formatting import ALL_SILENT, unasked_line
-from meshlab.incident.report.from_logs.summary import Summary, clock_lines, covered
+from meshlab.incident.report.formatting import ALL_SILENT, describe_unprobed_time
+from meshlab.incident.report.from_logs.summary import Summary, clock_lines, covered, list_confirmed
 from meshlab.incident.store.topology import collect_assumptions
 
 if TYPE_CHECKING:
@@ -31,14 +31,13 @@ def describe_caveats(
 ) -> Iterator[str]:
     """Yield the limits of a diagnosis. `parsed` is whether any line was recognised.
 
-    `recording` is the analysis of an incident with health probes; None for saved logs. An incident is
-    "designed" if the user gave its spec, and "modelled" if it has a given or derived topology.
+    `recording` is the analysis of an incident with health probes; None for saved logs.
     """
     from meshlab.incident.collect.observe.timeline_builder import get_overload_notes
 
     machines = {machine.name for machine in stored.topology.machines}
     logged_count = len(machines.intersection(summary["components"]))
-    if designed(stored) and 2 * logged_count < len(machines):
+    if has_spec(stored) and 2 * logged_count < len(machines):
         yield (
             f"These logs cover {logged_count} of the {len(machines)} machines of cluster {stored.topology.name!r}. "
             "Check that it is the right cluster, or map the names with aliases=."
@@ -48,16 +47,22 @@ def describe_caveats(
     if recording:
         explanation = recording.explanation
         yield from filter(
-            None, (ALL_SILENT * explanation.all_silent, unasked_line(explanation), stored.notes)
+            None, (ALL_SILENT * explanation.all_silent, describe_unprobed_time(explanation), stored.notes)
         )
         yield from get_overload_notes(recording.report.observed)
+        if (check := recording.report.facts.replay_check).reproduces is False:
+            yield check.describe()
+    elif list_confirmed(summary["ranking"]):
+        yield "The operator confirmed this cause. .without_edits() returns the automatic ranking."
     elif not summary["ranking"]["quiet"]:
         yield "The ranking comes from rules and can be wrong. Read the evidence, .logs(cause=1), before you act."
     elif parsed:
         yield "This does not prove that the cluster was healthy: only known fault patterns are detected."
-    if modelled(stored) and not designed(stored):
-        count = len(collect_assumptions(stored.topology))
-        yield f".topology is derived from the evidence, with {count} assumptions that the report lists."
+    if has_topology(stored) and not has_spec(stored):
+        count = sum(map(len, collect_assumptions(stored.topology).values()))
+        yield f".topology is derived from the evidence, with {count} assumed values that the report lists."
+    for description in summary.get("unapplied_edits", ()):
+        yield f"Saved edits match no episode of these logs and were not applied ({description})."
     if summary["unexplained"]:
         yield 'Some warnings or errors in the logs belong to no finding; see .logs(level="warning").'
     if summary["unread"]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -29,6 +29,7 @@ from meshlab.model import InputError
 
 if TYPE_CHECKING:
     from meshlab.incident.record import Incident
+    from meshlab.incident.report.document import Report
     from meshlab.incident.report.from_logs.summary import Summary
 
 
@@ -54,7 +55,7 @@ def explain(
     """Rank the likely causes of an incident. Example: `meshlab incident incident --report report.html`
 
     Recordings are compared with simulations. Imported logs are ranked by their messages, and the report simulates the
-    top cause.
+    top cause. `incident cause` corrects it.
     """
     from zipfile import is_zipfile
 
@@ -92,12 +93,7 @@ def explain(
     with CandidateProgress("candidates") as progress:
         result = post_mortem(incident, seed=seed, progress=progress)
     if report:
-        from meshlab.incident.report.markdown import markdown
-        from meshlab.views.plots.report_figures import render_report_figures, render_report_page
-
-        with show_activity("writing the report"):
-            page = render_report_page(result.report, render_report_figures(result.report))
-        _write_report(report, page, markdown(result.report, at=report.parent))
+        _write_report(report, result.report)
     print_result(result.to_dict(), as_json, "" if as_json else format_diagnosis(result, every))
 
 
@@ -109,29 +105,33 @@ def _explain_logs(
     With `links`, the report links to the evidence files, which must then stay on disk.
     """
     from meshlab.commands.incidents.screen import print_triage
-    from meshlab.incident.report.from_logs.impact import impacts
-    from meshlab.incident.report.from_logs.simulated import episode_of, simulated
+    from meshlab.incident.report.document import build_report
+    from meshlab.incident.report.from_logs.facts import collect_log_facts
+    from meshlab.incident.report.from_logs.impact import assess_episode_impact
+    from meshlab.incident.report.from_logs.replay import simulate_cause
 
-    extra_keys = {}
+    extra_keys: dict[str, Any] = {}
     if report or as_json:
-        with show_activity("simulating the most likely cause"):
-            simulation = simulated(incident, summary, seed)
+        with show_activity("simulating the first cause"):
+            simulation = simulate_cause(incident, summary, seed)
         extra_keys = {
-            "impact": {impact.service: impact.to_dict() for impact in impacts(episode_of(incident, summary))},
+            "impact": {
+                impact.service: impact.to_dict() for impact in assess_episode_impact(incident, summary)
+            },
             "simulation": simulation.to_dict(),
         }
     if report:
-        from meshlab.views.plots.log_report import render_log_report
-
-        assert incident.folder is not None
-        _write_report(
-            report, *render_log_report(incident.folder, summary, report.parent, simulation, links=links)
-        )
+        _write_report(report, build_report(collect_log_facts(incident, summary, simulation)), links=links)
     print_triage(summary, as_json, **extra_keys)
 
 
-def _write_report(file: Path, html: str, markdown: str) -> None:
+def _write_report(file: Path, report: Report, *, links: bool = True) -> None:
     """Write the HTML report, and a Markdown copy next to it."""
-    write_output(file, html)
-    write_output(file.with_suffix(".md"), markdown)
+    from meshlab.incident.report.markdown import markdown
+    from meshlab.views.plots.report_figures import render_report_figures, render_report_page
+
+    with show_activity("writing the report"):
+        page = render_report_page(report, render_report_figures(report))
+    write_output(file, page)
+    write_output(file.with_suffix(".md"), markdown(report, at=file.parent, links=links))
     print_notice(f"wrote {file} and {file.with_suffix('.md')}")

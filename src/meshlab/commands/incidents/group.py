@@ -7,7 +7,15 @@ from typing import Any
 import typer
 
 from meshlab.commands.helptext import Group
-from meshlab.commands.incidents import causes, collecting, evidence, regression_cases, serving, watching
+from meshlab.commands.incidents import (
+    causes,
+    collecting,
+    corrections,
+    evidence,
+    regression_cases,
+    serving,
+    watching,
+)
 
 DEFAULT_COMMAND = "explain"
 
@@ -28,6 +36,7 @@ app = typer.Typer(
     " explain FOLDER`.",
 )
 app.command(DEFAULT_COMMAND)(causes.explain)
+app.command("cause")(corrections.cause)
 app.command("watch")(watching.watch)
 app.command("collect")(collecting.collect)
 app.command("ingest")(evidence.ingest)

@@ -60,6 +60,7 @@ def format_diagnosis(result: PostMortem, show_all: bool) -> str:
     """Format the top cause, the outages, the urgent actions and the table of likely causes."""
     from meshlab.incident.collect.observe.timeline_builder import get_overload_notes
     from meshlab.incident.report import formatting
+    from meshlab.incident.report.from_logs.summary import cause_line, list_confirmed
 
     causes = result.explanation.causes
     notable_causes = [cause for cause in causes[:MAX_CAUSES_SHOWN] if cause.probability >= formatting.NOTABLE]
@@ -72,7 +73,9 @@ def format_diagnosis(result: PostMortem, show_all: bool) -> str:
         for cause in listed_causes
     ]
     unsimulated_causes = [
-        entry for entry in result.explanation.named if show_all or entry.probability >= formatting.NOTABLE
+        entry
+        for entry in result.explanation.logged_causes
+        if show_all or entry.probability >= formatting.NOTABLE
     ]
     weighted_rows += [
         (entry.probability, [entry.name, formatting.percent(entry.probability), "not simulated", ""])
@@ -81,15 +84,20 @@ def format_diagnosis(result: PostMortem, show_all: bool) -> str:
     rows = [row for _, row in sorted(weighted_rows, key=lambda entry: -entry[0])]
     if unknown_share := formatting.unknown_share(result.explanation):
         rows.append([formatting.UNKNOWN_CAUSE, unknown_share, "", ""])
+    confirmed = [f"cause: {cause_line(cause)}" for cause in list_confirmed(result.ranking)]
+    check = result.report.facts.replay_check
     lines = [
-        formatting.answer_line(result.explanation),
+        *(confirmed or [formatting.answer_line(result.explanation)]),
+        *([check.describe()] if check.reproduces is False else []),
         *(
             entry.text
-            for entry in formatting.outage_lines(result.replay.outages, foreseen=result.explanation.known)
+            for entry in formatting.describe_outages(
+                result.replay.outages, is_predicted=result.explanation.known
+            )
         ),
         *(
-            f"{action.kind}: {action.text} ({action.why})"
-            for action in formatting.urgent(result.report.actions)
+            f"{action.kind}: {action.text}" + f" ({action.why})" * bool(action.why)
+            for action in formatting.select_urgent(result.report.actions)
         ),
         "",
         table(

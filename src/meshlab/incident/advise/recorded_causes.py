@@ -12,11 +12,11 @@ from typing import Any
 from meshlab.incident.advise.actions import build_fault_advice, build_fault_check_command
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.interface import serialize_citation
+from meshlab.incident.rank.fault_ids import get_fault_id, list_fault_ids
 from meshlab.incident.rank.ranking import MOST_PROOF, SURE
 from meshlab.incident.rank.simulation.candidates import candidates
-from meshlab.incident.rank.simulation.explain import Cause, Explanation, Named
-from meshlab.incident.rank.simulation.together import machines_of
-from meshlab.incident.rank.watched import kinds_of, word_of
+from meshlab.incident.rank.simulation.explain import Cause, Explanation, LoggedCause
+from meshlab.incident.rank.simulation.pairs import get_fault_machines
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model import Interval, Timeline, Topology
 
@@ -28,9 +28,9 @@ def serialize_explanation(explanation: Explanation, observed: Timeline, topology
         for cause in explanation.causes
         if cause.fault
     ]
-    causes += [_serialize_logged_cause(cause, observed) for cause in explanation.named]
+    causes += [_serialize_logged_cause(cause, observed) for cause in explanation.logged_causes]
     causes.sort(key=lambda cause: -cause["probability"])
-    best = causes[0] if causes and (explanation.known or explanation.first_named) else None
+    best = causes[0] if causes and (explanation.known or explanation.leading_logged_cause) else None
     fault, component = (FAULTS[best["kind"]], best["components"][0]) if best else (None, "")
     return {
         "causes": causes,
@@ -38,7 +38,7 @@ def serialize_explanation(explanation: Explanation, observed: Timeline, topology
         "nothing_failed": sum(cause.probability for cause in explanation.causes if cause.fault is None),
         "decide_by": _suggest_deciding_checks(causes, topology) if best else [],
         "advice": [build_fault_advice(fault, component, topology)] if fault else [],
-        "quiet": explanation.first_deviation is None and not explanation.named,
+        "quiet": explanation.first_deviation is None and not explanation.logged_causes,
     }
 
 
@@ -46,7 +46,7 @@ def _suggest_deciding_checks(causes: Sequence[dict[str, Any]], topology: Topolog
     """Return commands that distinguish the top cause from a look-alike, or from the runner-up if it is uncertain."""
     best, *others = causes
     alike = [rival for rival in candidates(topology) if rival.name in best["alike"][:1]]
-    rivals = [(rival.name, word_of(rival, topology), rival.components[0]) for rival in alike]
+    rivals = [(rival.name, get_fault_id(rival, topology), rival.components[0]) for rival in alike]
     if best["probability"] < SURE:
         rivals += [(rival["name"], rival["kind"], rival["components"][0]) for rival in others[:1]]
     best_command = build_fault_check_command(FAULTS[best["kind"]], best["components"][0], topology)
@@ -65,8 +65,10 @@ def _serialize_simulated_cause(
     cause: Cause, explanation: Explanation, observed: Timeline, topology: Topology
 ) -> dict[str, Any]:
     """Serialize a simulated fault. If a log names its reason, that becomes the cause and the fault its effect."""
-    kinds = kinds_of(cause, topology)
-    explained_deviations = [deviation for deviation in explanation.deviations if cause.why.tells(deviation)]
+    kinds = list_fault_ids(cause, topology)
+    explained_deviations = [
+        deviation for deviation in explanation.deviations if cause.why.accounts_for(deviation)
+    ]
     entry = {
         **cause.to_dict(),
         "kind": kinds[0],
@@ -82,7 +84,7 @@ def _serialize_simulated_cause(
         "against": [
             *(
                 serialize_citation(location, other.text)
-                for other in explanation.beside
+                for other in explanation.unexplained_findings
                 for location in other.proof[:1]
             ),
             *_cite_deviations(
@@ -90,9 +92,9 @@ def _serialize_simulated_cause(
             ),
         ],
     }
-    if cause.behind is None:
+    if cause.logged_cause is None:
         return entry
-    reason = _serialize_logged_cause(cause.behind, observed)
+    reason = _serialize_logged_cause(cause.logged_cause, observed)
     root_link, *other_links = entry["chain"]
     return entry | {
         **{key: reason[key] for key in ("kind", "name")},
@@ -103,7 +105,7 @@ def _serialize_simulated_cause(
     }
 
 
-def _serialize_logged_cause(cause: Named, observed: Timeline) -> dict[str, Any]:
+def _serialize_logged_cause(cause: LoggedCause, observed: Timeline) -> dict[str, Any]:
     chain = [{"kind": cause.kind, "components": list(cause.components), "caused_by": None}]
     chain += [
         {"kind": kind, "components": component.split("--"), "caused_by": cause.kind}
@@ -136,7 +138,7 @@ def _build_causal_chain(
     explains alone is attributed to the second.
     """
     single_causes = cause.parts or (cause,)
-    machines = [machines_of(single_cause.fault, topology) for single_cause in single_causes]
+    machines = [get_fault_machines(single_cause.fault, topology) for single_cause in single_causes]
     chain: list[dict[str, Any]] = [
         {
             "kind": kind,
@@ -152,7 +154,7 @@ def _build_causal_chain(
                 (
                     kind
                     for single_cause, kind in zip(single_causes, kinds, strict=True)
-                    if single_cause.why.tells(deviation)
+                    if single_cause.why.accounts_for(deviation)
                 ),
                 kinds[-1],
             )

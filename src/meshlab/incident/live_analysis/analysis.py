@@ -27,7 +27,7 @@ from meshlab.incident.live_analysis.status import (
     summarize_state,
 )
 from meshlab.incident.rank.simulation.explain import explain
-from meshlab.incident.rank.simulation.hypotheses import Memory
+from meshlab.incident.rank.simulation.hypotheses import SimulationCache
 from meshlab.incident.record import HEADER_FILE, SAMPLES_FILE, TOPOLOGY_FILE
 from meshlab.model.parsing import read_json
 from meshlab.model.spec import load
@@ -116,13 +116,13 @@ def stream_rankings(folder: Path) -> Iterator[AnalysisUpdate]:
     embedded = read_json(folder / HEADER_FILE, "start a new recording")["about"].get("profile") == "embedded"
     parameters = Parameters.embedded() if embedded else None
     tracker = RankingTracker()
-    cache: Memory = {}
+    cache: SimulationCache = {}
     while True:
         timeline = build_timeline_without_blackouts(read_samples(folder / SAMPLES_FILE), topology)
         if len(cache) > MAX_CACHED_SIMULATIONS:
             cache.clear()
         if timeline.horizon > 0 and timeline.components:
-            explanation = explain(topology, timeline, parameters=parameters, memory=cache)
+            explanation = explain(topology, timeline, parameters=parameters, cache=cache)
             yield summarize_ranking(
                 explanation, timeline, topology, settled=tracker.update(explanation, timeline.horizon)
             )

@@ -1,4 +1,4 @@
-"""The scenario of a cause that lines name: the vocabulary's example, moved to the parts and the time of its fact."""
+"""Build the scenario of a logged cause: the catalogue's example, moved to the finding's components and time."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from typing import Any
 
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding
-from meshlab.incident.rank.joined import BY_OTHERS
-from meshlab.incident.rank.simulation.together import machines_of
+from meshlab.incident.rank.combined import PEER_REPORTED_FAULTS
+from meshlab.incident.rank.simulation.pairs import get_fault_machines
 from meshlab.incident.record import Incident
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.incident.store.topology import is_derived
@@ -23,226 +23,248 @@ from meshlab.simulate.scenario.checks import check_faults
 from meshlab.simulate.scenario.kinds.interface import KUBELET
 
 BEFORE_S = 10.0
-"""A scenario begins so long before its fault."""
-SHORTEST_S = 10.0
-"""Files that end sooner after a fault without an end leave nothing to play: no election of Vault is over by then."""
-LONGEST_S = 86400.0
-OF_ANY_PROGRAM = frozenset(
-    {"ended", "oom-kill", "killed-by-oom-controller", "crash", "process-lost", "open-files", "evicted"}
+"""A scenario starts this long before its fault."""
+MIN_DURATION_S = 10.0
+"""A fault without an end is not simulated if the logs end sooner: a Vault election takes longer."""
+MAX_DURATION_S = 86400.0
+ANY_PROGRAM_FAULTS = frozenset(
+    {
+        "ended",
+        "oom-kill",
+        "container-oom",
+        "killed-by-oom-controller",
+        "crash",
+        "process-lost",
+        "open-files",
+        "evicted",
+    }
     | {"ends-again", "full-disk", "throttled", "overload"}
 )
-"""Faults whose example has one program, and which any may have."""
+"""Faults that any program can have, although their example names one."""
 PROGRAMS = {"kube-apiserver": "kubernetes-api", "bao": "vault"} | {
     name: name for name in ("etcd", "vault", KUBELET)
 }
-"""What the examples call the programs that lines name."""
-_NAMING = ("process", "processes", "service", "unit", "container")
+"""The name in the catalogue's examples of each program that the logs can name."""
+_PROGRAM_KEYS = ("process", "processes", "service", "unit", "container")
 NO_DESIGN = (
     "the files do not list the cluster's nodes; add the output of `kubectl get nodes -o json`,"
     " or import them with a spec (--spec SPEC; in Python, cluster=)"
 )
 
 
-class NotPlayedError(Exception):
-    """Says what is not known, without which there is no scenario."""
+class NoScenarioError(Exception):
+    """The evidence does not determine a scenario. The message states what is missing."""
 
 
 @dataclass(frozen=True)
-class Staged:
-    """A scenario and the fact that it plays; `zero` is its beginning in Unix seconds.
+class FindingScenario:
+    """A scenario and the finding that it simulates. `zero` is its start in Unix seconds.
 
-    `endless`: the fault needs a length and no line shows its end, so it lasts as long as the scenario.
+    `is_open_ended` means that no end of the fault was logged, so it lasts as long as the scenario.
     """
 
     scenario: Scenario
     finding: IncidentFinding
     zero: float
-    endless: bool
+    is_open_ended: bool
     logged: frozenset[str] = frozenset()
     """The Raft groups whose leader the logs show. In the others, a voter that the fault hits is assumed to lead."""
 
 
-def designed(incident: Incident) -> bool:
-    """Says whether somebody gave the topology of an incident; else it is put together of names and assumptions."""
+def has_spec(incident: Incident) -> bool:
+    """Return whether the incident's topology came from a spec, instead of being derived from the evidence."""
     return bool(incident.about.get("asked", {}).get("designed"))
 
 
-def modelled(incident: Incident) -> bool:
+def has_topology(incident: Incident) -> bool:
     """Return whether the incident's topology can be simulated: it was given, or derived from the evidence."""
-    return designed(incident) or is_derived(incident.topology)
+    return has_spec(incident) or is_derived(incident.topology)
 
 
-def fact_of(incident: Incident, cause: Mapping[str, Any]) -> IncidentFinding | None:
+def get_first_finding(incident: Incident, cause: Mapping[str, Any]) -> IncidentFinding | None:
     """Return the first finding of a ranked cause."""
     return next((incident.findings[index] for index in cause.get("findings", ())), None)
 
 
-def staged(
+def build_finding_scenario(
     incident: Incident, finding: IncidentFinding, until: float = math.inf, captured: float = 0.0
-) -> Staged:
+) -> FindingScenario:
     """Return the scenario of a finding. It ends at `until`, when the evidence was `captured`, or after a day.
 
     Raises
     ------
-    NotPlayedError
-        The design, the part, the time or the size of the fault is not known, or the simulator has nothing for it.
+    NoScenarioError
+        The topology or the fault's component, time or size is unknown, or the simulator does not model the fault.
     """
-    if not modelled(incident):
-        raise NotPlayedError(NO_DESIGN)
-    word = finding.fault or finding.kind
+    if not has_topology(incident):
+        raise NoScenarioError(NO_DESIGN)
+    fault_id = finding.fault or finding.kind
     topology = incident.topology
-    entry = FAULTS.get(word)  # a user's rule has no scenario
+    entry = FAULTS.get(fault_id)  # a user's rule has no scenario
     on_pod = entry and finding.component not in topology and entry.pod_scenario
-    examples = _examples(word, on_pod or (entry.scenario if entry else ()))
+    examples = _parse_examples(fault_id, on_pod or (entry.scenario if entry else ()))
     rows = [row for row in incident.rows if row.evidence in finding.proof]
-    faults = [_moved(one, word, finding.component, rows, topology) for one in examples]
-    finding = _taking_effect(finding, incident.findings)
+    faults = [_retarget(item, fault_id, finding.component, rows, topology) for item in examples]
+    finding = _find_effective_finding(finding, incident.findings)
     if finding.start == UNKNOWN_TIME:
-        raise NotPlayedError("the fault's start time is unknown")
+        raise NoScenarioError("the fault's start time is unknown")
     began = sum(finding.start) / 2
     lasts = round(sum(finding.end) / 2 - began, 1) if finding.end else math.inf
-    left = min(until, max(captured, (incident.timeline.epoch or 0.0) + incident.timeline.horizon)) - began
-    timed = any(map(_has_length, faults))
+    remaining_s = (
+        min(until, max(captured, (incident.timeline.epoch or 0.0) + incident.timeline.horizon)) - began
+    )
+    timed = any(map(_has_duration, faults))
     if timed and lasts <= 0:
-        raise NotPlayedError("the fault's duration is unknown: all its lines have the same time")
-    if timed and math.isinf(lasts) and left < SHORTEST_S:
-        after = humanize_duration(round(max(left, 0.0), 1))
-        raise NotPlayedError(f"the fault's duration is unknown: the logs end {after} after it began")
+        raise NoScenarioError("the fault's duration is unknown: all its lines have the same time")
+    if timed and math.isinf(lasts) and remaining_s < MIN_DURATION_S:
+        after = humanize_duration(round(max(remaining_s, 0.0), 1))
+        raise NoScenarioError(f"the fault's duration is unknown: the logs end {after} after it began")
     scenario = Scenario(
         incident.name,
-        BEFORE_S + min(max(round(left, 1), SHORTEST_S), LONGEST_S),
-        tuple(replace(one, lasts=lasts) if _has_length(one) else one for one in faults),
+        BEFORE_S + min(max(round(remaining_s, 1), MIN_DURATION_S), MAX_DURATION_S),
+        tuple(replace(item, lasts=lasts) if _has_duration(item) else item for item in faults),
     )
-    if wrong := next(check_faults(scenario, topology), None):
-        raise NotPlayedError(f"the scenario does not fit the cluster: {wrong.message}")
+    if problem := next(check_faults(scenario, topology), None):
+        raise NoScenarioError(f"the scenario does not fit the cluster: {problem.message}")
     zero = began - BEFORE_S
-    names = services(topology)
+    names = get_service_names(topology)
     groups = topology.raft_groups
-    led = {
+    leaders = {
         names.get(group): name for since, group, name in incident.about.get("leaders", ()) if since <= zero
     }
-    logged = {one.name: led[one.name] for one in groups if led.get(one.name) in one.voters}
-    hit = ((one, voters_hit(scenario, one, topology)) for one in groups)
-    assumed = {one.name: voters[0] for one, voters in hit if 0 < len(voters) < len(one.voters)}
+    logged = {item.name: leaders[item.name] for item in groups if leaders.get(item.name) in item.voters}
+    affected = ((item, find_affected_voters(scenario, item, topology)) for item in groups)
+    assumed = {item.name: voters[0] for item, voters in affected if 0 < len(voters) < len(item.voters)}
     scenario = replace(scenario, initial=assumed | logged)
-    return Staged(scenario, finding, zero, timed and math.isinf(lasts), frozenset(logged))
+    return FindingScenario(scenario, finding, zero, timed and math.isinf(lasts), frozenset(logged))
 
 
-def voters_hit(scenario: Scenario, group: RaftGroup, topology: Topology) -> list[str]:
+def find_affected_voters(scenario: Scenario, group: RaftGroup, topology: Topology) -> list[str]:
     """Return the voters of a Raft group that a scenario's faults hit or cut off."""
-    own = [one for one in scenario.faults if not one.machine or group.name in one.targets]
-    hit = {
+    faults = [fault for fault in scenario.faults if not fault.machine or group.name in fault.targets]
+    affected = {
         name
-        for one in own
-        for name in (min(one.groups, key=len) if one.groups else machines_of(one, topology))
+        for fault in faults
+        for name in (min(fault.groups, key=len) if fault.groups else get_fault_machines(fault, topology))
     }
-    return [voter for voter in group.voters if voter in hit]
+    return [voter for voter in group.voters if voter in affected]
 
 
-def _examples(word: str, scenario: tuple[str, ...]) -> tuple[Fault, ...]:
-    """Gives the faults that play a word on the reference cluster, where nothing in them is a guess elsewhere."""
+def _parse_examples(fault_id: str, scenario: tuple[str, ...]) -> tuple[Fault, ...]:
+    """Return a fault's example on the reference cluster, unless it has values that would be guesses elsewhere."""
     if not scenario:
-        raise NotPlayedError(f"the simulator has no scenario for the fault {word}")
-    listed = ", ".join(f"{{at: {BEFORE_S}s, {one}}}" for one in scenario)
+        raise NoScenarioError(f"the simulator has no scenario for the fault {fault_id}")
+    listed = ", ".join(f"{{at: {BEFORE_S}s, {fault}}}" for fault in scenario)
     faults = parse_scenario(f"horizon: 1h\nfaults: [{listed}]\n", reference()).faults
-    if any(one.latency or one.loss or one.rewind_s for one in faults):
-        raise NotPlayedError(
+    if any(fault.latency or fault.loss or fault.rewind_s for fault in faults):
+        raise NoScenarioError(
             "the scenario needs a latency, loss rate or block count that the logs do not give"
         )
-    if any(one.direction != "both" for one in faults):
-        raise NotPlayedError("the logs do not show in which direction packets were lost")
-    if word in BY_OTHERS:
-        raise NotPlayedError(
+    if any(fault.direction != "both" for fault in faults):
+        raise NoScenarioError("the logs do not show in which direction packets were lost")
+    if fault_id in PEER_REPORTED_FAULTS:
+        raise NoScenarioError(
             "the logs show who rejected a certificate, but not which program failed as a result"
         )
     return faults
 
 
-def _has_length(fault: Fault) -> bool:
-    """A restart takes what it takes, and so does the replacement of a disk."""
+def _has_duration(fault: Fault) -> bool:
+    """Return whether the scenario sets a fault's duration. The simulator times a restart or a disk replacement."""
     return fault.lasts > 0 and not (fault.kind == "lose-disk" and math.isinf(fault.lasts))
 
 
-def _taking_effect(finding: IncidentFinding, found: Iterable[IncidentFinding]) -> IncidentFinding:
-    """Gives the fact that has a fault's time: that an instance is to be ended is told before it is off."""
+def _find_effective_finding(finding: IncidentFinding, findings: Iterable[IncidentFinding]) -> IncidentFinding:
+    """Return the finding that dates a fault. An instance's termination is logged before it is powered off."""
     if finding.state is not None or "instance" not in FAULTS[finding.fault or finding.kind].leads_to:
         return finding
-    off = (
-        one
-        for one in found
-        if (one.kind, one.component, one.state) == ("instance", finding.component, State.DOWN)
-        and one.start[1] >= finding.start[0]
+    power_offs = (
+        other
+        for other in findings
+        if (other.kind, other.component, other.state) == ("instance", finding.component, State.DOWN)
+        and other.start[1] >= finding.start[0]
     )
-    return next(off, replace(finding, end=None))
+    return next(power_offs, replace(finding, end=None))
 
 
-def _moved(example: Fault, word: str, component: str, rows: list[EvidenceRow], topology: Topology) -> Fault:
-    """Gives an example with the parts of a fact in the place of those of the reference cluster."""
+def _retarget(
+    example: Fault, fault_id: str, component: str, rows: list[EvidenceRow], topology: Topology
+) -> Fault:
+    """Return an example with the finding's components in place of those of the reference cluster."""
     if example.groups:
-        return replace(example, groups=_sides(example, component, topology))
+        return replace(example, groups=_get_partition_sides(example, component, topology))
     (target,) = example.targets
-    chains = {one.name: one for one in topology.workloads if one.is_blockchain}
-    if word in OF_ANY_PROGRAM and component not in chains:
-        machine = _machine(component, topology)
-        return replace(example, targets=(_service(_program(rows), topology),), machine=machine)
+    chains = {workload.name: workload for workload in topology.workloads if workload.is_blockchain}
+    if fault_id in ANY_PROGRAM_FAULTS and component not in chains:
+        machine = _resolve_machine(component, topology)
+        return replace(
+            example, targets=(_resolve_service(_identify_program(rows), topology),), machine=machine
+        )
     kind = "" if target == KUBELET else reference()[target].kind
-    if word in OF_ANY_PROGRAM or kind == "workload":
+    if fault_id in ANY_PROGRAM_FAULTS or kind == "workload":
         if component not in chains:
-            raise NotPlayedError(f"the cluster has no chain node {component}")
+            raise NoScenarioError(f"the cluster has no chain node {component}")
         if example.machine and chains[component].replicas > 1:
-            raise NotPlayedError(f"the logs do not show which replica of {component} failed")
+            raise NoScenarioError(f"the logs do not show which replica of {component} failed")
         return replace(
             example, targets=(component,), machine=example.machine and chains[component].machines[0]
         )
     if kind in ("machine", "zone"):
-        return replace(example, targets=(_machine(component, topology) if kind == "machine" else component,))
-    machine = example.machine and _machine(component, topology)
-    return replace(example, targets=(_service(target, topology),), machine=machine)
+        return replace(
+            example, targets=(_resolve_machine(component, topology) if kind == "machine" else component,)
+        )
+    machine = example.machine and _resolve_machine(component, topology)
+    return replace(example, targets=(_resolve_service(target, topology),), machine=machine)
 
 
-def _sides(example: Fault, component: str, topology: Topology) -> tuple[tuple[str, ...], ...]:
+def _get_partition_sides(example: Fault, component: str, topology: Topology) -> tuple[tuple[str, ...], ...]:
     if len(example.groups[1]) > 1:  # one machine against all others
-        alone = _machine(component, topology)
-        return (alone,), tuple(one.name for one in topology.machines if one.name != alone)
+        alone = _resolve_machine(component, topology)
+        return (alone,), tuple(machine.name for machine in topology.machines if machine.name != alone)
     if len(ends := component.split("--")) != 2:
-        raise NotPlayedError(
+        raise NoScenarioError(
             f"the scenario needs both ends of a network path, but the logs name only {component}"
         )
     return tuple((end,) for end in ends)
 
 
-def _machine(component: str, topology: Topology) -> str:
+def _resolve_machine(component: str, topology: Topology) -> str:
     for machine in topology.machines:
         if component and component in (machine.name, machine.address, *machine.other_addresses):
             return machine.name
     hint = "" if component in topology else f" (if it is one, add --map {component}=MACHINE)"
-    raise NotPlayedError(
+    raise NoScenarioError(
         f"the scenario needs a machine, and {component} is not a machine of the cluster{hint}"
     )
 
 
-def _program(rows: list[EvidenceRow]) -> str:
-    """Gives the one program that lines are about, or else are by."""
-    about = [str(row.keys[key]) for row in rows for key in _NAMING if row.keys.get(key)]
+def _identify_program(rows: list[EvidenceRow]) -> str:
+    """Return the only program that the rows are about, or else the one that logged them."""
+    about = [str(row.keys[key]) for row in rows for key in _PROGRAM_KEYS if row.keys.get(key)]
     words = {
         word.rpartition("/")[2].removesuffix(".service")
         for text in about or [row.actor for row in rows]
         for word in re.findall(r"[\w./-]+", text)
     }
-    if len(named := {PROGRAMS[word] for word in words if word in PROGRAMS}) != 1:
-        raise NotPlayedError(
+    if len(programs := {PROGRAMS[word] for word in words if word in PROGRAMS}) != 1:
+        raise NoScenarioError(
             "only failures of etcd, the API server, Vault, the kubelet and chain nodes are modelled"
         )
-    return named.pop()
+    return programs.pop()
 
 
-def services(topology: Topology) -> dict[str, str]:
-    """Gives what a design calls etcd, the API, Vault and Omni, by the names that facts and examples have for them."""
-    found = [("etcd" if one.engine == "etcd" else "vault", one.name) for one in topology.raft_groups]
-    found += [("kubernetes-api", one.name) for one in topology.services if one.role == "api"]
-    found += [("omni", one.name) for one in topology if one.kind == "orchestrator"]
-    return dict(reversed(found))
+def get_service_names(topology: Topology) -> dict[str, str]:
+    """Return the topology's names for etcd, the API, Vault and Omni, by their names in findings and examples."""
+    names = [
+        ("etcd" if component.engine == "etcd" else "vault", component.name)
+        for component in topology.raft_groups
+    ]
+    names += [
+        ("kubernetes-api", component.name) for component in topology.services if component.role == "api"
+    ]
+    names += [("omni", component.name) for component in topology if component.kind == "orchestrator"]
+    return dict(reversed(names))
 
 
-def _service(name: str, topology: Topology) -> str:
-    return services(topology).get(name, name)
+def _resolve_service(name: str, topology: Topology) -> str:
+    return get_service_names(topology).get(name, name)

@@ -1,1 +1,5 @@
-"""The post-mortem as a document: in words, as HTML and as Markdown, with what to do next."""
+"""The post-mortem report. Start with `document.build_report`, the only builder.
+
+`from_logs` and `from_recording` each reduce their evidence to `facts.ReportFacts`. `html` and `markdown` write the
+result.
+"""

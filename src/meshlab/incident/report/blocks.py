@@ -5,24 +5,33 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from meshlab.incident.store.rows import EvidenceRow
-from meshlab.reporting.blocks import Block, Code, Fact, Section, Sentence, Statement, Table, to_plain_text
+from meshlab.reporting.blocks import (
+    Block,
+    Code,
+    Fact,
+    Section,
+    Sentence,
+    Statement,
+    Table,
+    Text,
+    to_plain_text,
+)
 
-RANKING, REPLAY, OTHERWISE = SIMULATIONS = ("sim-ranking", "sim-replay", "sim-otherwise")
-"""What is cited in the place of a line by that which was simulated."""
+RANKING, REPLAY, COUNTERFACTUALS = SIMULATIONS = ("sim-ranking", "sim-replay", "sim-otherwise")
+"""The citations that refer to a simulation instead of a log line."""
 MAX_ROWS = 200
-_AUDITS = ("cloudtrail", "kube-apiserver", "omni", "vault", "shell")
-_NOBODY = ("", "somebody", "root", "admin", "token", "Omni itself")
-"""Who writes down who acted; and what they write where that names no one person."""
+_AUDITING_PROGRAMS = ("cloudtrail", "kube-apiserver", "omni", "vault", "shell")
+_SHARED_ACCOUNTS = ("", "somebody", "root", "admin", "token", "Omni itself")
+"""Account names that do not identify a person."""
 
 
 @dataclass(frozen=True)
 class Page:
-    """A report as data; `quotes` has the text of the lines that it cites, `evidence` is the folder that they lie in."""
+    """A page as data. `quotes` has the text of each cited line, and `evidence` is the folder of the cited files."""
 
     title: str
     subtitle: str
@@ -30,8 +39,8 @@ class Page:
     quotes: dict[str, str] = field(default_factory=dict, kw_only=True)
     evidence: Path | None = field(default=None, kw_only=True)
 
-    def places(self) -> Iterator[str]:
-        """Gives the places (``file:line``) that the report cites."""
+    def list_citations(self) -> Iterator[str]:
+        """Yield each ``file:line`` and simulation that the page cites."""
         for section in self.sections:
             for block in section.blocks:
                 if isinstance(block, Statement | Fact | Code):
@@ -41,7 +50,7 @@ class Page:
                         yield from row
 
 
-def listing(
+def build_table(
     caption: str, headings: tuple[str, ...], rows: Iterable[Sequence[Any]], rest: str = ""
 ) -> tuple[Table, ...]:
     """Return a table of the first `MAX_ROWS` rows, or no table without rows. `rest` is the file that has them all.
@@ -57,29 +66,34 @@ def listing(
     return (Table(caption, headings, cells, evidence),) if rows else ()
 
 
-def blameless(sections: Iterable[Section], rows: Sequence[EvidenceRow]) -> tuple[Section, ...]:
-    """Gives sections that call who acted ``account 1``, ``account 2``; the lines that they cite say who it is."""
-    parts = {*_NOBODY, *(name for row in rows for name in (row.component, row.actor))}
-    acted = (
+PageT = TypeVar("PageT", bound=Page)
+
+
+def anonymize_accounts(page: PageT, rows: Sequence[EvidenceRow]) -> PageT:
+    """Return the page with user names replaced by ``account 1``, ``account 2``. Quoted lines are unchanged."""
+    ignored = {*_SHARED_ACCOUNTS, *(name for row in rows for name in (row.component, row.actor))}
+    actors = (
         str(row.keys.get("actor") or row.keys.get("who") or "")
         for row in rows
-        if row.actor in _AUDITS and not row.keys.get("service")
+        if row.actor in _AUDITING_PROGRAMS and not row.keys.get("service")
     )
-    names = [name for name in dict.fromkeys(acted) if name not in parts and not name.startswith("system:")]
+    names = [name for name in dict.fromkeys(actors) if name not in ignored and not name.startswith("system:")]
     if not names:
-        return tuple(sections)
-    either = "|".join(map(re.escape, sorted(names, key=len, reverse=True)))
-    without = partial(
-        re.compile(rf"(?<![\w./-])({either})(?![\w/-])").sub, lambda one: f"account {names.index(one[1]) + 1}"
-    )
+        return page
+    alternatives = "|".join(map(re.escape, sorted(names, key=len, reverse=True)))
+    pattern = re.compile(rf"(?<![\w./-])({alternatives})(?![\w/-])")
 
-    def told(block: Block) -> Block:
+    def anonymize(text: Text) -> str:
+        return pattern.sub(lambda match: f"account {names.index(match[1]) + 1}", to_plain_text(text))
+
+    def rewrite(block: Block) -> Block:
         if isinstance(block, Sentence):
-            return replace(block, line=without(to_plain_text(block.line)))
+            return replace(block, line=anonymize(block.line))
         if isinstance(block, Table):
-            return replace(
-                block, rows=tuple(tuple(without(to_plain_text(c)) for c in row) for row in block.rows)
-            )
-        return replace(block, text=without(block.text)) if isinstance(block, Statement | Fact) else block
+            return replace(block, rows=tuple(tuple(map(anonymize, row)) for row in block.rows))
+        return replace(block, text=anonymize(block.text)) if isinstance(block, Statement | Fact) else block
 
-    return tuple(replace(one, blocks=tuple(map(told, one.blocks))) for one in sections)
+    sections = tuple(
+        replace(section, blocks=tuple(map(rewrite, section.blocks))) for section in page.sections
+    )
+    return replace(page, title=anonymize(page.title), sections=sections)

@@ -1,4 +1,4 @@
-"""What the same incident would have done to another design, or with other conduct: simulated draw by draw."""
+"""Simulate an incident again with another design or an earlier response, using the same random numbers."""
 
 from __future__ import annotations
 
@@ -9,8 +9,9 @@ from functools import partial, reduce
 from typing import TYPE_CHECKING
 
 from meshlab.incident.detect.bursts import group_by
-from meshlab.incident.rank.scenario import voters_hit
-from meshlab.incident.report.blocks import OTHERWISE
+from meshlab.incident.rank.scenario import find_affected_voters
+from meshlab.incident.report.actions import Action
+from meshlab.incident.report.blocks import COUNTERFACTUALS
 from meshlab.model import InputError, State, Topology
 from meshlab.model.units import humanize_duration
 from meshlab.planning.explore.dimensions import DIMENSIONS
@@ -24,20 +25,21 @@ if TYPE_CHECKING:
 
 TITLE = "Counterfactuals"
 REPLICATES = 40
-WORTH_S = 1.0
-"""What changes an outage by less is not worth a row."""
-CALLED_S = 300.0
-"""From the first sign until people are at work whom an alarm calls at once. [E]"""
+MIN_EFFECT_S = 1.0
+"""Smaller changes in downtime are not reported."""
+ALERT_RESPONSE_S = 300.0
+"""Seconds from the first symptom until an operator who was paged at once responds. [E]"""
 DAY_S = 86400.0
-FILLING = ("fill", "block-audit")
-"""Faults that come of something that fills up, which can be seen before."""
+CAPACITY_FAULTS = ("fill", "block-audit")
+"""Faults caused by exhausted space, which a usage alert can prevent."""
 
 
 @dataclass(frozen=True)
 class Counterfactual:
-    """One service's outage with another design, in seconds: as it is and as it would be, and what that saves.
+    """The effect of one change on one service's downtime, in seconds.
 
-    `was` and `would` are medians; `saved` has the median of the differences between the bounds of nine of ten.
+    `was` and `would` are the medians without and with the change. `saved` has the 5 %, 50 % and 95 % quantiles of
+    their difference.
     """
 
     change: str
@@ -49,210 +51,242 @@ class Counterfactual:
     """Whether it is luck, such as which member led, rather than a change that can be made."""
 
 
-def by_kms(topology: Topology) -> Topology:
-    """Gives the topology with Vault unsealed by a key of AWS KMS."""
-    vaults = (replace(one, seal="awskms") for one in topology.workloads if one.role == "vault")
+def with_kms_unseal(topology: Topology) -> Topology:
+    """Return the topology with Vault unsealed by an AWS KMS key."""
+    vaults = (replace(workload, seal="awskms") for workload in topology.workloads if workload.role == "vault")
     return reduce(Topology.with_component, vaults, topology)
 
 
 def with_pre_vote(topology: Topology) -> Topology:
-    """Gives the topology with members that ask whether they could win before they call an election."""
+    """Return the topology with PreVote enabled in every Raft group."""
     groups = (replace(group, prevote=True) for group in topology.raft_groups)
     return reduce(Topology.with_component, groups, topology)
 
 
-def _more(dimension: str, value: str) -> Callable[[Topology], Topology]:
-    """Gives the change to this many of something; a design that has them already stays as it is."""
+def _make_scale_up(dimension: str, value: str) -> Callable[[Topology], Topology]:
+    """Return a change that raises a dimension to `value`, and leaves a larger design as it is."""
 
     def change(topology: Topology) -> Topology:
         today = DIMENSIONS[dimension].today(topology)
-        has = today is None or not today.isdecimal() or int(today) >= int(value)
-        return topology if has else DIMENSIONS[dimension].change(topology, value)
+        is_enough = today is None or not today.isdecimal() or int(today) >= int(value)
+        return topology if is_enough else DIMENSIONS[dimension].change(topology, value)
 
     return change
 
 
-BY_KMS = "Vault unsealed by a KMS key"
+KMS_UNSEAL = "Vault unsealed by a KMS key"
 CHANGES: tuple[tuple[str, Callable[[Topology], Topology]], ...] = (
-    ("five control-plane nodes", _more("masters", "5")),
-    ("a control plane in three zones", _more("zones", "3")),
-    (BY_KMS, by_kms),
+    ("five control-plane nodes", _make_scale_up("masters", "5")),
+    ("a control plane in three zones", _make_scale_up("zones", "3")),
+    (KMS_UNSEAL, with_kms_unseal),
     ("PreVote in every Raft group", with_pre_vote),
     ("Vault on the workers", lambda topology: DIMENSIONS["vault"].change(topology, "workers")),
-    ("two nodes of each chain", _more("chain-replicas", "2")),
+    ("two nodes of each chain", _make_scale_up("chain-replicas", "2")),
 )
-IN_THE_SPEC = {
+SPEC_CHANGES = {
     "five control-plane nodes": "five 'machines' with 'role: control-plane', all listed as 'voters' in 'raft-groups'",
     "a control plane in three zones": "a different 'zone' for each of the control plane's 'machines'",
-    BY_KMS: "'seal: awskms' in Vault's entry of 'workloads'",
+    KMS_UNSEAL: "'seal: awskms' in Vault's entry of 'workloads'",
     "PreVote in every Raft group": "'prevote: true' in 'raft-groups'",
     "Vault on the workers": "workers as Vault's 'machines' in 'workloads' and as its 'voters' in 'raft-groups'",
     "two nodes of each chain": "'replicas: 2' and a second entry in 'machines' for each chain in 'workloads'",
 }
-"""What each of the `CHANGES` is in a spec."""
+"""How to make each of the `CHANGES` in a spec."""
 
 
 def evaluate(
     topology: Topology,
-    was: Scenario,
+    actual: Scenario,
     parameters: Parameters | None = None,
     replicates: int = REPLICATES,
     seed: int = 0,
     responded: float | None = None,
 ) -> tuple[Counterfactual, ...]:
-    """Gives what each change would have saved each service, or cost it, within the time of a scenario.
+    """Return the downtime that each change would have saved or added for each service, within the scenario.
 
-    The same faults come at the same times, with the same random draws where both designs have the same part.
-    Where the second of two faults waits for the first, both are followed until they are over.
+    The same faults occur at the same times, with the same random numbers for the components that both designs
+    have. If the second of two faults is postponed, both are simulated until recovery.
 
     Parameters
     ----------
     responded
-        When something was first changed after the first sign, in the seconds of the scenario.
+        The time of the first change after the first symptom, in seconds of the scenario.
     """
     from meshlab.simulate import simulate
 
-    def play(design: Topology, scenario: Scenario) -> Prediction:
+    def predict(design: Topology, scenario: Scenario) -> Prediction:
         voters = {group.name: group.voters for group in design.raft_groups}
-        leaders = {g: name for g, name in scenario.initial.items() if name in voters.get(g, ())}
+        leaders = {
+            group_name: name
+            for group_name, name in scenario.initial.items()
+            if name in voters.get(group_name, ())
+        }
         scenario = replace(scenario, initial=leaders)
         return simulate(
             design, scenario, replicates=replicates, seed=seed, parameters=parameters, fail_not_ready=False
         )
 
-    if not was.faults:
+    if not actual.faults:
         return ()
-    today = play(topology, was)
-    hit = [name for name, outlook in today.services.items() if outlook.p95 >= WORTH_S]
-    found = [
-        replace(one, chance=True)
-        for words, scenario in _other_leaders(topology, was)
-        for one in _compared(words, list(today.services), today, play(topology, scenario))
+    today = predict(topology, actual)
+    affected = [name for name, outlook in today.services.items() if outlook.p95 >= MIN_EFFECT_S]
+    results = [
+        replace(result, chance=True)
+        for change, scenario in _vary_leaders(topology, actual)
+        for result in _compare_downtime(change, list(today.services), today, predict(topology, scenario))
     ]
-    if not hit:
-        return tuple(found)
+    if not affected:
+        return tuple(results)
     machines = {machine.name for machine in topology.machines}
-    split = any(machines <= {name for side in fault.groups for name in side} for fault in was.faults)
-    for words, design in _designs(topology):
+    split = any(machines <= {name for side in fault.groups for name in side} for fault in actual.faults)
+    for change, design in _vary_design(topology):
         if split and len(design.machines) > len(machines):
             continue  # Added machines would be on neither side of the partition, and so bridge it.
-        if not any(check_faults(was, design)):  # a process may run elsewhere there
-            found += _compared(words, hit, today, play(design, was))
-    for words, scenario in _alarms(was, responded):
-        found += _compared(words, hit, today, play(topology, scenario))
-    if waited := _waited(was, partial(play, topology)):
-        words, scenario = waited
-        longer = play(topology, replace(was, horizon=scenario.horizon))
-        found += _compared(words, hit, longer, play(topology, scenario))
-    return tuple(found)
+        if not any(check_faults(actual, design)):  # The faulty process may not exist in that design.
+            results += _compare_downtime(change, affected, today, predict(design, actual))
+    for change, scenario in _vary_alerts(actual, responded):
+        results += _compare_downtime(change, affected, today, predict(topology, scenario))
+    if postponed := _postpone_second_fault(actual, partial(predict, topology)):
+        change, scenario = postponed
+        longer = predict(topology, replace(actual, horizon=scenario.horizon))
+        results += _compare_downtime(change, affected, longer, predict(topology, scenario))
+    return tuple(results)
 
 
-def _other_leaders(topology: Topology, was: Scenario) -> Iterator[tuple[str, Scenario]]:
+def _vary_leaders(topology: Topology, actual: Scenario) -> Iterator[tuple[str, Scenario]]:
     """Yield the scenario with a fault that hit a leader hitting a follower instead, or the reverse."""
     for group in topology.raft_groups:
-        leader = was.initial.get(group.name)
-        hit = voters_hit(was, group, topology)
-        others = [voter for voter in group.voters if (voter in hit) != (leader in hit)]
+        leader = actual.initial.get(group.name)
+        affected = find_affected_voters(actual, group, topology)
+        others = [voter for voter in group.voters if (voter in affected) != (leader in affected)]
         if leader and others:
-            swapped = replace(was, initial={**was.initial, group.name: others[0]})
+            swapped = replace(actual, initial={**actual.initial, group.name: others[0]})
             yield f"{others[0]} as {group.name} leader instead of {leader}", swapped
 
 
-def _alarms(was: Scenario, responded: float | None) -> Iterator[tuple[str, Scenario]]:
-    """Gives the faults as they would have been with an alarm; people then need as long as they did."""
-    if len(others := tuple(one for one in was.faults if one.kind not in FILLING)) < len(was.faults):
-        yield "an alert at 80 % usage, acted on before space ran out", replace(was, faults=others)
-    first, *later = was.faults
-    if responded is not None and first.at + CALLED_S < responded < first.until < math.inf:
-        took = responded - first.at
-        shorter = replace(first, lasts=first.lasts - took + CALLED_S)
-        words = f"an alert with a response in {humanize_duration(CALLED_S)} instead of {humanize_duration(round(took))}"
-        yield words, replace(was, faults=(shorter, *later))
+def _vary_alerts(actual: Scenario, responded: float | None) -> Iterator[tuple[str, Scenario]]:
+    """Yield the scenario as it would have been with an alert. The repair itself takes as long as it did."""
+    if len(others := tuple(fault for fault in actual.faults if fault.kind not in CAPACITY_FAULTS)) < len(
+        actual.faults
+    ):
+        yield "an alert at 80 % usage, acted on before space ran out", replace(actual, faults=others)
+    first, *later = actual.faults
+    if responded is not None and first.at + ALERT_RESPONSE_S < responded < first.until < math.inf:
+        response_s = responded - first.at
+        shorter = replace(first, lasts=first.lasts - response_s + ALERT_RESPONSE_S)
+        assumed, logged = humanize_duration(ALERT_RESPONSE_S), humanize_duration(round(response_s))
+        change = f"an alert with a response in {assumed} instead of {logged}"
+        yield change, replace(actual, faults=(shorter, *later))
 
 
-def _waited(was: Scenario, play: Callable[[Scenario], Prediction]) -> tuple[str, Scenario] | None:
-    """Gives two faults that end, the second of them when every service is well again after the first."""
-    if len(was.faults) != 2 or any(math.isinf(one.lasts) for one in was.faults):
+def _postpone_second_fault(
+    actual: Scenario, predict: Callable[[Scenario], Prediction]
+) -> tuple[str, Scenario] | None:
+    """Return two finite faults, with the second postponed until every service has recovered from the first."""
+    if len(actual.faults) != 2 or any(math.isinf(item.lasts) for item in actual.faults):
         return None
-    first, second = was.faults
-    alone = play(replace(was, faults=(first,), horizon=DAY_S))
-    lanes = (run.get_intervals(name) for run in alone.timelines for name in alone.services)
-    over = max((one.end for lane in lanes for one in lane if one.state is not State.UP), default=0.0)
-    if not second.at < over < DAY_S:
+    first, second = actual.faults
+    alone = predict(replace(actual, faults=(first,), horizon=DAY_S))
+    histories = (run.get_intervals(name) for run in alone.timelines for name in alone.services)
+    recovered_at = max(
+        (item.end for intervals in histories for item in intervals if item.state is not State.UP), default=0.0
+    )
+    if not second.at < recovered_at < DAY_S:
         return None
-    what = KINDS[second.kind].describe(second)
-    later = humanize_duration(round(over - second.at))
-    words = f"'{what}' postponed until full recovery, by up to {later}"
-    return words, replace(was, faults=(first, replace(second, at=over + 1.0)), horizon=over + DAY_S)
+    description = KINDS[second.kind].describe(second)
+    later = humanize_duration(round(recovered_at - second.at))
+    change = f"'{description}' postponed until full recovery, by up to {later}"
+    return change, replace(
+        actual, faults=(first, replace(second, at=recovered_at + 1.0)), horizon=recovered_at + DAY_S
+    )
 
 
-def _designs(topology: Topology) -> Iterator[tuple[str, Topology]]:
-    """Gives the changed designs; a change that this one cannot have, or has, is left out."""
-    for words, change in CHANGES:
+def _vary_design(topology: Topology) -> Iterator[tuple[str, Topology]]:
+    """Yield the changed designs, except for changes that are impossible or already made."""
+    for name, change in CHANGES:
         try:
             changed = change(topology)
         except InputError:
             continue
         if changed != topology:
-            yield words, changed
+            yield name, changed
 
 
-def _compared(
-    words: str, services: list[str], today: Prediction, changed: Prediction
+def _compare_downtime(
+    change: str, services: list[str], today: Prediction, changed: Prediction
 ) -> Iterator[Counterfactual]:
     import numpy
 
     for service in services:
         was, would = (
-            numpy.array([timeline.downtime(service) for timeline in one.timelines])
-            for one in (today, changed)
+            numpy.array([timeline.downtime(service) for timeline in prediction.timelines])
+            for prediction in (today, changed)
         )
         low, mid, high = (float(q) for q in numpy.quantile(was - would, [0.05, 0.5, 0.95]))
-        if abs(mid) >= WORTH_S:
+        if abs(mid) >= MIN_EFFECT_S:
             yield Counterfactual(
-                words, service, float(numpy.median(was)), float(numpy.median(would)), (low, mid, high)
+                change, service, float(numpy.median(was)), float(numpy.median(would)), (low, mid, high)
             )
 
 
-def section(
-    found: tuple[Counterfactual, ...], within: str = "for the length of the recording", seed: int = 0
-) -> Section:
-    """Gives the section of a report; the greatest saving first."""
-    if not found:
-        return Section(
-            TITLE,
-            (Statement("None of the simulated changes would have shortened an outage.", (OTHERWISE,)),),
+def build_section(results: Sequence[Counterfactual], notes: str = "") -> Section:
+    """Return the counterfactuals as a section of the report, the largest saving first."""
+    if not results:
+        nothing = Statement(
+            "None of the simulated changes would have shortened an outage.", (COUNTERFACTUALS,)
         )
+        return Section(TITLE, (nothing,), anchor="counterfactuals")
     rows = tuple(
-        (one.change, one.service, humanize_duration(one.was), humanize_duration(one.would), _saves(one.saved))
-        for one in sorted(found, key=lambda one: -one.saved[1])
+        (
+            result.change,
+            result.service,
+            humanize_duration(result.was),
+            humanize_duration(result.would),
+            _format_saving(result.saved),
+        )
+        for result in sorted(results, key=lambda result: -result.saved[1])
     )
     headings = ("change", "service", "downtime without it", "downtime with it", "saving (90 % interval)")
-    caption = f"The same faults, {within}; a postponed fault is simulated until recovery."
-    caption += f" {REPLICATES} simulations of each, seed {seed}."
-    return Section(TITLE, (Table(caption, headings, rows, source=(OTHERWISE,)),))
+    caption = f"{REPLICATES} simulations of the same faults with each change. {notes}".strip()
+    return Section(
+        TITLE, (Table(caption, headings, rows, source=(COUNTERFACTUALS,)),), anchor="counterfactuals"
+    )
 
 
-def worthwhile(found: Sequence[Counterfactual]) -> dict[str, str]:
-    """Gives the changes that save more than they cost, the greatest saving first, with what they do to each service.
+def select_worthwhile(results: Sequence[Counterfactual]) -> dict[str, str]:
+    """Return the changes that save more than they cost, best first, each with its effect on every service.
 
-    One whose every interval reaches down to nothing may be chance, and is left out.
+    A change whose intervals all include zero is left out.
     """
-    ordered = sorted((one for one in found if not one.chance), key=lambda one: -one.saved[1])
+    ordered = sorted((result for result in results if not result.chance), key=lambda result: -result.saved[1])
     return {
         change: "; ".join(
-            f"{'saves ' * (one.saved[1] > 0)}{_saves(one.saved)} of {one.service} downtime" for one in own
+            f"{'saves ' * (result.saved[1] > 0)}{_format_saving(result.saved)} of {result.service} downtime"
+            for result in effects
         )
-        for change, own in group_by(ordered, lambda one: one.change).items()
-        if sum(one.saved[1] for one in own) > 0 and any(one.saved[0] > 0 for one in own)
+        for change, effects in group_by(ordered, lambda result: result.change).items()
+        if sum(result.saved[1] for result in effects) > 0 and any(result.saved[0] > 0 for result in effects)
     }
 
 
-def _saves(saved: tuple[float, float, float]) -> str:
+def list_preventive_actions(counterfactuals: Sequence[Counterfactual]) -> list[Action]:
+    """Return the changes to the spec or to operations that saved downtime in the simulation."""
+    return [
+        Action(
+            "prevent",
+            f"{change}: in the spec, {SPEC_CHANGES[change]}" if change in SPEC_CHANGES else change,
+            f"in this incident it {saving}",
+            (COUNTERFACTUALS,),
+        )
+        for change, saving in select_worthwhile(counterfactuals).items()
+    ]
+
+
+def _format_saving(saved: tuple[float, float, float]) -> str:
     low, mid, high = saved
-    word = "" if mid > 0 else "costs "
-    return f"{word}{humanize_duration(abs(mid))} ({_signed(low)} to {_signed(high)})"
+    prefix = "" if mid > 0 else "costs "
+    return f"{prefix}{humanize_duration(abs(mid))} ({_format_signed(low)} to {_format_signed(high)})"
 
 
-def _signed(seconds: float) -> str:
+def _format_signed(seconds: float) -> str:
     return humanize_duration(seconds) if seconds >= 0 else f"-{humanize_duration(-seconds)}"

@@ -15,20 +15,22 @@ def html(report: Page, figures: Mapping[str, bytes | str], script: str = "") -> 
     sections = sorted(report.sections, key=lambda section: section.folded)
     quotes = report.quotes
     if quotes:
-        entries = tuple((_anchor(place), place, quotes[place]) for place in sorted(quotes, key=_order))
+        entries = tuple(
+            (_anchor(location), location, quotes[location]) for location in sorted(quotes, key=_order)
+        )
         sections.append(Section("Cited evidence", (Definitions(entries),), anchor="evidence"))
 
-    def cite(place: str) -> Link:
-        return Link(place, f"#{_anchor(place)}" if place in quotes else "")
+    def cite(location: str) -> Link:
+        return Link(location, f"#{_anchor(location)}" if location in quotes else "")
 
     document = Document(report.title, (report.subtitle,), tuple(sections), cite, quotes=quotes)
     return html_report(document, figures, "post-mortem", script)
 
 
-def _order(place: str) -> tuple[str, int]:
-    name, _, line = place.rpartition(":")
+def _order(location: str) -> tuple[str, int]:
+    name, _, line = location.rpartition(":")
     return name, int(line) if line.isdigit() else 0
 
 
-def _anchor(place: str) -> str:
-    return "e-" + "".join(c if c.isascii() and c.isalnum() else f"-{ord(c):x}-" for c in place)
+def _anchor(location: str) -> str:
+    return "e-" + "".join(c if c.isascii() and c.isalnum() else f"-{ord(c):x}-" for c in location)

@@ -1,4 +1,4 @@
-"""All that was said, small enough for a page: how much of it when and by whom, and the lines that matter most."""
+"""The data of the log explorer: a histogram of all records, and a sample of the most important ones."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ if TYPE_CHECKING:
     import numpy as np
     import pyarrow as pa
 
-MOST_LINES = 4000
-MOMENTS = 200
-"""Stretches of time that all get their share of the lines."""
-MOST_GRAINS = 20_000
-LONGEST = 300
-"""Characters of a line that are shown."""
-RANKS = {"fatal": 2, "critical": 2, "error": 2, "warning": 1}
-"""How grave a level is; all others are 0."""
+MAX_LINES = 4000
+TIME_SLOTS = 200
+"""The sample is spread over this many periods of equal length."""
+MAX_BINS = 20_000
+MAX_LINE_LENGTH = 300
+"""The characters shown of each line."""
+SEVERITY_RANKS = {"fatal": 2, "critical": 2, "error": 2, "warning": 1}
+"""The rank of each severity; all others have 0."""
 EVERY_LINE = Figure(
     "lines",
     "Log records on one timeline",
@@ -31,21 +31,21 @@ EVERY_LINE = Figure(
 
 
 def lines(folder: Path) -> dict[str, Any]:
-    """Gives what a page shows of every line that has a time, for JSON; nothing where none has.
+    """Return the log explorer's data as JSON; empty if no record has a time.
 
     Returns
     -------
     dict
-        ``from`` and ``to`` (Unix seconds); ``parts``, who speaks, who says most of note first; ``grains``, how much
-        was said, as columns: ``at`` (in ``width`` seconds after ``from``), ``part``, ``rank`` and ``count``; ``lines``,
-        the `MOST_LINES` that matter most in the order of time, each ``[at, part, rank, text, place]`` with `at` in
-        seconds after ``from``; ``total``, how many there are.
+        ``from`` and ``to`` (Unix seconds); ``parts``, the components, by their number of classified records;
+        ``grains``, the histogram, as the columns ``at`` (in bins of ``width`` seconds after ``from``), ``part``,
+        ``rank`` and ``count``; ``lines``, up to `MAX_LINES` records in time order, each ``[at, part, rank, text,
+        location]`` with `at` in seconds after ``from``; and ``total``, the number of records.
     """
     import numpy as np
 
-    kept = read_columns(folder / ENTRIES_FILE, ("kind", "level"))
-    when = read_columns(folder / RESOLUTIONS_FILE, EntryResolution._fields)
-    earliest, latest = (when[end].to_numpy() for end in ("earliest", "latest"))
+    entries = read_columns(folder / ENTRIES_FILE, ("kind", "level"))
+    resolutions = read_columns(folder / RESOLUTIONS_FILE, EntryResolution._fields)
+    earliest, latest = (resolutions[end].to_numpy() for end in ("earliest", "latest"))
     dated = np.flatnonzero(np.isfinite(earliest) & np.isfinite(latest))
     if not len(dated):
         return {}
@@ -53,59 +53,65 @@ def lines(folder: Path) -> dict[str, Any]:
     begin = float(time.min())
     end = float(time.max())
     time -= begin
-    levels, level = _numbered(kept["level"].take(dated))
-    kinds, kind = _numbered(kept["kind"].take(dated))
-    rank = np.array([RANKS.get(name, 0) for name in levels])[level]
-    noted = np.array([name != "" for name in kinds])[kind]
-    names, part = _numbered(when["component"].take(dated))
-    most = np.argsort(-np.bincount(part, weights=noted), kind="stable")
-    part = np.argsort(most)[part]
-    # Of note first, then the gravest; among equals some of everybody at every time.
-    moment = (time * (MOMENTS / max(end - begin, 1e-3))).astype(np.int64) * len(names) + part
-    chosen = np.lexsort((_turn(moment), -rank, ~noted))[:MOST_LINES]
+    levels, level = _encode_column(entries["level"].take(dated))
+    kinds, kind = _encode_column(entries["kind"].take(dated))
+    rank = np.array([SEVERITY_RANKS.get(name, 0) for name in levels])[level]
+    is_classified = np.array([name != "" for name in kinds])[kind]
+    names, part = _encode_column(resolutions["component"].take(dated))
+    order = np.argsort(-np.bincount(part, weights=is_classified), kind="stable")
+    part = np.argsort(order)[part]
+    # Classified records first, then by severity. Ties are spread over components and time slots.
+    slot = (time * (TIME_SLOTS / max(end - begin, 1e-3))).astype(np.int64) * len(names) + part
+    chosen = np.lexsort((_count_predecessors(slot), -rank, ~is_classified))[:MAX_LINES]
     chosen = chosen[np.lexsort((chosen, time[chosen]))]
-    said = iter_events_at(folder, dated[chosen])
+    events = iter_events_at(folder, dated[chosen])
     return {
         "from": begin,
         "to": end,
-        "parts": [names[n] or "unattributed" for n in most],
-        "grains": _grains(time, part, rank),
+        "parts": [names[n] or "unattributed" for n in order],
+        "grains": _build_histogram(time, part, rank),
         "lines": [
-            [round(at, 3), of, grave, shorten_text(one["raw"], LONGEST), f"{one['file']}:{one['line']}"]
-            for at, of, grave, one in zip(
-                *(column[chosen].tolist() for column in (time, part, rank)), said, strict=True
+            [
+                round(at, 3),
+                component,
+                severity,
+                shorten_text(event["raw"], MAX_LINE_LENGTH),
+                f"{event['file']}:{event['line']}",
+            ]
+            for at, component, severity, event in zip(
+                *(column[chosen].tolist() for column in (time, part, rank)), events, strict=True
             )
         ],
         "total": len(dated),
     }
 
 
-def _numbered(column: pa.ChunkedArray) -> tuple[list[str], np.ndarray]:
-    """Gives the different values of a column, and for each row the number of its value."""
+def _encode_column(column: pa.ChunkedArray) -> tuple[list[str], np.ndarray]:
+    """Return the distinct values of a column, and the index of each row's value."""
     coded = column.combine_chunks().dictionary_encode()
     return coded.dictionary.to_pylist(), coded.indices.to_numpy()
 
 
-def _turn(of: np.ndarray) -> np.ndarray:
-    """Gives for each row how many before it are of the same."""
+def _count_predecessors(keys: np.ndarray) -> np.ndarray:
+    """Return for each row how many earlier rows have the same key."""
     import numpy as np
 
-    order = np.argsort(of, kind="stable")
-    _, first, count = np.unique(of[order], return_index=True, return_counts=True)
-    turn = np.empty(len(of), np.int64)
-    turn[order] = np.arange(len(of)) - np.repeat(first, count)
-    return turn
+    order = np.argsort(keys, kind="stable")
+    _, first, count = np.unique(keys[order], return_index=True, return_counts=True)
+    predecessors = np.empty(len(keys), np.int64)
+    predecessors[order] = np.arange(len(keys)) - np.repeat(first, count)
+    return predecessors
 
 
-def _grains(after: np.ndarray, part: np.ndarray, rank: np.ndarray) -> dict[str, Any]:
-    """Counts what was said, as finely as `MOST_GRAINS` allow."""
+def _build_histogram(after: np.ndarray, part: np.ndarray, rank: np.ndarray) -> dict[str, Any]:
+    """Count the records in the narrowest bins that `MAX_BINS` allows."""
     import numpy as np
 
     width = 0.001
     while True:
         cells = np.stack([(after // width).astype(np.int64), part, rank])
-        found, count = np.unique(cells, axis=1, return_counts=True)
-        if found.shape[1] <= MOST_GRAINS:
-            at, of, grave = found.tolist()
-            return {"width": width, "at": at, "part": of, "rank": grave, "count": count.tolist()}
+        bins, count = np.unique(cells, axis=1, return_counts=True)
+        if bins.shape[1] <= MAX_BINS:
+            at, parts, ranks = bins.tolist()
+            return {"width": width, "at": at, "part": parts, "rank": ranks, "count": count.tolist()}
         width *= 4

@@ -1,4 +1,4 @@
-"""Log lines folded: a burst of lines that say the same, but for their numbers, is one row."""
+"""Fold log lines that differ only in their numbers into one table row."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from meshlab.incident.detect.bursts import group_bursts
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.units import humanize_duration
 
-GAP_S = 10.0
-"""Lines that say the same within so many seconds of each other are one burst."""
-_VARIES = re.compile(r"0x[0-9a-f]+|\b[0-9a-f]{8,}\b|\d+(?:[.:]\d+)*")
-_LONG = re.compile(r"(\d+\.\d{2})\d+")
-_MOST = 160
+GAP_S = 60.0
+"""Similar lines at most this many seconds apart form one burst."""
+_NUMBER_PATTERN = re.compile(r"0x[0-9a-f]+|\b[0-9a-f]{8,}\b|\d+(?:[.:]\d+)*")
+_LONG_DECIMAL_PATTERN = re.compile(r"(\d+\.\d{2})\d+")
+_MAX_TEXT_LENGTH = 160
 
 
 @dataclass(frozen=True)
 class Burst:
-    """Lines of one machine that say the same: the first of them, and how many and until when."""
+    """Similar lines of one component."""
 
     rows: tuple[EvidenceRow, ...]
 
@@ -29,9 +29,9 @@ class Burst:
 
     @property
     def text(self) -> str:
-        """What they say: the first line, its numbers cut to what a person reads."""
-        text = _LONG.sub(r"\1", " ".join(self.first.text.split()))
-        text = text if len(text) <= _MOST else text[: _MOST - 1] + "…"
+        """The first line with shortened numbers, and the count and duration of the burst."""
+        text = _LONG_DECIMAL_PATTERN.sub(r"\1", " ".join(self.first.text.split()))
+        text = text if len(text) <= _MAX_TEXT_LENGTH else text[: _MAX_TEXT_LENGTH - 1] + "…"
         if len(self.rows) == 1:
             return text
         length = self.rows[-1].time - self.first.time
@@ -41,11 +41,13 @@ class Burst:
 
     @property
     def evidence(self) -> tuple[str, ...]:
-        """The first line and the last."""
+        """The locations of the first and last line."""
         return tuple(dict.fromkeys((self.first.evidence, self.rows[-1].evidence)))
 
 
-def bursts(rows: Iterable[EvidenceRow]) -> list[Burst]:
-    """Gives rows, in order of time, folded into bursts, by the time at which each began."""
-    similar = group_bursts(rows, lambda row: (row.component, row.kind, _VARIES.sub("#", row.text)), GAP_S)
-    return sorted((Burst(tuple(own)) for _, own in similar), key=lambda one: one.first.time)
+def fold_bursts(rows: Iterable[EvidenceRow]) -> list[Burst]:
+    """Fold chronological rows into bursts, ordered by their start."""
+    similar = group_bursts(
+        rows, lambda row: (row.component, row.kind, _NUMBER_PATTERN.sub("#", row.text)), GAP_S
+    )
+    return sorted((Burst(tuple(members)) for _, members in similar), key=lambda burst: burst.first.time)

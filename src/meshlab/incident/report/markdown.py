@@ -1,4 +1,4 @@
-"""The report as Markdown."""
+"""A post-mortem as Markdown."""
 
 from __future__ import annotations
 
@@ -16,26 +16,26 @@ from meshlab.reporting.markdown import markdown_report
 def markdown(
     report: Page, figures: Mapping[str, str] | None = None, at: Path | None = None, *, links: bool = True
 ) -> str:
-    """Gives the report as Markdown; every text is escaped, evidence is linked to its line.
+    """Return the report as Markdown, with all text escaped and each citation linked to its line.
 
     Parameters
     ----------
     figures
-        The files of its pictures, by name.
+        The image files, by figure name.
     at
-        The folder that the report will stand in: links lead from there. None: beside the evidence.
+        The folder of the Markdown file, to which links are relative. By default, that of the evidence.
     links
         False cites ``file:line`` as plain text, for evidence in a temporary folder.
     """
     folder = Path(relpath(report.evidence, at)).as_posix() if report.evidence and at else "."
 
-    def cite(place: str) -> Link:
-        name, _, line = place.rpartition(":")
+    def cite(location: str) -> Link:
+        name, _, line = location.rpartition(":")
         if links and line.isdigit():
             # Percent-encoding keeps a file name from adding a URL scheme or closing the link.
             path = name if folder == "." else f"{folder}/{name}"
-            return Link(place, f"{quote(sanitize_text(path, single_line=True), safe='/._-')}#L{line}")
-        return Link(place, f"#{place}" if place in SIMULATIONS else "")
+            return Link(location, f"{quote(sanitize_text(path, single_line=True), safe='/._-')}#L{line}")
+        return Link(location, f"#{location}" if location in SIMULATIONS else "")
 
     sections = report.sections
     quotes = report.quotes

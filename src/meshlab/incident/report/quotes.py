@@ -1,4 +1,4 @@
-"""The lines that a page cites, as they stand in the copies of what people saved."""
+"""Read the lines that a page cites from the incident's masked copies."""
 
 from __future__ import annotations
 
@@ -11,71 +11,82 @@ from meshlab.incident.parse.blocks import read_blocks
 from meshlab.incident.store.store import ENTRIES_FILE
 
 CHANGED = "(this file was deleted or changed after it was imported)"
-LONGEST = 1_200
-"""Characters of a record that are quoted."""
+MAX_QUOTE_LENGTH = 1_200
+"""The characters quoted of each record."""
 
 
-def quoted(folder: Path, sources: Path, places: Iterable[str]) -> dict[str, str]:
-    """Gives the text at places (``etcd.log:3``): the whole record that begins there, else the line.
+def read_quotes(folder: Path, sources: Path, locations: Iterable[str]) -> dict[str, str]:
+    """Return the text at each ``file:line``: the whole record that starts there, or else the line.
 
     Parameters
     ----------
     folder, sources
-        That of the incident, and the one with the copies in it. Of a copy that was changed nothing is quoted.
+        The incident folder, and its folder of copies. A copy that was modified is not quoted.
     """
-    asked: dict[str, set[int]] = defaultdict(set)
-    for place in places:
-        name, _, line = place.rpartition(":")
+    numbers_by_file: dict[str, set[int]] = defaultdict(set)
+    for location in locations:
+        name, _, line = location.rpartition(":")
         if line.isdecimal():
-            asked[name].add(int(line))
-    records = _records(folder / ENTRIES_FILE, asked)
-    found: dict[str, str] = {}
-    other = find_changed_copies(folder) if (folder / INDEX_FILE).exists() else []
-    for name, numbers in sorted(asked.items()):
+            numbers_by_file[name].add(int(line))
+    records = _locate_records(folder / ENTRIES_FILE, numbers_by_file)
+    quotes: dict[str, str] = {}
+    changed_files = find_changed_copies(folder) if (folder / INDEX_FILE).exists() else []
+    for name, numbers in sorted(numbers_by_file.items()):
         path = sources / name
-        if name in other:
-            found |= {f"{name}:{number}": CHANGED for number in numbers}
+        if name in changed_files:
+            quotes |= {f"{name}:{number}": CHANGED for number in numbers}
             continue
-        if not _inside(path, sources):
+        if not _is_inside(path, sources):
             continue
         with path.open("rb") as file:
-            where = {number: at for (of, number), at in records.items() if of == name and number in numbers}
-            wanted = sorted(numbers - where.keys())
+            spans = {
+                number: at
+                for (file_name, number), at in records.items()
+                if file_name == name and number in numbers
+            }
+            wanted = sorted(numbers - spans.keys())
             for block in read_blocks(file) if wanted else ():
                 for row in (number - block.number for number in wanted):
                     if 0 <= row < block.count:
-                        where[block.number + row] = block.decode_line(row)[2:]
+                        spans[block.number + row] = block.decode_line(row)[2:]
                 if block.number + block.count > wanted[-1]:
                     break
-            for number, (offset, length) in where.items():
+            for number, (offset, length) in spans.items():
                 file.seek(offset)
-                text = file.read(min(length, 4 * LONGEST)).decode("utf-8", "replace")
-                found[f"{name}:{number}"] = _cut(text)
-    return found
+                text = file.read(min(length, 4 * MAX_QUOTE_LENGTH)).decode("utf-8", "replace")
+                quotes[f"{name}:{number}"] = _truncate(text)
+    return quotes
 
 
-def _records(path: Path, asked: Mapping[str, Collection[int]]) -> dict[tuple[str, int], tuple[int, int]]:
-    """Gives where the records lie that begin at some lines: offset and length; of several in one line, one of note."""
+def _locate_records(
+    path: Path, numbers_by_file: Mapping[str, Collection[int]]
+) -> dict[tuple[str, int], tuple[int, int]]:
+    """Return the offset and length of the records that start at some lines, preferring a classified record."""
     import pyarrow as pa
     import pyarrow.parquet as parquet
 
     columns = ["file", "line", "offset", "length", "kind"]
-    wanted = [("file", "in", set(asked)), ("line", "in", {number for of in asked.values() for number in of})]
+    wanted = [
+        ("file", "in", set(numbers_by_file)),
+        ("line", "in", {number for numbers in numbers_by_file.values() for number in numbers}),
+    ]
     try:
-        rows = parquet.read_table(path, columns=columns, filters=wanted).to_pylist() if asked else []
-    except (OSError, pa.ArrowException):  # without it the lines are there all the same
+        rows = (
+            parquet.read_table(path, columns=columns, filters=wanted).to_pylist() if numbers_by_file else []
+        )
+    except (OSError, pa.ArrowException):  # Without the index, single lines are quoted.
         return {}
     rows.sort(key=lambda row: (not row["kind"], row["offset"]), reverse=True)
     return {(row["file"], row["line"]): (row["offset"], row["length"]) for row in rows}
 
 
-def _cut(text: str) -> str:
+def _truncate(text: str) -> str:
     text = text.strip()
-    return text if len(text) <= LONGEST else f"{text[:LONGEST]} …"
+    return text if len(text) <= MAX_QUOTE_LENGTH else f"{text[:MAX_QUOTE_LENGTH]} …"
 
 
-def _inside(path: Path, folder: Path) -> bool:
-    """Tells whether a place is that of a copy: what a damaged folder names may lie anywhere."""
+def _is_inside(path: Path, folder: Path) -> bool:
+    """Return whether a path is a file in the folder. A damaged incident can name any path."""
     try:
         return path.is_file() and path.resolve().is_relative_to(folder.resolve())
     except (OSError, ValueError):

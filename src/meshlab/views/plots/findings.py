@@ -157,19 +157,19 @@ def _draw_activity(axes: Axes, first_row: int, bins: Mapping[str, Any], position
 
 def _draw_time_axis(axes: Axes, time_axis: Axis) -> str:
     """Draw the ticks and the compressed periods, and return the axis label."""
-    days = {datetime.fromtimestamp(time, UTC).date() for period in time_axis.stretches for time in period}
+    days = {datetime.fromtimestamp(time, UTC).date() for period in time_axis.spans for time in period}
     pattern = "%H:%M:%S" if len(days) == 1 else "%H:%M:%S\n%Y-%m-%d"
-    min_step = sum(end - start for start, end in time_axis.stretches) * _TICK_SPACING
+    min_step = sum(end - start for start, end in time_axis.spans) * _TICK_SPACING
     step = next((step for step in TICK_INTERVALS_S if step >= min_step), math.ceil(min_step / 86400) * 86400)
     ticks: dict[float, str] = {}
-    for number, (start, end) in enumerate(time_axis.stretches):
+    for number, (start, end) in enumerate(time_axis.spans):
         times: list[float] = [*range(math.ceil(start / step) * step, int(end) + 1, step)]
         for time in times or [(start + end) / 2]:
             if time_axis(time) - max(ticks, default=-1.0) >= _TICK_SPACING:
                 ticks[time_axis(time)] = datetime.fromtimestamp(time, UTC).strftime(pattern)
         if number:
             left = time_axis(start) - time_axis.GAP
-            length = humanize_duration(start - time_axis.stretches[number - 1][1])
+            length = humanize_duration(start - time_axis.spans[number - 1][1])
             axes.axvspan(left, left + time_axis.GAP, color="#eef1f4", zorder=0, label="time compressed")
             axes.text(
                 left + 0.003, 0.99, length, rotation=90, va="top", fontsize=7.5, transform=axes.transAxes

@@ -51,7 +51,7 @@ def render_swimlanes(lanes: Sequence[Lane]) -> str:
     """
     axis = Axis(
         (time for lane in lanes for mark in lane.marks for time in (mark.start, mark.end)),
-        (time for lane in lanes if lane.heard for time in lane.heard),
+        (time for lane in lanes if lane.logged for time in lane.logged),
     )
     elements = []
     top = HEADER_PX
@@ -82,8 +82,8 @@ def _render_lane(lane: Lane, axis: Axis, top: int) -> tuple[list[str], int]:
         marks.append(_render_marker(mark, start, end, first_row_top + row * ROW_PX))
     height = LABEL_PX + max(len(row_ends), 1) * ROW_PX + PADDING_PX
     middle = first_row_top + ROW_PX // 2
-    if lane.heard:
-        x1, x2 = (_format_percent(axis(time)) for time in lane.heard)
+    if lane.logged:
+        x1, x2 = (_format_percent(axis(time)) for time in lane.logged)
         elements.append(f'<line class="heard" x1="{x1}" x2="{x2}" y1="{middle}" y2="{middle}"/>')
     elif not marks:
         elements.append(f'<text class="none" x="0" y="{middle + 4}">no log data</text>')
@@ -124,13 +124,13 @@ def _link_to_finding(mark: Mark, markup: str) -> str:
 
 def _render_axis(axis: Axis, height: int) -> Iterator[str]:
     """Yield time labels, grid lines and the compressed gaps with their durations."""
-    days = {_to_datetime(time).date() for period in axis.stretches for time in period}
-    visible_s = sum(end - start for start, end in axis.stretches)
+    days = {_to_datetime(time).date() for period in axis.spans for time in period}
+    visible_s = sum(end - start for start, end in axis.spans)
     next_free_x = 0.0
     step = next(
         (step for step in TICK_INTERVALS_S if step >= 10 * CHAR_FRACTION * visible_s), TICK_INTERVALS_S[-1]
     )
-    for number, (start, end) in enumerate(axis.stretches):
+    for number, (start, end) in enumerate(axis.spans):
         first_tick = -(-start // step) * step  # rounded up to a multiple of the step
         times = [first_tick + n * step for n in range(int((end - first_tick) // step) + 1)] or [
             (start + end) / 2
@@ -154,7 +154,7 @@ def _render_axis(axis: Axis, height: int) -> Iterator[str]:
             yield f'<line class="time" x1="{_format_percent(x)}" x2="{_format_percent(x)}" y1="16" y2="{height}"/>'
             yield f'<text class="time" x="{_format_percent(x)}" y="12" text-anchor="{anchor}">{label}</text>'
         if number:
-            gap = start - axis.stretches[number - 1][1]
+            gap = start - axis.spans[number - 1][1]
             x = axis(start) - axis.GAP
             yield (
                 f'<rect class="gap" x="{_format_percent(x)}" width="{_format_percent(axis.GAP)}"'

@@ -7,8 +7,9 @@ from dataclasses import dataclass, replace
 from io import BytesIO
 from pathlib import Path
 
+from meshlab.incident.rank.scenario import has_topology
 from meshlab.incident.report.document import Report
-from meshlab.incident.report.formatting import through_the_cluster
+from meshlab.incident.report.formatting import find_indirect_outages
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import lines
 from meshlab.incident.report.markdown import markdown
@@ -16,6 +17,7 @@ from meshlab.incident.report.sections import AUTOMATIC
 from meshlab.incident.store.store import ENTRIES_FILE
 from meshlab.model import State, Timeline
 from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
+from meshlab.views.plots.lanes import render_swimlanes
 from meshlab.views.plots.outages import plot_comparison
 from meshlab.views.plots.timeline import plot_timeline, select_default_lanes
 
@@ -35,9 +37,10 @@ class ReportFiles:
 
 def render_report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
     """Return the report's figures as PNGs, by name."""
-    end = report.observed.horizon
-    predicted = report.predicted.clipped(end)
-    indirectly_probed = through_the_cluster(report.observed, report.topology)
+    if report.predicted is None:
+        return _render_cluster(report)
+    predicted = report.predicted.clipped(report.observed.horizon)
+    indirectly_probed = find_indirect_outages(report.observed, report.topology)
     timeline = plot_timeline(
         predicted,
         # Log warnings are events too, and would be drawn with the election marker.
@@ -58,6 +61,16 @@ def render_report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
         figure.savefig(buffer, format="png", dpi=dpi, metadata={"Software": None})
         pictures[name] = buffer.getvalue()
     return pictures
+
+
+def _render_cluster(report: Report) -> dict[str, bytes]:
+    """Return the diagram for imported logs, if their topology was given or could be derived."""
+    if not has_topology(report.facts.incident):
+        return {}
+    from meshlab.views.state_badges import render_png
+    from meshlab.views.topology.plot import plot_topology
+
+    return {"topology": render_png(plot_topology(report.topology, timeline_state=report.facts.worst_states))}
 
 
 def _select_components(report: Report, predicted: Timeline) -> list[str]:
@@ -81,15 +94,14 @@ def render_report_page(report: Report, pictures: Mapping[str, bytes]) -> str:
     """Return the report as HTML, including the log viewer if the log store exists."""
     folder = report.evidence.parent if report.evidence else None
     log_data = lines(folder) if folder and (folder / ENTRIES_FILE).exists() else {}
-    return html(
-        report,
-        {**pictures, "lines": render_log_viewer(log_data) if log_data else ""},
-        load_viewer_script() if log_data else "",
-    )
+    figures: dict[str, bytes | str] = {**pictures, "lines": render_log_viewer(log_data) if log_data else ""}
+    if report.facts.lanes:
+        figures["lanes"] = render_swimlanes(report.facts.lanes)
+    return html(report, figures, load_viewer_script() if log_data else "")
 
 
 def write_report(report: Report, folder: Path) -> ReportFiles:
-    """Write a self-contained report.html, and report.md with its two figures."""
+    """Write a self-contained report.html for a recording, and report.md with its two figures."""
     folder.mkdir(parents=True, exist_ok=True)
     pictures = render_report_figures(report)
     files = ReportFiles(

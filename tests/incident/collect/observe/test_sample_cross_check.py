@@ -24,10 +24,10 @@ from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.collect.observe.samples import read_samples
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.current_state import infer_state_from_samples
-from meshlab.incident.rank.joined import explained
+from meshlab.incident.rank.combined import explain_incident
 from meshlab.incident.record import SAMPLES_FILE, build_incident_from_samples
-from meshlab.incident.report.actions import NOT_THROUGH_OMNI, actions
-from meshlab.incident.report.formatting import answer_line, unasked_line
+from meshlab.incident.report.formatting import answer_line, describe_unprobed_time
+from meshlab.incident.report.from_recording.actions import BYPASS_OMNI, recommend_actions
 from meshlab.model import State, Topology
 
 pytestmark = pytest.mark.usefixtures("shared_simulations")
@@ -44,7 +44,7 @@ def test_machine_with_responsive_pods_is_not_lost(cluster: Topology, machine: st
     incident = build_incident_from_samples(
         record_with_overrides(fail_talos_probes(machine)), cluster, "night"
     )
-    first = serialize_explanation(explained(incident), incident.timeline, cluster)["causes"][0]
+    first = serialize_explanation(explain_incident(incident), incident.timeline, cluster)["causes"][0]
     assert (first["kind"], first["components"]) == ("talos-away", [machine])
     assert {entry.state for entry in incident.timeline.intervals} == {State.UP}
 
@@ -57,7 +57,9 @@ def test_brief_latency_does_not_hide_talos_outage(cluster: Topology) -> None:
     incident = build_incident_from_samples(
         record_with_overrides({**fail_talos_probes("worker-1"), **late}), cluster, "night"
     )
-    first, second, *_ = serialize_explanation(explained(incident), incident.timeline, cluster)["causes"]
+    first, second, *_ = serialize_explanation(explain_incident(incident), incident.timeline, cluster)[
+        "causes"
+    ]
     assert (first["kind"], second["kind"]) == ("talos-away", "slow-path")
 
 
@@ -66,7 +68,7 @@ def test_machine_loss_outranks_talos_outage(cluster: Topology) -> None:
     incident = build_incident_from_samples(
         record_with_overrides({**fail_talos_probes("worker-1"), **lost}), cluster, "night"
     )
-    explanation = explained(incident)
+    explanation = explain_incident(incident)
     fact = "the Talos API of worker-1 is unresponsive, but its pods respond"
     first = serialize_explanation(explanation, incident.timeline, cluster)["causes"][0]
     assert (first["kind"], first["components"]) == ("machine-lost", ["master-2"])
@@ -141,12 +143,16 @@ def test_overloaded_omni_is_not_a_cluster_failure(cluster: Topology, delay_s: fl
         write_recording(record_with_overrides({}, omni_s=make_omni_delay(delay_s)), tmp_path) / SAMPLES_FILE
     )
     incident = build_incident_from_samples(samples, cluster, "night")
-    explanation = explained(incident)
+    explanation = explain_incident(incident)
     first = serialize_explanation(explanation, incident.timeline, cluster)["causes"][0]
     assert (first["kind"], first["components"]) == ("provider-away", ["omni"])
-    assert unasked_line(explanation) and unasked_line(explanation) in answer_line(explanation)
-    (urgent,) = (entry for entry in actions(incident, explanation, ()) if entry.kind in ("now", "wake"))
-    assert urgent.text == NOT_THROUGH_OMNI.text and urgent.evidence
+    assert describe_unprobed_time(explanation) and describe_unprobed_time(explanation) in answer_line(
+        explanation
+    )
+    (urgent,) = (
+        entry for entry in recommend_actions(incident, explanation, ()) if entry.kind in ("now", "wake")
+    )
+    assert urgent.text == BYPASS_OMNI.text and urgent.evidence
 
 
 def test_single_outage_is_detected_through_slow_omni(cluster: Topology) -> None:

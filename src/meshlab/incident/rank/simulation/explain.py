@@ -1,4 +1,4 @@
-"""From what was seen to the most likely cause: every candidate fault simulated, and ranked by likelihood."""
+"""Rank the causes of a recording: simulate every candidate fault and compare it with the observations."""
 
 from __future__ import annotations
 
@@ -10,22 +10,31 @@ from itertools import product
 from typing import Any
 
 from meshlab.incident.rank.simulation.candidates import NOTHING, Candidate, candidates
-from meshlab.incident.rank.simulation.hypotheses import Memory, Progress, Stage, scenario_of
-from meshlab.incident.rank.simulation.likelihood import Seen, seen
-from meshlab.incident.rank.simulation.observation_model import ObservationModel, fitted, sorts_of
-from meshlab.incident.rank.simulation.reasons import Reasons, reasons
-from meshlab.incident.rank.simulation.scores import ALIKE, Ranked, Scales
-from meshlab.incident.rank.simulation.search import SLOW_LAGS, Found, Search
+from meshlab.incident.rank.simulation.hypotheses import (
+    FaultSimulator,
+    Progress,
+    SimulationCache,
+    build_scenario,
+)
+from meshlab.incident.rank.simulation.likelihood import Observations, build_observations
+from meshlab.incident.rank.simulation.observation_model import (
+    ObservationModel,
+    get_series_kinds,
+    load_observation_model,
+)
+from meshlab.incident.rank.simulation.reasons import Reasons, list_reasons
+from meshlab.incident.rank.simulation.scores import MAX_TIE_DIFFERENCE, ScoredHypothesis, Scorer
+from meshlab.incident.rank.simulation.search import SLOW_LAGS, Search, SearchResult
 from meshlab.incident.rank.simulation.window import (
     BLIP_S,
     Window,
-    all_silent,
-    check,
-    deviating,
-    incident_in,
-    leaders,
-    unasked,
-    unheard,
+    check_recording,
+    find_deviations,
+    find_incident_window,
+    find_leaders,
+    find_probe_outages,
+    is_all_unresponsive,
+    measure_unprobed_time,
     with_parts,
     without_stalls,
 )
@@ -34,16 +43,16 @@ from meshlab.model.units import humanize_duration
 from meshlab.parameters import Parameters
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 
-PEOPLE = Distribution.lognormal(300.0, 1.5)
-"""Seconds until people unseal Vault in one incident: whatever is usual, they may come at once, or not at all."""
+MANUAL_UNSEAL_S = Distribution.lognormal(300.0, 1.5)
+"""Seconds until an operator unseals Vault. It is wide, because in one incident that may be at once or never."""
 
 
 @dataclass(frozen=True)
-class Named:
-    """A fault that a line or an answer names: its `kind` in the vocabulary, and the fact with its `proof`.
+class LoggedCause:
+    """A fault that a log line or a probe response reports: its catalogue id (`kind`), and the finding's lines.
 
-    `at` is when it began, in seconds from the watch's zero; None where nobody says. `follows` are kind and component of
-    the facts that come of it.
+    `at` is its start in seconds of the recording, or None if unknown. `follows` has the kind and component of each
+    finding that it explains.
     """
 
     kind: str
@@ -58,26 +67,26 @@ class Named:
 
 @dataclass(frozen=True)
 class Cause:
-    """A possible cause: what, how likely, and why.
+    """A simulated cause with its probability and evidence.
 
     Parameters
     ----------
     probability
-        Posterior among all candidates, that of those in `alike` included.
+        The posterior among all candidates, including those in `alike`.
     score
-        By how much likelier it makes what was seen than that nothing failed (natural logarithm).
+        The log likelihood ratio against no fault.
     rate_per_year
-        How often such a fault happens; of two at once, how often they come within one such incident by chance.
+        How often the fault occurs; for a pair, how often both occur this close together by chance.
     alike
-        Other candidates that would have looked the same from here; the prior alone ranks them lower.
+        Candidates with the same observable symptoms. Only the prior ranks them lower.
     components
-        What a person would look at: the names of what broke.
+        The names of what failed.
     parts
-        Of two faults at once, each as it would be alone, in the order in which they came.
-    behind
-        What a line says that it came of: a machine is lost because its Auto Scaling group ended it.
-    words
-        What the vocabulary calls each of its faults, where the scenario does not say it.
+        For a pair, each fault as a cause of its own, in time order.
+    logged_cause
+        The underlying cause that the logs report, such as an Auto Scaling group that terminated a lost machine.
+    fault_ids
+        The catalogue id of each fault, where the scenario does not determine it.
     """
 
     name: str
@@ -91,12 +100,12 @@ class Cause:
     alike: tuple[str, ...] = ()
     components: tuple[str, ...] = ()
     parts: tuple[Cause, ...] = ()
-    behind: Named | None = None
-    words: tuple[str, ...] = ()
+    logged_cause: LoggedCause | None = None
+    fault_ids: tuple[str, ...] = ()
 
     @property
-    def looks_like(self) -> tuple[str, ...]:
-        """What it cannot be told from, in short: of two at once what each cannot, and not every pair of these."""
+    def tied_names(self) -> tuple[str, ...]:
+        """The indistinguishable candidates. For a pair, those of each fault instead of every combination."""
         return tuple(dict.fromkeys(name for part in self.parts for name in part.alike)) or self.alike
 
     def to_dict(self) -> dict[str, Any]:
@@ -118,14 +127,22 @@ class Cause:
 
 @dataclass(frozen=True)
 class Explanation:
-    """Causes ranked, most likely first.
+    """The causes of a recording, most likely first.
 
-    `named` are faults that no simulation plays and that the evidence names, the likeliest first. `none_of_these` is the
-    probability that it was yet another; with those of all the others it adds up to one.
-    `all_silent` says that for a while no machine answered: the ranking holds only if the observer's own way to
-    them worked, which nothing that it saw can tell. `discarded` are the candidates that were thrown away, each
-    with the reason. `beside` is what was seen and no candidate can explain, whichever of them it was. `unasked` are the
-    seconds for which a machine could not be asked while Omni was away or slow: what befell it then is not ranked.
+    Attributes
+    ----------
+    logged_causes
+        Faults that the evidence reports and no simulation covers, most likely first.
+    none_of_these
+        The probability of an unknown cause. All probabilities together sum to one.
+    all_silent
+        No machine responded for some time. The ranking then holds only if the observer's own network worked.
+    discarded
+        The candidates that were ruled out, each with the reason.
+    unexplained_findings
+        Observations that no candidate can explain.
+    unprobed_s
+        Seconds for which a failure of Omni prevented probing a machine. Faults in that time are not ranked.
     """
 
     causes: tuple[Cause, ...]
@@ -137,20 +154,20 @@ class Explanation:
     notes: tuple[str, ...] = field(default=())
     none_of_these: float = 0.0
     all_silent: bool = False
-    named: tuple[Named, ...] = ()
+    logged_causes: tuple[LoggedCause, ...] = ()
     discarded: tuple[tuple[str, str], ...] = ()
-    beside: tuple[Named, ...] = ()
-    unasked: float = 0.0
+    unexplained_findings: tuple[LoggedCause, ...] = ()
+    unprobed_s: float = 0.0
 
     @property
     def known(self) -> bool:
-        """Whether one of the candidates is likelier than any other fault, and than that it was none of them."""
-        return self.best.probability >= self.none_of_these and self.first_named is None
+        """Whether a simulated candidate is more likely than any logged cause and than an unknown one."""
+        return self.best.probability >= self.none_of_these and self.leading_logged_cause is None
 
     @property
-    def first_named(self) -> Named | None:
-        """The likeliest of all, where that is one which the evidence names and no simulation plays."""
-        first = next(iter(self.named), None)
+    def leading_logged_cause(self) -> LoggedCause | None:
+        """The most likely of all causes, if it is a logged one."""
+        first = next(iter(self.logged_causes), None)
         return first if first and first.probability > max(self.best.probability, self.none_of_these) else None
 
     @property
@@ -158,20 +175,20 @@ class Explanation:
         return self.causes[0]
 
     @property
-    def cannot_tell(self) -> tuple[str, ...]:
-        """The causes between which what was seen does not decide; empty where there is one."""
+    def indistinguishable(self) -> tuple[str, ...]:
+        """The best cause and those that the observations cannot distinguish from it; empty if there are none."""
         best = self.best
-        return (*(one.name for one in best.parts or (best,)), *best.looks_like) if best.alike else ()
+        return (*(cause.name for cause in best.parts or (best,)), *best.tied_names) if best.alike else ()
 
     @property
-    def first_sign(self) -> Interval | None:
-        """The first deviation that the likeliest cause explains; the first of all where it explains none."""
-        return next(filter(self.best.why.tells, self.deviations), next(iter(self.deviations), None))
+    def first_symptom(self) -> Interval | None:
+        """The first deviation that the best cause explains, or else the first of all."""
+        return next(filter(self.best.why.accounts_for, self.deviations), next(iter(self.deviations), None))
 
     @property
     def unexplained(self) -> tuple[Interval, ...]:
-        """What deviated before the first sign: it has to do with something else."""
-        first = self.first_sign
+        """The deviations before the first symptom, which have another cause."""
+        first = self.first_symptom
         return tuple(i for i in self.deviations if first is not None and i.start < first.start)
 
     def to_dict(self) -> dict[str, Any]:
@@ -179,14 +196,14 @@ class Explanation:
             "causes": [cause.to_dict() for cause in self.causes],
             "none_of_these": self.none_of_these,
             "all_silent": self.all_silent,
-            "unasked_s": self.unasked,
+            "unasked_s": self.unprobed_s,
             "first_deviation_s": self.first_deviation,
-            "first_sign_s": self.first_sign.start if self.first_sign else None,
+            "first_sign_s": self.first_symptom.start if self.first_symptom else None,
             "deviations": [
                 {"component": i.component, "state": str(i.state), "start_s": i.start, "end_s": i.end}
                 for i in self.deviations
             ],
-            "cannot_tell": list(self.cannot_tell),
+            "cannot_tell": list(self.indistinguishable),
             "discarded": [{"name": name, "why": why} for name, why in self.discarded],
             "candidates": self.candidates,
             "simulations": self.simulations,
@@ -202,96 +219,105 @@ def explain(
     parameters: Parameters | None = None,
     seed: int = 0,
     among: Sequence[Candidate] | None = None,
-    favoured: Mapping[str, float] | None = None,
+    prior_factors: Mapping[str, float] | None = None,
     progress: Progress | None = None,
-    memory: Memory | None = None,
-    looks: ObservationModel | None = None,
+    cache: SimulationCache | None = None,
+    model: ObservationModel | None = None,
 ) -> Explanation:
-    """Gives the candidate faults ranked by how well their simulation tells what was observed.
+    """Return the candidate faults, ranked by how well their simulations fit the observations.
 
-    Every single fault of the topology is simulated (`candidates`), with the leaders that were seen before it,
-    for the lengths that the outages suggest; the likelihood of what was seen is averaged over the times at which
-    it may have begun, and weighed by how often such a fault happens and lasts so long. Where one alone leaves trouble
-    unexplained, two are simulated together. Causes that would look the same are one entry, which says so.
+    Each single fault of the topology is simulated with the observed Raft leaders, for the durations that the
+    outages suggest. Its likelihood is averaged over start times and weighted by its rate and duration. If no
+    single fault explains all symptoms, pairs are simulated. Indistinguishable causes are merged into one entry.
 
     Parameters
     ----------
     parameters
-        How parts behave there: `Parameters.embedded()` for the embedded cluster.
+        Timing parameters; `Parameters.embedded()` for the emulated cluster.
     among
-        Candidates to choose from; by default all single faults.
-    favoured
-        By the name of a candidate, how many times likelier other evidence makes it.
+        The candidates. By default, all single faults.
+    prior_factors
+        How much more likely other evidence makes a candidate, by its name.
     progress
-        Called with (done, of, what).
-    memory
-        A dictionary in which simulations are kept for the next explanation on the same topology and parameters.
-    looks
-        The model of the observer; by default the one that was fitted.
+        Called with (completed, total, candidate).
+    cache
+        Holds simulations for the next call with the same topology and parameters.
+    model
+        The observation model. By default, the fitted one.
 
     Raises
     ------
     InputError
-        Nothing was watched, or it was another cluster.
+        The timeline is empty, or belongs to another cluster.
     """
     started = clock.monotonic()
-    check(observed, topology)
-    known = [one for one in (candidates(topology) if among is None else among) if one.fault]
+    check_recording(observed, topology)
+    faults = [item for item in (candidates(topology) if among is None else among) if item.fault]
     observed = with_parts(observed)
-    looks = looks or fitted()
-    left_out = tuple(
+    model = model or load_observation_model()
+    ignored_notes = tuple(
         f"ignored {humanize_duration(end - start)} from +{humanize_duration(start)}: "
         "most control-plane nodes did not respond"
         " to probes, but writes succeeded"
-        for start, end in unheard(observed, topology)
+        for start, end in find_probe_outages(observed, topology)
     )
     observed = without_stalls(observed, topology)
-    deviations = deviating(observed, topology)
+    deviations = find_deviations(observed, topology)
     if not deviations:
-        return _quiet(observed, len(known) + 1, clock.monotonic() - started, left_out)
-    window = incident_in(deviations, observed.horizon)
-    what = seen(observed, sorts_of(topology), window, looks)
-    if not what.troubles:
-        return _quiet(observed, len(known) + 1, clock.monotonic() - started, left_out, window.deviations)
-    first = what.troubles[0].start
-    stage = staged(topology, observed, window, first, parameters, seed, {} if memory is None else memory)
-    found = Search(stage, Scales(what, looks), window, known, favoured or {}, progress).found()
+        return _explain_healthy_recording(
+            observed, len(faults) + 1, clock.monotonic() - started, ignored_notes
+        )
+    window = find_incident_window(deviations, observed.horizon)
+    observations = build_observations(observed, get_series_kinds(topology), window, model)
+    if not observations.symptoms:
+        return _explain_healthy_recording(
+            observed, len(faults) + 1, clock.monotonic() - started, ignored_notes, window.deviations
+        )
+    first = observations.symptoms[0].start
+    simulator = create_simulator(
+        topology, observed, window, first, parameters, seed, {} if cache is None else cache
+    )
+    result = Search(
+        simulator, Scorer(observations, model), window, faults, prior_factors or {}, progress
+    ).run()
     causes = [
-        *_Entries(found, what, stage, observed.horizon).grouped(favoured or {}),
-        _nothing(found, what, observed),
+        *_CauseBuilder(result, observations, simulator, observed.horizon).build_all(prior_factors or {}),
+        _create_no_fault_cause(result, observations, observed),
     ]
     return Explanation(
-        tuple(sorted(causes, key=lambda one: (-one.probability, one.name))),
+        tuple(sorted(causes, key=lambda item: (-item.probability, item.name))),
         window.deviations,
         first,
-        len(known) + 1,
-        found.simulations,
+        len(faults) + 1,
+        result.simulations,
         clock.monotonic() - started,
-        (*_notes(window, deviations, observed), *left_out),
-        found.none_of_these,
-        all_silent(window.deviations, topology),
-        discarded=tuple(found.discarded.items()),
-        unasked=unasked(observed, window.deviations, topology),
+        (*_list_notes(window, deviations, observed), *ignored_notes),
+        result.none_of_these,
+        is_all_unresponsive(window.deviations, topology),
+        discarded=tuple(result.discarded.items()),
+        unprobed_s=measure_unprobed_time(observed, window.deviations, topology),
     )
 
 
-def staged(
+def create_simulator(
     topology: Topology,
     observed: Timeline,
     window: Window,
     first: float,
     parameters: Parameters | None,
     seed: int,
-    memory: Memory,
-) -> Stage:
-    """Gives the stage for the faults of a window whose `first` trouble began at so many seconds."""
+    cache: SimulationCache,
+) -> FaultSimulator:
+    """Return the simulator for a window whose `first` symptom began at that many seconds."""
     table = (parameters or Parameters.defaults()).joined(topology)
-    table = table.with_value("vault.unseal-by-people", PEOPLE, "[E] one incident")
-    watched = 2.0 ** math.ceil(math.log2(window.end - first + SLOW_LAGS[-1]))
-    return Stage(topology, table, watched, leaders(observed, topology, max(0.0, first - 1.0)), seed, memory)
+    table = table.with_value("vault.unseal-by-people", MANUAL_UNSEAL_S, "[E] one incident")
+    duration_s = 2.0 ** math.ceil(math.log2(window.end - first + SLOW_LAGS[-1]))
+    return FaultSimulator(
+        topology, table, duration_s, find_leaders(observed, topology, max(0.0, first - 1.0)), seed, cache
+    )
 
 
-def _notes(window: Window, deviations: Sequence[Interval], observed: Timeline) -> tuple[str, ...]:
+def _list_notes(window: Window, deviations: Sequence[Interval], observed: Timeline) -> tuple[str, ...]:
     notes = ["candidates include at most two simultaneous faults"]
     other = [i for i in deviations if i.length > BLIP_S and i not in window.deviations]
     if other:
@@ -303,82 +329,101 @@ def _notes(window: Window, deviations: Sequence[Interval], observed: Timeline) -
 
 
 @dataclass(frozen=True)
-class _Entries:
-    """Makes causes of what a search has found in a watch of `horizon` seconds."""
+class _CauseBuilder:
+    """Builds the causes from the search result of a recording of `horizon` seconds."""
 
-    found: Found
-    what: Seen
-    stage: Stage
+    run: SearchResult
+    observations: Observations
+    simulator: FaultSimulator
     horizon: float
 
-    def grouped(self, favoured: Mapping[str, float]) -> list[Cause]:
-        """Causes that would have looked the same become one, named by the commonest; lines may tell them apart."""
-        left = list(self.found.ranked)
+    def build_all(self, prior_factors: Mapping[str, float]) -> list[Cause]:
+        """Merge indistinguishable causes under the most frequent one, unless the logs favour one of them."""
+        remaining = list(self.run.ranked)
         causes = []
-        while left:
-            head, *left = left
-            as_likely = (one for one in left if favoured.get(one.name, 1.0) == favoured.get(head.name, 1.0))
-            alike = {one.name: one for one in as_likely if _look_alike(head, one)}
-            left = [one for one in left if one.name not in alike]
-            usual, *others = sorted((head, *alike.values()), key=lambda one: -one.prior)
-            causes.append(self._cause(usual, others))
+        while remaining:
+            head, *remaining = remaining
+            as_likely = (
+                entry
+                for entry in remaining
+                if prior_factors.get(entry.name, 1.0) == prior_factors.get(head.name, 1.0)
+            )
+            alike = {entry.name: entry for entry in as_likely if _are_indistinguishable(head, entry)}
+            remaining = [entry for entry in remaining if entry.name not in alike]
+            usual, *others = sorted((head, *alike.values()), key=lambda entry: -entry.prior)
+            causes.append(self._build_cause(usual, others))
         return causes
 
-    def _other_pairs(self, parts: Sequence[Candidate]) -> list[str]:
-        """Gives the pairs that were not simulated, as each of their faults tells the same as one of these."""
-        own = tuple(one.name for one in parts)
-        each = map(self._telling_as, parts)
-        return [" and ".join(names) for names in product(*each) if names != own] if len(parts) > 1 else []
+    def _list_tied_pairs(self, parts: Sequence[Candidate]) -> list[str]:
+        """Return the pairs that were not simulated because each of their faults is equivalent to one of these."""
+        part_names = tuple(part.name for part in parts)
+        equivalents = map(self._list_equivalent, parts)
+        return (
+            [" and ".join(names) for names in product(*equivalents) if names != part_names]
+            if len(parts) > 1
+            else []
+        )
 
-    def _telling_as(self, one: Candidate) -> list[str]:
-        alone = self.found.alone
-        return [name for name, other in alone.items() if other.score.tells_as(alone[one.name].score)]
+    def _list_equivalent(self, candidate: Candidate) -> list[str]:
+        alone = self.run.alone
+        return [
+            name for name, other in alone.items() if other.score.is_equivalent(alone[candidate.name].score)
+        ]
 
-    def _part(self, one: Candidate) -> Cause:
-        alike = tuple(name for name in self._telling_as(one) if name != one.name)
-        return replace(self._cause(self.found.alone[one.name], ()), alike=alike)
+    def _build_part(self, candidate: Candidate) -> Cause:
+        alike = tuple(name for name in self._list_equivalent(candidate) if name != candidate.name)
+        return replace(self._build_cause(self.run.alone[candidate.name], ()), alike=alike)
 
-    def _cause(self, head: Ranked, alike: Sequence[Ranked]) -> Cause:
-        scenario = scenario_of(head.parts, max(0.0, head.score.time), self.horizon, self.stage.initial)
+    def _build_cause(self, head: ScoredHypothesis, alike: Sequence[ScoredHypothesis]) -> Cause:
+        scenario = build_scenario(head.parts, max(0.0, head.score.time), self.horizon, self.simulator.initial)
         parts = [part.candidate for part in head.parts]
-        together = (head.parts[-1].after + 1.0) ** (len(parts) - 1)
+        window_s = (head.parts[-1].after + 1.0) ** (len(parts) - 1)
         return Cause(
             head.name,
             scenario.faults[0],
             scenario,
             head.probability + sum(entry.probability for entry in alike),
-            head.score.evidence - self.found.quiet,
-            math.prod(one.rate for one in parts) * together * 31557600.0,
-            "; ".join(dict.fromkeys(one.source for one in parts)),
-            reasons(self.what, head.score),
-            tuple(dict.fromkeys((*(entry.name for entry in alike), *self._other_pairs(parts)))),
-            tuple(dict.fromkeys(name for one in parts for name in one.components)),
-            tuple(map(self._part, parts)) if len(parts) > 1 else (),
-            words=tuple(one.word for one in parts),
+            head.score.evidence - self.run.quiet,
+            math.prod(candidate.rate for candidate in parts) * window_s * 31557600.0,
+            "; ".join(dict.fromkeys(candidate.source for candidate in parts)),
+            list_reasons(self.observations, head.score),
+            tuple(dict.fromkeys((*(entry.name for entry in alike), *self._list_tied_pairs(parts)))),
+            tuple(dict.fromkeys(name for candidate in parts for name in candidate.components)),
+            tuple(map(self._build_part, parts)) if len(parts) > 1 else (),
+            fault_ids=tuple(candidate.fault_id for candidate in parts),
         )
 
 
-def _look_alike(a: Ranked, b: Ranked) -> bool:
-    apart = a.score.by_lane - b.score.by_lane
-    return len(a.parts) == len(b.parts) and bool(max(abs(apart).max(), abs(apart.sum())) < ALIKE)
+def _are_indistinguishable(a: ScoredHypothesis, b: ScoredHypothesis) -> bool:
+    apart = a.score.by_series - b.score.by_series
+    return len(a.parts) == len(b.parts) and bool(max(abs(apart).max(), abs(apart.sum())) < MAX_TIE_DIFFERENCE)
 
 
-def _nothing(found: Found, what: Seen, observed: Timeline) -> Cause:
+def _create_no_fault_cause(result: SearchResult, observations: Observations, observed: Timeline) -> Cause:
     missed = tuple(
-        f"{one.component} {one.state} for {humanize_duration(one.length)}" for one in what.troubles
+        f"{symptom.component} {symptom.state} for {humanize_duration(symptom.length)}"
+        for symptom in observations.symptoms
     )
     scenario = Scenario(NOTHING.name, observed.horizon)
     why = Reasons((), missed, ())
-    return Cause(NOTHING.name, None, scenario, found.nothing_failed, 0.0, 0.0, NOTHING.source, why)
+    return Cause(NOTHING.name, None, scenario, result.nothing_failed, 0.0, 0.0, NOTHING.source, why)
 
 
-def _quiet(
-    observed: Timeline, known: int, seconds: float, notes: Sequence[str], blips: tuple[Interval, ...] = ()
+def _explain_healthy_recording(
+    observed: Timeline,
+    candidate_count: int,
+    seconds: float,
+    notes: Sequence[str],
+    blips: tuple[Interval, ...] = (),
 ) -> Explanation:
-    how = f" for more than {humanize_duration(BLIP_S)}" if blips else ""
-    why = Reasons((f"no component was unhealthy{how} in {humanize_duration(observed.horizon)}",), (), ())
+    qualifier = f" for more than {humanize_duration(BLIP_S)}" if blips else ""
+    why = Reasons(
+        (f"no component was unhealthy{qualifier} in {humanize_duration(observed.horizon)}",), (), ()
+    )
     cause = Cause(
         NOTHING.name, None, Scenario(NOTHING.name, observed.horizon), 1.0, 0.0, 0.0, NOTHING.source, why
     )
     note = "a fault that the probes cannot detect is not ruled out"
-    return Explanation((cause,), blips, blips[0].start if blips else None, known, 0, seconds, (note, *notes))
+    return Explanation(
+        (cause,), blips, blips[0].start if blips else None, candidate_count, 0, seconds, (note, *notes)
+    )

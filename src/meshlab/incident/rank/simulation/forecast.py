@@ -1,4 +1,4 @@
-"""How likely each sign is in each lane at each instant after a fault: what replicates show, blurred and confused."""
+"""The probability of each sign in each series after a fault: the replicates, with timing and observation errors."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import TYPE_CHECKING
 
-from meshlab.incident.rank.simulation.likelihood import Points, Seen
-from meshlab.incident.rank.simulation.observation_model import MOST_SIGNS, SIGNS, ObservationModel, sign
-from meshlab.incident.rank.simulation.visibility import Lanes
+from meshlab.incident.rank.simulation.likelihood import Observations, Points
+from meshlab.incident.rank.simulation.observation_model import MAX_SIGNS, SIGNS, ObservationModel, get_sign
+from meshlab.incident.rank.simulation.visibility import SeriesByName
 
 if TYPE_CHECKING:
     import numpy as np
@@ -18,21 +18,24 @@ if TYPE_CHECKING:
     Floats = NDArray[np.float64]
 
 EARLY_S = 1.0
-"""A change may seem to come so much before its cause: it is put between two answers, and a silence before it is met."""
-BEFORE = 1e-4
-"""Probability that a lane shows a certain trouble before the fault that is looked for."""
-SPREADS = (3.0, 1.0)
-"""When what nobody foretells shows after a fault: median (seconds), and the spread of its logarithm."""
-UNKNOWN = (10.0, 50.0, 250.0)
-"""How many times more often a fault that is no candidate shows in a lane than a candidate does unforetold; each is as
-likely. It shows in no lane more often than not."""
+"""A change can appear this long before its cause, because it is dated between two probes."""
+BACKGROUND_PROBABILITY = 1e-4
+"""The probability of each symptom in a series before the fault."""
+UNPREDICTED_DELAY = (3.0, 1.0)
+"""The delay of an unpredicted symptom after a fault: its median in seconds, and the spread of its logarithm."""
+UNKNOWN_FAULT_FACTORS = (10.0, 50.0, 250.0)
+"""How much more often an unknown fault causes a symptom than a candidate causes an unpredicted one.
+
+The factors are equally likely. The resulting probability is capped at one half.
+"""
 
 
 @dataclass(frozen=True)
 class Forecast:
-    """The share of replicates that expect each sign [lane, instant, sign], at `instants` seconds after a fault.
+    """The share of replicates that expect each sign [series, instant, sign], `instants` seconds after a fault.
 
-    `rows` are the lanes of `Seen` that it is about, in order; all others are expected to stay up.
+    `rows` are the indexes of the affected series in `Observations`, in order. All others are expected to stay
+    healthy.
     """
 
     rows: tuple[int, ...]
@@ -40,119 +43,133 @@ class Forecast:
     expected: Floats = field(repr=False)
 
     def at(self, points: Points, times: Floats) -> Floats:
-        """Gives the shares [time, point, sign] at the points of its own lanes, for each time of the fault."""
+        """Return the shares [time, point, sign] at the points of the affected series, for each fault time."""
         import numpy
 
-        places = numpy.interp(points.time - times[:, None], self.instants, numpy.arange(len(self.instants)))
-        below = numpy.minimum(places.astype(int), len(self.instants) - 2)
-        further = (places - below)[..., None]
-        flat = self.expected.reshape(-1, MOST_SIGNS)
+        positions = numpy.interp(
+            points.time - times[:, None], self.instants, numpy.arange(len(self.instants))
+        )
+        below = numpy.minimum(positions.astype(int), len(self.instants) - 2)
+        fraction = (positions - below)[..., None]
+        flat = self.expected.reshape(-1, MAX_SIGNS)
         below += numpy.searchsorted(self.rows, points.row) * len(self.instants)
-        shares: Floats = flat[below] * (1 - further) + flat[below + 1] * further
+        shares: Floats = flat[below] * (1 - fraction) + flat[below + 1] * fraction
         return shares
 
 
-def forecast(
-    replicates: Sequence[Lanes], edges: Sequence[float], horizon: float, what: Seen, looks: ObservationModel
+def build_forecast(
+    replicates: Sequence[SeriesByName],
+    edges: Sequence[float],
+    horizon: float,
+    observations: Observations,
+    model: ObservationModel,
 ) -> Forecast:
-    """Gives what replicates expect of the lanes that were seen.
+    """Return what the replicates predict for the observed series.
 
-    A change that a replicate has d seconds after a fault began or ended is seen after a time whose logarithm is
-    logistic about that of d: the model errs by shares of how long things take.
+    A change that a replicate has d seconds after a fault starts or ends is observed after a log-logistic delay
+    with the median d, since the model's timing errors are relative.
 
     Parameters
     ----------
     edges
-        When faults begin and end, in order, in the time of the replicates; the first is the zero of the forecast.
+        The sorted start and end times of the faults in the replicates. The first is time zero of the forecast.
     """
     import numpy
 
-    rows = tuple(row for row, name in enumerate(what.names) if any(name in lanes for lanes in replicates))
-    instants = _instants(tuple(edges), horizon)
+    rows = tuple(
+        row
+        for row, name in enumerate(observations.names)
+        if any(name in replicate for replicate in replicates)
+    )
+    instants = _choose_instants(tuple(edges), horizon)
     changes = []
-    for place, row in enumerate(rows):
-        name = what.names[row]
-        sort = what.sorts[row]
-        lag = looks[f"{sort}.lag"]
-        spread = looks[f"{sort}.spread"]
-        for track in (lanes[name] for lanes in replicates if name in lanes):
-            was = 0
+    for position, row in enumerate(rows):
+        name = observations.names[row]
+        kind = observations.kinds[row]
+        lag = model[f"{kind}.lag"]
+        spread = model[f"{kind}.spread"]
+        for track in (replicate[name] for replicate in replicates if name in replicate):
+            old_sign = 0
             for time, state in zip(track.times, track.values, strict=True):
-                if (now := sign(sort, state)) != was:
-                    edge = max((one for one in edges if one <= time + 1e-9), default=edges[0])
-                    changes.append((place, was, now, edge, max(time - edge, 0.0) + lag, spread))
-                    was = now
-    expected = numpy.zeros((len(rows), MOST_SIGNS, len(instants)))
+                if (new_sign := get_sign(kind, state)) != old_sign:
+                    edge = max((start for start in edges if start <= time + 1e-9), default=edges[0])
+                    changes.append((position, old_sign, new_sign, edge, max(time - edge, 0.0) + lag, spread))
+                    old_sign = new_sign
+    expected = numpy.zeros((len(rows), MAX_SIGNS, len(instants)))
     expected[:, 0] = 1.0
     if changes:
-        place_, was_, now_, edge_, took, spreads = map(numpy.array, zip(*changes, strict=True))
-        come = _by(instants - edge_[:, None], took[:, None], spreads[:, None]) / len(replicates)
-        numpy.add.at(expected, (place_, now_), come)
-        numpy.subtract.at(expected, (place_, was_), come)
-    expected = numpy.maximum(expected, 0.0).transpose(0, 2, 1)  # two changes may have passed each other
+        positions, old_signs, new_signs, starts, delays, spreads = map(
+            numpy.array, zip(*changes, strict=True)
+        )
+        occurred = _compute_delay_cdf(instants - starts[:, None], delays[:, None], spreads[:, None]) / len(
+            replicates
+        )
+        numpy.add.at(expected, (positions, new_signs), occurred)
+        numpy.subtract.at(expected, (positions, old_signs), occurred)
+    expected = numpy.maximum(expected, 0.0).transpose(0, 2, 1)  # Two changes can overlap.
     return Forecast(rows, instants - edges[0], expected / expected.sum(axis=2, keepdims=True))
 
 
-def _by(passed: Floats, takes: Floats | float, spread: Floats | float) -> Floats:
-    """Gives the probability that something has come after so many seconds, which takes so many in the median."""
+def _compute_delay_cdf(elapsed_s: Floats, median_s: Floats | float, spread: Floats | float) -> Floats:
+    """Return the probability that a change with this median delay has occurred after `elapsed_s`."""
     import numpy
 
-    ratio = numpy.maximum(passed + EARLY_S, 1e-9) / (takes + EARLY_S)
-    come: Floats = 1 / (1 + ratio ** (-1 / spread))
-    return come
+    ratio = numpy.maximum(elapsed_s + EARLY_S, 1e-9) / (median_s + EARLY_S)
+    probability: Floats = 1 / (1 + ratio ** (-1 / spread))
+    return probability
 
 
 @cache
-def _instants(edges: tuple[float, ...], horizon: float) -> Floats:
+def _choose_instants(edges: tuple[float, ...], horizon: float) -> Floats:
     import numpy
 
     after = numpy.concatenate(([0.0], 0.25 * 1.2 ** numpy.arange(90))) - EARLY_S
-    found = numpy.unique((numpy.array(edges)[:, None] + after).ravel().round(2))
-    instants: Floats = numpy.append(found[found < horizon], horizon)
+    times = numpy.unique((numpy.array(edges)[:, None] + after).ravel().round(2))
+    instants: Floats = numpy.append(times[times < horizon], horizon)
     return instants
 
 
 class Confusion:
-    """From what is expected to how likely each sign is to be seen, for the lanes of one watch."""
+    """Turns expected signs into probabilities of observed signs, for the series of one recording."""
 
-    def __init__(self, what: Seen, looks: ObservationModel) -> None:
+    def __init__(self, observations: Observations, model: ObservationModel) -> None:
         import numpy
 
-        tables = {sort: looks.confusion(sort) for sort in what.sorts}
-        self._tables = numpy.array([tables[sort] for sort in what.sorts])
-        kinds = numpy.array([len(SIGNS[sort]) for sort in what.sorts])[:, None]
-        troubles = (numpy.arange(MOST_SIGNS) < kinds) & (numpy.arange(MOST_SIGNS) > 0)
-        self._calm: Floats = (BEFORE * troubles).astype(float)
-        self._calm[:, 0] = 1 - self._calm.sum(axis=1)
+        tables = {kind: model.confusion(kind) for kind in observations.kinds}
+        self._tables = numpy.array([tables[kind] for kind in observations.kinds])
+        sign_counts = numpy.array([len(SIGNS[kind]) for kind in observations.kinds])[:, None]
+        is_symptom = (numpy.arange(MAX_SIGNS) < sign_counts) & (numpy.arange(MAX_SIGNS) > 0)
+        self._baseline: Floats = (BACKGROUND_PROBABILITY * is_symptom).astype(float)
+        self._baseline[:, 0] = 1 - self._baseline.sum(axis=1)
 
     def quiet(self, points: Points) -> Floats:
-        """Gives the shares [1, point, sign] where nothing failed."""
-        shares: Floats = self._calm[None, points.row]
+        """Return the probabilities [1, point, sign] if nothing failed."""
+        shares: Floats = self._baseline[None, points.row]
         return shares
 
-    def well(self, points: Points, times: Floats) -> Floats:
-        """Gives the shares [time, point, sign] in lanes that a fault at each of some times is not expected to touch."""
-        return self._since(points, times, self._tables[:, 0])
+    def unaffected(self, points: Points, times: Floats) -> Floats:
+        """Return the probabilities [time, point, sign] in series that the fault is not expected to affect."""
+        return self._blend_after_fault(points, times, self._tables[:, 0])
 
-    def unknown(self, points: Points, times: Floats, more: float) -> Floats:
-        """Gives the shares [time, point, sign] under a fault that shows unforetold so many times `more` often."""
+    def unknown(self, points: Points, times: Floats, factor: float) -> Floats:
+        """Return the probabilities [time, point, sign] if unpredicted symptoms are `factor` times more frequent."""
         import numpy
 
-        unforetold = self._tables[:, 0].copy()
-        unforetold[:, 1:] *= numpy.minimum(more, 0.5 / unforetold[:, 1:].sum(axis=1, keepdims=True))
-        unforetold[:, 0] = 1 - unforetold[:, 1:].sum(axis=1)
-        return self._since(points, times, unforetold)
+        shares = self._tables[:, 0].copy()
+        shares[:, 1:] *= numpy.minimum(factor, 0.5 / shares[:, 1:].sum(axis=1, keepdims=True))
+        shares[:, 0] = 1 - shares[:, 1:].sum(axis=1)
+        return self._blend_after_fault(points, times, shares)
 
-    def of(self, foretold: Forecast, points: Points, times: Floats) -> Floats:
-        """Gives the shares [time, point, sign] in the lanes of a forecast."""
+    def predict(self, build_forecast: Forecast, points: Points, times: Floats) -> Floats:
+        """Return the probabilities [time, point, sign] in the series of a forecast."""
         import numpy
 
-        expected = foretold.at(points, times)
-        troubled = numpy.matmul(expected[..., 1:].transpose(1, 0, 2), self._tables[points.row, 1:])
-        shares: Floats = troubled.transpose(1, 0, 2) + expected[..., :1] * self.well(points, times)
+        expected = build_forecast.at(points, times)
+        symptoms = numpy.matmul(expected[..., 1:].transpose(1, 0, 2), self._tables[points.row, 1:])
+        shares: Floats = symptoms.transpose(1, 0, 2) + expected[..., :1] * self.unaffected(points, times)
         return shares
 
-    def _since(self, points: Points, times: Floats, after: Floats) -> Floats:
-        come = _by(points.time - times[:, None], *SPREADS)[..., None]
-        shares: Floats = self._calm[points.row] + come * (after - self._calm)[points.row]
+    def _blend_after_fault(self, points: Points, times: Floats, after: Floats) -> Floats:
+        occurred = _compute_delay_cdf(points.time - times[:, None], *UNPREDICTED_DELAY)[..., None]
+        shares: Floats = self._baseline[points.row] + occurred * (after - self._baseline)[points.row]
         return shares

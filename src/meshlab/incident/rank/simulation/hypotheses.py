@@ -1,4 +1,4 @@
-"""Hypotheses: each candidate, for each length that it may have had, simulated; kept as what an observer should see."""
+"""Simulate candidate faults with given durations, and keep the result as the observer would record it."""
 
 from __future__ import annotations
 
@@ -6,45 +6,47 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from meshlab.incident.rank.simulation.candidates import Candidate
-from meshlab.incident.rank.simulation.likelihood import Stretch
-from meshlab.incident.rank.simulation.visibility import VIEWS, Lanes, View, expected
+from meshlab.incident.rank.simulation.likelihood import SignRun
+from meshlab.incident.rank.simulation.visibility import VIEWS, SeriesByName, View, predict_observations
 from meshlab.model import Topology
 from meshlab.parameters import Parameters
 from meshlab.simulate.run.run import simulate_with_parts
 from meshlab.simulate.scenario.scenario import Scenario
 
 LEAD_S = 5.0
-"""Quiet seconds before the fault in every simulation; the history before them is the same, so it is not run."""
+"""Seconds before the fault in every simulation. Earlier history is the same for all, so it is not simulated."""
 
 Progress = Callable[[int, int, str], None]
-Memory = dict[Hashable, tuple["Hypothesis", ...]]
+SimulationCache = dict[Hashable, tuple["Hypothesis", ...]]
 
 
 @dataclass(frozen=True)
-class Part:
-    """One fault of a hypothesis: for how long (seconds; infinite: to the end), and how long after the first it came."""
+class TimedFault:
+    """One fault of a hypothesis, with its duration (possibly infinite) and its delay after the first, in seconds."""
 
     candidate: Candidate
     lasts: float
     after: float = 0.0
 
 
-def scenario_of(parts: Sequence[Part], at: float, horizon: float, initial: Mapping[str, str]) -> Scenario:
-    """Gives the scenario in which the first of some faults comes `at` seconds, and the others after it."""
+def build_scenario(
+    parts: Sequence[TimedFault], at: float, horizon: float, initial: Mapping[str, str]
+) -> Scenario:
+    """Return the scenario in which the first fault starts `at` seconds and the others follow it."""
     name = " and ".join(part.candidate.name for part in parts)
-    faults = (part.candidate.happening(at + part.after, part.lasts) for part in parts)
+    faults = (part.candidate.schedule(at + part.after, part.lasts) for part in parts)
     return Scenario(name, horizon, tuple(fault for fault in faults if fault is not None), dict(initial))
 
 
 @dataclass(frozen=True)
 class Hypothesis:
-    """Faults, and what an observer should see in each replicate; they begin and end at `edges`."""
+    """Faults, and the series expected in each replicate. `edges` are the faults' start and end times."""
 
-    parts: tuple[Part, ...]
+    parts: tuple[TimedFault, ...]
     view: View
     edges: tuple[float, ...]
     horizon: float
-    replicates: tuple[Lanes, ...] = field(repr=False)
+    replicates: tuple[SeriesByName, ...] = field(repr=False)
 
     @property
     def name(self) -> str:
@@ -52,54 +54,60 @@ class Hypothesis:
 
 
 @dataclass(frozen=True)
-class Stage:
-    """Where faults are played: for how many seconds after the first, and who leads before it.
+class FaultSimulator:
+    """Simulates faults for `duration_s` after the first one, with the Raft leaders `initial`.
 
-    `parameters` are joined with the topology. `memory` has what was simulated before on both; what is new is added.
+    `parameters` include those of the topology. `cache` holds the earlier results for both, and receives new ones.
     """
 
     topology: Topology
     parameters: Parameters
-    watched: float
+    duration_s: float
     initial: Mapping[str, str]
     seed: int
-    memory: Memory
+    cache: SimulationCache
 
-    def play(self, parts: tuple[Part, ...], replicates: int) -> tuple[Hypothesis, ...]:
-        """Simulates faults; where what is seen depends on where the observer stands, there are two hypotheses."""
+    def simulate(self, parts: tuple[TimedFault, ...], replicates: int) -> tuple[Hypothesis, ...]:
+        """Return one hypothesis, or two if the observations depend on the observer's position."""
         faults = tuple((part.candidate.name, part.lasts, part.after) for part in parts)
-        key = (faults, self.watched, tuple(sorted(self.initial.items())), replicates, self.seed)
-        if key not in self.memory:
-            self.memory[key] = self._played(parts, replicates)
-        return self.memory[key]
+        key = (faults, self.duration_s, tuple(sorted(self.initial.items())), replicates, self.seed)
+        if key not in self.cache:
+            self.cache[key] = self._run(parts, replicates)
+        return self.cache[key]
 
-    def _played(self, parts: tuple[Part, ...], replicates: int) -> tuple[Hypothesis, ...]:
-        horizon = LEAD_S + self.watched
-        scenario = scenario_of(parts, LEAD_S, horizon, self.initial)
-        drawn = simulate_with_parts(
+    def _run(self, parts: tuple[TimedFault, ...], replicates: int) -> tuple[Hypothesis, ...]:
+        horizon = LEAD_S + self.duration_s
+        scenario = build_scenario(parts, LEAD_S, horizon, self.initial)
+        histories = simulate_with_parts(
             self.topology, scenario, self.parameters, replicates=replicates, seed=self.seed
         )
         edges = tuple(
             sorted({t for fault in scenario.faults for t in (fault.at, fault.until) if t < horizon})
         )
         learners = [name for part in parts for name in part.candidate.learners]
-        cut = any(fault.kind == "partition" for fault in scenario.faults)
-        found: list[Hypothesis] = []
-        for view in VIEWS if cut else VIEWS[:1]:
-            lanes = tuple(expected(one, self.topology, scenario.faults, view, learners) for one in drawn)
-            if not found or lanes[0].keys() != found[0].replicates[0].keys():
-                found.append(Hypothesis(parts, view, edges, horizon, lanes))
-        return tuple(found)
+        has_partition = any(fault.kind == "partition" for fault in scenario.faults)
+        hypotheses: list[Hypothesis] = []
+        for view in VIEWS if has_partition else VIEWS[:1]:
+            series = tuple(
+                predict_observations(history, self.topology, scenario.faults, view, learners)
+                for history in histories
+            )
+            if not hypotheses or series[0].keys() != hypotheses[0].replicates[0].keys():
+                hypotheses.append(Hypothesis(parts, view, edges, horizon, series))
+        return tuple(hypotheses)
 
 
-def lengths_seen(troubles: Iterable[Stretch], start: float, end: float, most: int = 2) -> list[float]:
-    """Gives how long a fault that began at `start` may have lasted, by when its troubles were over before `end`.
+def estimate_durations(symptoms: Iterable[SignRun], start: float, end: float, limit: int = 2) -> list[float]:
+    """Return possible durations of a fault that began at `start`, from the symptoms that ended before `end`.
 
-    What was over when it had lasted longest comes first.
+    The duration that the longest symptom suggests comes first.
     """
-    over = sorted((one for one in troubles if start + 1.0 < one.end < end - 1.0), key=lambda one: -one.length)
-    kept: list[float] = []
-    for length in (float(round(one.end - start)) for one in over):
-        if all(abs(length - other) > 1.0 + 0.1 * other for other in kept):
-            kept.append(length)
-    return kept[:most]
+    finished = sorted(
+        (symptom for symptom in symptoms if start + 1.0 < symptom.end < end - 1.0),
+        key=lambda symptom: -symptom.length,
+    )
+    durations: list[float] = []
+    for length in (float(round(symptom.end - start)) for symptom in finished):
+        if all(abs(length - other) > 1.0 + 0.1 * other for other in durations):
+            durations.append(length)
+    return durations[:limit]

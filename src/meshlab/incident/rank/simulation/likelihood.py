@@ -1,10 +1,10 @@
-"""The probability of what was seen in each lane, where it is known how likely each sign is at each instant.
+"""The likelihood of each observed series, given the probability of each sign at each instant.
 
-A lane is a chain of signs. From one instant to the next it changes no more than it must for its signs to have the
-probabilities that are given (a maximal coupling): so a change that is foretold is likely just then, one that is
-foretold and does not come is paid for once, and so is one that comes unforetold. Beside that a lane is drawn anew now
-and then, which makes a wrong sign the less likely the longer it lasts, and strays for no reason. These are
-probabilities: over all that a lane can show they add up to one, so that who foretells anything foretells little.
+A series is a Markov chain of signs. Between two instants it changes no more than the given probabilities require
+(a maximal coupling). A predicted change is therefore likely at its time, and a missing or unpredicted change is
+penalized once. In addition, the sign is occasionally redrawn, which makes a wrong sign less likely the longer it
+lasts, and it changes spuriously. The likelihoods of all possible series sum to one, so a vague hypothesis scores
+low.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from itertools import groupby
 from typing import TYPE_CHECKING, NamedTuple
 
-from meshlab.incident.rank.simulation.observation_model import ANSWERED, SIGNS, ObservationModel, sign
+from meshlab.incident.rank.simulation.observation_model import ANSWERED, SIGNS, ObservationModel, get_sign
 from meshlab.incident.rank.simulation.window import BLIP_S, Window
 from meshlab.model import Interval, State, Timeline
 
@@ -26,19 +26,20 @@ if TYPE_CHECKING:
     Floats = NDArray[np.float64]
     Numbers = NDArray[np.int64]
 
-NEAR_S, WIDER, MOST = 3.0, 0.15, 200
-"""Seconds between two instants at which a lane is looked at near a change; by how much of its distance from the
-nearest change a step may be longer; and how many instants there are before all steps become longer."""
+NEAR_S, STEP_GROWTH, MAX_INSTANTS = 3.0, 0.15, 200
+"""The step between sampled instants near a change, in seconds; its growth with the distance from the change; and
+the number of instants above which all steps are lengthened.
+"""
 EXACT_S = 1.0
-"""Half of the time within which a change is taken to lie."""
+"""The uncertainty of the time of a change, in seconds either way."""
 AGE_S, TAIL = 5.0, 0.7
-"""After a fault a sign of age t is drawn anew at the rate TAIL / (t + AGE_S): what has lasted long goes on."""
+"""After a fault, a sign of age t is redrawn at the rate TAIL / (t + AGE_S), so an old sign tends to persist."""
 QUIET_S = 2.0
-"""Where nothing failed it is drawn anew once in so many seconds: a stray sign is soon over."""
+"""Without a fault, a sign is redrawn once in this many seconds, so a spurious sign is brief."""
 
 
-class Stretch(NamedTuple):
-    """A time in which a lane showed one sign, whenever it was seen."""
+class SignRun(NamedTuple):
+    """A period in which a series had the same sign whenever it was probed."""
 
     component: str
     state: State
@@ -53,172 +54,183 @@ class Stretch(NamedTuple):
 
 @dataclass(frozen=True)
 class Points:
-    """Lanes one after the other, each as the instants at which it is looked at; all arrays have one entry for each.
+    """The sampled instants of all series, concatenated. Every array has one entry per instant.
 
-    `row` counts the lanes, `first` says where one begins. Since the instant before, the lane has strayed with the
-    probability `strays`, and was drawn anew with `anew` (after a fault) or `quiet` (without one). `kinds` is how many
-    signs the lane can show.
+    `row` is the series, and `first` marks its first instant. Since the previous instant, the sign changed
+    spuriously with the probability `strays`, and was redrawn with `redraw` (after a fault) or `quiet` (without
+    one). `sign_count` is the number of signs that the series can have.
     """
 
     row: Numbers
     first: NDArray[np.bool_]
     time: Floats
     sign: Numbers
-    kinds: Numbers
+    sign_count: Numbers
     strays: Floats
-    anew: Floats
+    redraw: Floats
     quiet: Floats
 
-    def of(self, rows: Sequence[int]) -> Points:
-        """Gives the points of some lanes."""
+    def select(self, rows: Sequence[int]) -> Points:
+        """Return the points of some series."""
         import numpy
 
-        own = numpy.isin(self.row, rows)
-        return Points(*(array[own] for array in vars(self).values()))
+        mask = numpy.isin(self.row, rows)
+        return Points(*(array[mask] for array in vars(self).values()))
 
 
 @dataclass(frozen=True)
-class Seen:
-    """What was observed, ready to be judged: the `names` and `sorts` of its lanes, their stretches, their points."""
+class Observations:
+    """A recording prepared for scoring: the `names` and `kinds` of its series, their runs and their points."""
 
     names: tuple[str, ...]
-    sorts: tuple[str, ...]
-    stretches: tuple[tuple[Stretch, ...], ...]
+    kinds: tuple[str, ...]
+    runs: tuple[tuple[SignRun, ...], ...]
     points: Points = field(repr=False)
 
     @property
-    def troubles(self) -> list[Stretch]:
-        """The stretches that are not up, by the time they began."""
-        return sorted((one for own in self.stretches for one in own if one.sign), key=lambda one: one.start)
+    def symptoms(self) -> list[SignRun]:
+        """The unhealthy runs, by start time."""
+        return sorted((run for series in self.runs for run in series if run.sign), key=lambda run: run.start)
 
 
 def log_likelihoods(points: Points, shares: Floats, *, quiet: bool = False) -> Floats:
-    """Gives the logarithm of the probability of each lane's signs [case, lane].
+    """Return the log probability of each series' signs [case, series].
 
     Parameters
     ----------
     shares
-        How likely each sign is [case, point, sign]; none that a lane can show is impossible.
+        The probability of each sign [case, point, sign]. No sign that a series can have is impossible.
     quiet
-        Whether nothing failed.
+        Whether to assume that nothing failed.
     """
     import numpy
 
     at = numpy.arange(len(points.time))
     before = shares[:, at - 1]
-    was = points.sign[at - 1]
+    old_sign = points.sign[at - 1]
     now = shares[:, at, points.sign]
-    stays = numpy.minimum(1.0, shares[:, at, was] / numpy.maximum(before[:, at, was], 1e-300))
+    stays = numpy.minimum(1.0, shares[:, at, old_sign] / numpy.maximum(before[:, at, old_sign], 1e-300))
     coupled = stays.copy()
     strayed = numpy.zeros(len(at))
-    turns = numpy.flatnonzero((was != points.sign) & ~points.first)
+    turns = numpy.flatnonzero((old_sign != points.sign) & ~points.first)
     gains = numpy.maximum(shares[:, turns] - before[:, turns], 0.0)
     gained = gains[:, numpy.arange(len(turns)), points.sign[turns]]
     coupled[:, turns] = (1 - stays[:, turns]) * gained / numpy.maximum(gains.sum(axis=2), 1e-300)
-    strayed[turns] = 1 / (points.kinds[turns] - 1)
-    anew = points.quiet if quiet else points.anew
-    step = (1 - points.strays) * ((1 - anew) * coupled + anew * now) + points.strays * strayed
+    strayed[turns] = 1 / (points.sign_count[turns] - 1)
+    redraw = points.quiet if quiet else points.redraw
+    step = (1 - points.strays) * ((1 - redraw) * coupled + redraw * now) + points.strays * strayed
     logs: Floats = numpy.log(numpy.where(points.first, now, step))
     return numpy.add.reduceat(logs, numpy.flatnonzero(points.first), axis=1)
 
 
-def seen(observed: Timeline, sorts: Mapping[str, str], window: Window, looks: ObservationModel) -> Seen:
-    """Gives what a timeline has within a window, without the blips."""
-    found = {
-        name: stretches(observed.get_intervals(name), sorts[name], window) for name in observed.components
+def build_observations(
+    observed: Timeline, kinds: Mapping[str, str], window: Window, model: ObservationModel
+) -> Observations:
+    """Return the series of a timeline within a window, without brief probe timeouts."""
+    runs_by_name = {
+        name: split_into_runs(observed.get_intervals(name), kinds[name], window)
+        for name in observed.components
     }
-    if any(sorts[name] == "tunnel" for name in found):
-        found.pop("mesh", None)  # it is made of them
-    # A boot id that was another one before the trouble tells nothing of it.
-    found = {name: own for name, own in found.items() if own and not (sorts[name] == "boot" and own[0].sign)}
+    if any(kinds[name] == "tunnel" for name in runs_by_name):
+        runs_by_name.pop("mesh", None)  # It is derived from the tunnels.
+    # A boot id that changed before the window is no evidence about this incident.
+    runs_by_name = {
+        name: runs
+        for name, runs in runs_by_name.items()
+        if runs and not (kinds[name] == "boot" and runs[0].sign)
+    }
     changes = sorted(
-        {time for own in found.values() for one in own if one.sign for time in (one.start, one.end)}
+        {time for runs in runs_by_name.values() for run in runs if run.sign for time in (run.start, run.end)}
     )
-    instants = _instants(window, changes)
-    lanes = [(own, sorts[name]) for name, own in found.items()]
-    return Seen(
-        tuple(found),
-        tuple(sorts[name] for name in found),
-        tuple(map(tuple, found.values())),
-        points_of(lanes, instants, lambda sort: looks[f"{sort}.stray"]),
+    instants = _choose_instants(window, changes)
+    series = [(runs, kinds[name]) for name, runs in runs_by_name.items()]
+    return Observations(
+        tuple(runs_by_name),
+        tuple(kinds[name] for name in runs_by_name),
+        tuple(map(tuple, runs_by_name.values())),
+        sample_points(series, instants, lambda kind: model[f"{kind}.stray"]),
     )
 
 
-def stretches(intervals: Sequence[Interval], sort: str, window: Window) -> list[Stretch]:
-    """Gives a lane by its signs. Nothing is made of what was seen for a moment only, unless it is an answer."""
-    cut = (
-        Stretch(
-            one.component,
-            one.state,
-            sign(sort, one.state),
-            max(one.start, window.start),
-            min(one.end, window.end),
+def split_into_runs(intervals: Sequence[Interval], kind: str, window: Window) -> list[SignRun]:
+    """Return a series as runs of one sign. A brief symptom is dropped unless a response reported it."""
+    clipped = (
+        SignRun(
+            item.component,
+            item.state,
+            get_sign(kind, item.state),
+            max(item.start, window.start),
+            min(item.end, window.end),
         )
-        for one in intervals
-        if one.start < window.end and one.end > window.start
+        for item in intervals
+        if item.start < window.end and item.end > window.start
     )
-    kept: list[Stretch] = []
-    for odd, some in groupby(_joined(cut), key=lambda one: one.sign > 0):
-        run = list(some)
-        lasting = [one for one in run if one.length > BLIP_S or (sort, one.state) in ANSWERED]
+    runs: list[SignRun] = []
+    for is_symptom, group in groupby(_merge_runs(clipped), key=lambda item: item.sign > 0):
+        members = list(group)
+        lasting = [item for item in members if item.length > BLIP_S or (kind, item.state) in ANSWERED]
         if (
-            odd and not lasting and sum(one.length for one in run) > BLIP_S
-        ):  # away all the time, now so and now so
-            lasting = [max(run, key=lambda one: one.length)._replace(start=run[0].start, end=run[-1].end)]
-        kept += lasting if odd or kept else run
-    return list(_joined(iter(kept)))
+            is_symptom and not lasting and sum(item.length for item in members) > BLIP_S
+        ):  # Continuously unhealthy, in alternating states.
+            lasting = [
+                max(members, key=lambda item: item.length)._replace(
+                    start=members[0].start, end=members[-1].end
+                )
+            ]
+        runs += lasting if is_symptom or runs else members
+    return list(_merge_runs(iter(runs)))
 
 
-def _joined(some: Iterator[Stretch]) -> Iterator[Stretch]:
-    """Gives neighbours of one sign as one; trouble that was seen twice with a long time between is two."""
-    held = None
-    for one in some:
-        if held and held.sign == one.sign and (not one.sign or one.start - held.end <= BLIP_S):
-            held = held._replace(end=one.end)
+def _merge_runs(runs: Iterator[SignRun]) -> Iterator[SignRun]:
+    """Merge adjacent runs of one sign. Two symptoms with a long gap between them stay separate."""
+    pending = None
+    for run in runs:
+        if pending and pending.sign == run.sign and (not run.sign or run.start - pending.end <= BLIP_S):
+            pending = pending._replace(end=run.end)
             continue
-        if held:
-            yield held
-        held = one
-    if held:
-        yield held
+        if pending:
+            yield pending
+        pending = run
+    if pending:
+        yield pending
 
 
-def _instants(window: Window, changes: Sequence[float]) -> list[float]:
-    """Gives instants that lie close together near the changes: an hour costs little more than a minute."""
+def _choose_instants(window: Window, changes: Sequence[float]) -> list[float]:
+    """Return instants that are dense near the changes, so that an hour costs little more than a minute."""
     near = NEAR_S
     while True:
-        found = [window.start]
-        while found[-1] < window.end:
-            far = min((abs(found[-1] - change) for change in changes), default=window.end - window.start)
-            found.append(found[-1] + max(near, WIDER * far))
-        if len(found) <= MOST:
-            return found
+        instants = [window.start]
+        while instants[-1] < window.end:
+            far = min((abs(instants[-1] - change) for change in changes), default=window.end - window.start)
+            instants.append(instants[-1] + max(near, STEP_GROWTH * far))
+        if len(instants) <= MAX_INSTANTS:
+            return instants
         near *= 2
 
 
-def points_of(
-    lanes: Sequence[tuple[Sequence[Stretch], str]], instants: Sequence[float], stray: Callable[[str], float]
+def sample_points(
+    series: Sequence[tuple[Sequence[SignRun], str]], instants: Sequence[float], stray: Callable[[str], float]
 ) -> Points:
-    """Gives the points of lanes with their sorts: the `instants` within each stretch, and both of its ends."""
+    """Return the points of series with their kinds: both ends of each run, and the `instants` within it."""
     import numpy
 
     rows = []
-    for row, (own, sort) in enumerate(lanes):
-        last = born = -math.inf
-        shown = None
-        for one in own:
-            edge = min(EXACT_S, one.length / 3)
-            start = one.start + edge
-            end = one.end - edge
+    for row, (runs, kind) in enumerate(series):
+        last = sign_start = -math.inf
+        current_sign = None
+        for run in runs:
+            edge = min(EXACT_S, run.length / 3)
+            start = run.start + edge
+            end = run.end - edge
             for time in (start, *(time for time in instants if start + edge < time < end - edge), end):
-                first = shown is None
-                passed, age = (0.0, 0.0) if first else (time - last, last - born)
-                anew = 1 - ((age + AGE_S) / (age + passed + AGE_S)) ** TAIL
-                noise = (-math.expm1(-stray(sort) * passed), anew, -math.expm1(-passed / QUIET_S))
-                rows.append((row, first, time, one.sign, len(SIGNS[sort]), *noise))
+                first = current_sign is None
+                elapsed, age = (0.0, 0.0) if first else (time - last, last - sign_start)
+                redraw = 1 - ((age + AGE_S) / (age + elapsed + AGE_S)) ** TAIL
+                noise = (-math.expm1(-stray(kind) * elapsed), redraw, -math.expm1(-elapsed / QUIET_S))
+                rows.append((row, first, time, run.sign, len(SIGNS[kind]), *noise))
                 last = time
-                born = born if shown == one.sign else time
-                shown = one.sign
+                sign_start = sign_start if current_sign == run.sign else time
+                current_sign = run.sign
     types = (int, bool, float, int, int, float, float, float)
     columns = zip(*rows, strict=True) if rows else [()] * len(types)
-    return Points(*(numpy.array(column, dtype=kind) for column, kind in zip(columns, types, strict=True)))
+    return Points(*(numpy.array(column, dtype=dtype) for column, dtype in zip(columns, types, strict=True)))

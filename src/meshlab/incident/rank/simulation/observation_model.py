@@ -1,4 +1,4 @@
-"""The observer's model: what it can tell apart in each lane, and how what it sees departs from what is expected."""
+"""The observation model: the states that the probes distinguish, and how they depart from the simulated ones."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ SIGNS: dict[str, tuple[State, ...]] = {
     "width": (_S.UP, _S.DOWN),
     "tunnel": (_S.UP, _S.DOWN),
 }
-"""By the sort of a lane, the states that are told apart in it; any other counts as the last."""
-MOST_SIGNS = max(map(len, SIGNS.values()))
+"""The distinguishable states of each kind of series. Any other state counts as the last one."""
+MAX_SIGNS = max(map(len, SIGNS.values()))
 ANSWERED = {
     ("vault", _S.DOWN),
     ("vault", _S.SEALED),
@@ -46,38 +46,40 @@ ANSWERED = {
     ("chain", _S.DOWN),
     ("disk", _S.DOWN),
 }
-"""Signs that are answers, and no silences: they count however briefly they were seen."""
-SERVICES = {
+"""States that come from a response instead of a timeout. They count however briefly they were observed."""
+SERVICE_KINDS = {
     "etcd": "etcd-group",
     "vault": "vault-group",
     "kubernetes-api": "writes",
     "mesh": "mesh",
     "management": "management",
 }
-"""What an observer calls the services of any cluster, with the sorts of their lanes."""
+"""The kinds of the series that a recording of any cluster can have."""
 
 
-def sorts_of(topology: Topology) -> dict[str, str]:
-    """Gives the sort of each lane that a watch of a cluster can have."""
-    found = {name: str(part.kind) for name, part in index_parts(topology).items()}
-    found |= {one.name: "machine" if isinstance(one, Machine) else "chain" for one in topology}
-    return found | SERVICES
+def get_series_kinds(topology: Topology) -> dict[str, str]:
+    """Return the kind of each series that a recording of this cluster can have."""
+    kinds = {name: str(part.kind) for name, part in index_parts(topology).items()}
+    kinds |= {
+        component.name: "machine" if isinstance(component, Machine) else "chain" for component in topology
+    }
+    return kinds | SERVICE_KINDS
 
 
-def sign(sort: str, state: State) -> int:
-    """Gives the place of a state among the `SIGNS` of a lane; 0 is up."""
-    signs = SIGNS[sort]
+def get_sign(kind: str, state: State) -> int:
+    """Return the index of a state in the `SIGNS` of a kind of series; 0 is healthy."""
+    signs = SIGNS[kind]
     return signs.index(state) if state in signs else len(signs) - 1
 
 
 @dataclass(frozen=True)
 class ObservationModel:
-    """The numbers of the model by name, as in ``data/observer.csv``; `scripts/observer.py` fits them.
+    """The model's parameters by name, as in ``data/observer.csv``. `scripts/observer.py` fits them.
 
-    - ``SORT.EXPECTED.SEEN``: how often a lane shows one sign where another is expected after a fault;
-    - ``SORT.stray``: how often a lane changes, per second, though nothing happened;
-    - ``SORT.lag``: by how many seconds the observer is behind;
-    - ``SORT.spread``: of the logarithm of how long anything takes, beside the simulator's own.
+    - ``KIND.EXPECTED.SEEN``: how often one state is observed where another is expected after a fault;
+    - ``KIND.stray``: spurious state changes per second;
+    - ``KIND.lag``: the observer's delay in seconds;
+    - ``KIND.spread``: the spread of the logarithm of any delay, in addition to the simulator's own.
     """
 
     numbers: Mapping[str, float]
@@ -88,18 +90,18 @@ class ObservationModel:
     def __hash__(self) -> int:
         return hash(tuple(self.numbers.items()))
 
-    def confusion(self, sort: str) -> NDArray[np.float64]:
-        """Gives the shares [expected, seen], filled up to `MOST_SIGNS`; each row of a sign adds up to one."""
+    def confusion(self, kind: str) -> NDArray[np.float64]:
+        """Return the confusion matrix [expected, observed], padded to `MAX_SIGNS`. Each state's row sums to one."""
         import numpy
 
-        signs = SIGNS[sort]
-        shares = numpy.array([[self[f"{sort}.{expected}.{seen}"] for seen in signs] for expected in signs])
-        return numpy.pad(shares / shares.sum(axis=1, keepdims=True), (0, MOST_SIGNS - len(signs)))
+        signs = SIGNS[kind]
+        shares = numpy.array([[self[f"{kind}.{expected}.{seen}"] for seen in signs] for expected in signs])
+        return numpy.pad(shares / shares.sum(axis=1, keepdims=True), (0, MAX_SIGNS - len(signs)))
 
 
 @cache
-def fitted() -> ObservationModel:
-    """Gives the model that comes with meshlab."""
+def load_observation_model() -> ObservationModel:
+    """Return the fitted model that ships with meshlab."""
     return ObservationModel(
         {row["name"]: float(row["value"]) for row in read_table(data_file("observer.csv")).rows}
     )

@@ -1,37 +1,37 @@
-"""What speaks for a cause and what against it, read off its simulation beside what was seen."""
+"""The evidence for and against a cause, from comparing its simulation with the recording."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-from meshlab.incident.rank.simulation.likelihood import Seen
+from meshlab.incident.rank.simulation.likelihood import Observations
 from meshlab.incident.rank.simulation.observation_model import SIGNS
 from meshlab.incident.rank.simulation.scores import Score
 from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.model import Interval
 from meshlab.model.units import humanize_duration
 
-LIKELY = 0.4
-"""A sign is foretold where so many of the replicates expect it."""
+MIN_PREDICTED_SHARE = 0.4
+"""A symptom is predicted if this share of the replicates has it."""
 
 
 @dataclass(frozen=True)
 class Reasons:
-    """`explains`: trouble that was seen and simulated; `misses`: seen, not simulated; `would_show`: the reverse.
+    """Symptoms that are observed and predicted (`explains`), only observed (`misses`) or only predicted.
 
-    `told` are the stretches of trouble, seen, in which the simulation has trouble too: component, start, end (s).
+    `explained_periods` has the component, start and end of each symptom in `explains`, in seconds.
     """
 
     explains: tuple[str, ...]
     misses: tuple[str, ...]
     would_show: tuple[str, ...]
-    told: tuple[tuple[str, float, float], ...] = ()
+    explained_periods: tuple[tuple[str, float, float], ...] = ()
 
-    def tells(self, trouble: Interval) -> bool:
-        """Says whether the simulation has a trouble too."""
+    def accounts_for(self, symptom: Interval) -> bool:
+        """Return whether the simulation also has a symptom."""
         return any(
-            name == trouble.component and trouble.start < end and start < trouble.end
-            for name, start, end in self.told
+            name == symptom.component and symptom.start < end and start < symptom.end
+            for name, start, end in self.explained_periods
         )
 
     def __str__(self) -> str:
@@ -45,32 +45,34 @@ class Reasons:
         return ". ".join(parts) or "neither explains nor contradicts any observation"
 
 
-def reasons(what: Seen, score: Score) -> Reasons:
-    """Gives the reasons for and against a hypothesis at its best time."""
+def list_reasons(observations: Observations, score: Score) -> Reasons:
+    """Return the evidence for and against a hypothesis at its best-fitting time."""
     import numpy
 
     explains: list[str] = []
     misses: list[str] = []
     would_show: list[str] = []
-    told: list[tuple[str, float, float]] = []
-    foretold = score.foretold
-    for row, stretches in enumerate(what.stretches):
-        lane = foretold.expected[foretold.rows.index(row)] if row in foretold.rows else None
-        for one in stretches:
-            words = f"{one.component} {one.state} for {humanize_duration(one.length)}"
-            if lane is None:
-                misses += [words] if one.sign else []
+    periods: list[tuple[str, float, float]] = []
+    forecast = score.forecast
+    for row, runs in enumerate(observations.runs):
+        series = forecast.expected[forecast.rows.index(row)] if row in forecast.rows else None
+        for run in runs:
+            text = f"{run.component} {run.state} for {humanize_duration(run.length)}"
+            if series is None:
+                misses += [text] if run.sign else []
                 continue
-            times = numpy.linspace(one.start, one.end, 40) - score.time
-            shares = numpy.array([numpy.interp(times, foretold.instants, own) for own in lane.T])
-            troubled = shares[0] < 1 - LIKELY
-            brief = one.length < 5 * BLIP_S and score.gains[score.best, row] > 0
-            if one.sign and (troubled.mean() > LIKELY or brief):
-                explains.append(words)
-                told.append((one.component, one.start, one.end))
-            elif one.sign:
-                misses.append(words)
-            elif (seconds := one.length * (shares[0] < LIKELY / 2).mean()) > 2 * BLIP_S:
-                state = SIGNS[what.sorts[row]][1 + int(shares[1:].sum(axis=1).argmax())]
-                would_show.append(f"{one.component} {state} (about {humanize_duration(round(seconds))})")
-    return Reasons(tuple(explains), tuple(misses), tuple(would_show), tuple(told))
+            times = numpy.linspace(run.start, run.end, 40) - score.time
+            shares = numpy.array(
+                [numpy.interp(times, forecast.instants, sign_shares) for sign_shares in series.T]
+            )
+            is_predicted = shares[0] < 1 - MIN_PREDICTED_SHARE
+            brief = run.length < 5 * BLIP_S and score.gains[score.best, row] > 0
+            if run.sign and (is_predicted.mean() > MIN_PREDICTED_SHARE or brief):
+                explains.append(text)
+                periods.append((run.component, run.start, run.end))
+            elif run.sign:
+                misses.append(text)
+            elif (seconds := run.length * (shares[0] < MIN_PREDICTED_SHARE / 2).mean()) > 2 * BLIP_S:
+                state = SIGNS[observations.kinds[row]][1 + int(shares[1:].sum(axis=1).argmax())]
+                would_show.append(f"{run.component} {state} (about {humanize_duration(round(seconds))})")
+    return Reasons(tuple(explains), tuple(misses), tuple(would_show), tuple(periods))

@@ -1,4 +1,4 @@
-"""Replay: a hypothesis simulated over the very time that was watched, and what both say of each service."""
+"""Simulate a hypothesis over the period of a recording, and compare the downtime of each service."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from typing import Any
 from meshlab.incident.collect.observe.timeline_builder import find_initial_leaders
 from meshlab.incident.rank.simulation.candidates import Candidate
 from meshlab.incident.rank.simulation.explain import Cause
-from meshlab.incident.rank.simulation.visibility import VIEWS, expected
-from meshlab.incident.rank.simulation.window import by_state
+from meshlab.incident.rank.simulation.visibility import VIEWS, predict_observations
+from meshlab.incident.rank.simulation.window import merge_equal_states
 from meshlab.model import Estimate, State, Timeline, Topology
 from meshlab.parameters import Parameters
 from meshlab.simulate import Prediction, simulate
@@ -19,18 +19,17 @@ from meshlab.simulate.run.run import simulate_with_parts
 from meshlab.simulate.scenario.scenario import Scenario
 from meshlab.simulate.tracks import Track
 
-THROUGH_EYES = 20
-"""So many replicates are looked at as the observer would."""
+OBSERVED_REPLICATES = 20
+"""The number of replicates that are converted to what the observer would record."""
 
 
 @dataclass(frozen=True)
 class Outage:
-    """One service's outage, predicted and observed, in seconds.
+    """One service's predicted and observed downtime, in seconds.
 
-    `unseen` are the seconds in which nobody could look, `late` those in which answers came, but late (a client that
-    gives up sooner meets an outage); `inside` tells whether what was observed lies in the
-    predicted 90 % interval, both taken with their uncertainty (None: it was not looked at). It `goes_on` where the
-    service was away when the watch ended.
+    `unseen` is the time in which it could not be probed. `late` is the time in which responses were delayed, which
+    is an outage for a client with a short timeout. `inside` is whether the observation overlaps the predicted 90 %
+    interval, or None if the service was not probed. `is_ongoing` means that it was down when the recording ended.
 
     Tables and figures show `expected`, `measured` and `measured_range`: `inside` is true exactly when that range
     overlaps the expected interval. `apparent` is the outage predicted from the observer's position, set only where
@@ -46,7 +45,7 @@ class Outage:
     inside: bool | None
     note: str = ""
     late: float = 0.0
-    goes_on: bool = False
+    is_ongoing: bool = False
     apparent: Estimate | None = None
 
     @property
@@ -86,7 +85,7 @@ class Outage:
             "expected_s": {"low": self.expected.low, "mid": self.expected.mid, "high": self.expected.high},
             "measured_s": self.measured,
             "measured_range_s": list(self.measured_range) if self.measured_range else None,
-            "goes_on": self.goes_on,
+            "goes_on": self.is_ongoing,
             "inside": self.inside,
             "note": self.note,
         }
@@ -94,7 +93,7 @@ class Outage:
 
 @dataclass(frozen=True)
 class Replay:
-    """A hypothesis beside what was observed: the same zero, the same horizon, the same leaders at the start."""
+    """A simulation and a recording with the same start time, horizon and initial leaders."""
 
     scenario: Scenario
     prediction: Prediction
@@ -103,13 +102,13 @@ class Replay:
 
     @property
     def predicted(self) -> Timeline:
-        """The most typical replicate, for pictures."""
+        """The most typical replicate, for figures."""
         return self.prediction.typical()
 
     def share_inside(self) -> float:
-        """Share of the services looked at whose observed outage lies in its predicted interval."""
-        judged = [outage.inside for outage in self.outages if outage.inside is not None]
-        return sum(judged) / len(judged) if judged else 1.0
+        """Return the share of probed services whose downtime overlaps the predicted interval."""
+        verdicts = [outage.inside for outage in self.outages if outage.inside is not None]
+        return sum(verdicts) / len(verdicts) if verdicts else 1.0
 
 
 def replay(
@@ -122,76 +121,90 @@ def replay(
     seed: int = 0,
     parameters: Parameters | None = None,
 ) -> Replay:
-    """Simulates a hypothesis over the time that was watched.
+    """Simulate a hypothesis over the period of a recording.
 
     Parameters
     ----------
     hypothesis
-        A scenario whose times count from the observed timeline's zero, or a cause that `explain` found; for a bare
-        candidate, `at` says when it happened.
+        A scenario on the recording's time axis, a cause from `explain`, or a candidate that starts `at` seconds.
     """
-    scenario = _scenario(hypothesis, at, observed.horizon)
-    leaders = {**_known_leaders(observed, topology), **scenario.initial}
+    scenario = _to_scenario(hypothesis, at, observed.horizon)
+    leaders = {**_find_leaders(observed, topology), **scenario.initial}
     scenario = replace(scenario, horizon=observed.horizon, initial=leaders)
     prediction = simulate(
         topology, scenario, replicates=replicates, seed=seed, parameters=parameters, fail_not_ready=False
     )
     table = (parameters or Parameters.defaults()).joined(topology)
-    drawn = simulate_with_parts(
-        topology, scenario, table, replicates=min(replicates, THROUGH_EYES), seed=seed
+    histories = simulate_with_parts(
+        topology, scenario, table, replicates=min(replicates, OBSERVED_REPLICATES), seed=seed
     )
-    lanes = [expected(one, topology, scenario.faults, VIEWS[0]) for one in drawn]
-    seeming = {
-        name: [_away(own.get(name), scenario.horizon) for own in lanes] for name in prediction.services
+    replicate_series = [
+        predict_observations(history, topology, scenario.faults, VIEWS[0]) for history in histories
+    ]
+    apparent_s = {
+        name: [_sum_downtime(series.get(name), scenario.horizon) for series in replicate_series]
+        for name in prediction.services
     }
-    return Replay(scenario, prediction, observed, outages(prediction, observed, seeming))
+    return Replay(scenario, prediction, observed, outages(prediction, observed, apparent_s))
 
 
-def _away(lane: Track[State] | None, horizon: float) -> float:
-    spans = lane.spans(horizon) if lane else ()
+def _sum_downtime(series: Track[State] | None, horizon: float) -> float:
+    spans = series.spans(horizon) if series else ()
     return sum(end - start for start, end, state, _ in spans if not state.serving)
 
 
 def outages(
-    prediction: Prediction, observed: Timeline, seeming: Mapping[str, Sequence[float]] | None = None
+    prediction: Prediction, observed: Timeline, apparent_s: Mapping[str, Sequence[float]] | None = None
 ) -> tuple[Outage, ...]:
-    """Gives each service's outage as predicted and as observed.
+    """Return each service's predicted and observed downtime.
 
-    `seeming` are the seconds for which each would seem away to the observer, in some replicates. Where they lie apart
-    from those of its own clients, what was observed is held against them.
+    `apparent_s` is the downtime that the observer would record in some replicates. If it lies outside the interval
+    predicted for the service's own clients, the observation is compared with it instead.
     """
-    found = []
+    results = []
     for service, outlook in prediction.services.items():
         method = f"{prediction.replicates} replicates, seed {prediction.seed}"
         estimate = Estimate(outlook.p05, outlook.p50, outlook.p95, 0.9, method)
-        known = by_state(observed).get_intervals(service)
-        if not known:
-            found.append(
+        intervals = merge_equal_states(observed).get_intervals(service)
+        if not intervals:
+            results.append(
                 Outage(service, estimate, outlook.mean, None, 0.0, observed.horizon, None, "not probed")
             )
             continue
-        seen = observed.downtime(service)
-        blur = sum(2 * i.uncertainty for i in known if not i.state.serving)
-        unseen = max(0.0, observed.horizon - sum(i.length for i in known))
-        late = _late(observed, service)
+        downtime_s = observed.downtime(service)
+        uncertainty_s = sum(2 * i.uncertainty for i in intervals if not i.state.serving)
+        unseen = max(0.0, observed.horizon - sum(i.length for i in intervals))
+        late = _sum_delayed_writes(observed, service)
         low = outlook.p05
         high = outlook.p95
-        note = _note(observed, service, unseen, late)
-        seems = (seeming or {}).get(service)
+        note = _describe_observation(observed, service, unseen, late)
+        samples = (apparent_s or {}).get(service)
         apparent = None
-        if seems and (min(seems) > high or max(seems) < low):
-            low = min(seems)
-            high = max(seems)
+        if samples and (min(samples) > high or max(samples) < low):
+            low = min(samples)
+            high = max(samples)
             apparent = Estimate(
-                low, median(seems), high, 0.9, f"range of {len(seems)} replicates, as observed"
+                low, median(samples), high, 0.9, f"range of {len(samples)} replicates, as observed"
             )
-            through = f"the observer would see an outage of {low:.3g} to {high:.3g} s"
-            note = "; ".join(filter(None, (note, through)))
-        goes_on = not known[-1].state.serving and known[-1].end >= observed.horizon - 1e-6
-        found.append(
-            Outage(service, estimate, outlook.mean, seen, blur, unseen, None, note, late, goes_on, apparent)
+            remark = f"the observer would see an outage of {low:.3g} to {high:.3g} s"
+            note = "; ".join(filter(None, (note, remark)))
+        is_ongoing = not intervals[-1].state.serving and intervals[-1].end >= observed.horizon - 1e-6
+        results.append(
+            Outage(
+                service,
+                estimate,
+                outlook.mean,
+                downtime_s,
+                uncertainty_s,
+                unseen,
+                None,
+                note,
+                late,
+                is_ongoing,
+                apparent,
+            )
         )
-    return tuple(replace(outage, inside=_overlaps(outage)) for outage in found)
+    return tuple(replace(outage, inside=_overlaps(outage)) for outage in results)
 
 
 def _overlaps(outage: Outage) -> bool | None:
@@ -201,14 +214,14 @@ def _overlaps(outage: Outage) -> bool | None:
     return outage.expected.low <= longest and shortest <= outage.expected.high
 
 
-def _late(observed: Timeline, service: str) -> float:
-    """Gives the seconds in which a write waited for its answer, and got it."""
+def _sum_delayed_writes(observed: Timeline, service: str) -> float:
+    """Return the seconds in which writes were delayed but succeeded."""
     if service != "kubernetes-api":
         return 0.0
     return sum(i.length for i in observed.get_intervals(service) if i.state is State.DEGRADED)
 
 
-def _note(observed: Timeline, service: str, unseen: float, late: float) -> str:
+def _describe_observation(observed: Timeline, service: str, unseen: float, late: float) -> str:
     notes = []
     if late > 0:
         notes.append(f"writes were delayed for {late:.2g} s")
@@ -220,7 +233,7 @@ def _note(observed: Timeline, service: str, unseen: float, late: float) -> str:
     return "; ".join(notes)
 
 
-def _scenario(hypothesis: Scenario | Cause | Candidate, at: float, horizon: float) -> Scenario:
+def _to_scenario(hypothesis: Scenario | Cause | Candidate, at: float, horizon: float) -> Scenario:
     if isinstance(hypothesis, Cause):
         return hypothesis.scenario
     if isinstance(hypothesis, Candidate):
@@ -228,6 +241,6 @@ def _scenario(hypothesis: Scenario | Cause | Candidate, at: float, horizon: floa
     return hypothesis
 
 
-def _known_leaders(observed: Timeline, topology: Topology) -> Mapping[str, str]:
+def _find_leaders(observed: Timeline, topology: Topology) -> Mapping[str, str]:
     voters = {group.name: group.voters for group in topology.raft_groups}
     return {g: name for g, name in find_initial_leaders(observed).items() if name in voters.get(g, ())}

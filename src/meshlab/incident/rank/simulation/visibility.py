@@ -1,4 +1,4 @@
-"""What an observer should see of a simulated history, from outside and through the cluster's own API."""
+"""What the observer would record of a simulated history, directly and through the cluster's API."""
 
 from __future__ import annotations
 
@@ -12,110 +12,140 @@ from meshlab.simulate.scenario.scenario import Fault
 from meshlab.simulate.tracks import Track, collect_change_times
 
 View = Literal["outside", "with the control plane"]
-"""Where the observer stands. From outside it reaches each machine by a way of its own, so one that is cut off answers;
-beside the control plane it is cut off from the same machines. It is one of the two for all machines at once."""
+"""The observer's position, which is the same for all machines.
+
+From outside it has its own path to each machine, so a partitioned machine still responds. Next to the control
+plane it loses the same machines as the control plane.
+"""
 VIEWS: tuple[View, ...] = get_args(View)
-Lanes = dict[str, Track[State]]
-_WELL: Track[State] = Track(State.UP)
+SeriesByName = dict[str, Track[State]]
+_HEALTHY: Track[State] = Track(State.UP)
 _UP = State.UP
 _DOWN = State.DOWN
 _DEGRADED = State.DEGRADED
-_SILENT = State.UNREACHABLE
+_UNREACHABLE = State.UNREACHABLE
 
 
-def expected(
+def predict_observations(
     history: Timeline, topology: Topology, faults: Sequence[Fault], view: View, learners: Collection[str] = ()
-) -> Lanes:
-    """Gives the lanes that an observer should not find up all the time, of a history with its parts.
+) -> SeriesByName:
+    """Return the series that the observer would not find healthy throughout a history.
 
-    The observer asks machines directly, and pods through the Kubernetes API. So a hanging machine is as silent as one
-    without power, while one that its control plane cannot reach may still answer (see `View`); and a pod that no API
-    server reaches is unreachable, although its own clients may be served. A machine whose etcd, API server or kubelet
-    is amiss says that it is not ready. A pod of Vault answers for itself as if it were well also where it has lost its
-    leader or its disk, and a write finds the API servers that answer.
+    Machines are probed directly, and pods through the Kubernetes API. A hung machine therefore looks like one
+    without power, while one that the control plane cannot reach may respond (see `View`). A pod that no API server
+    reaches is unreachable, even if its own clients are served. A machine with an unhealthy etcd, API server or
+    kubelet reports that it is not ready. A Vault pod reports itself healthy even without its leader or disk, and a
+    write uses any API server that responds.
 
     Parameters
     ----------
     learners
-        Machines that were simulated as no members of etcd, and run as learners.
+        Machines that run as etcd learners and were simulated as removed members.
     """
-    lanes = _tracks((*history.intervals, *history.parts))
+    series = _build_tracks((*history.intervals, *history.parts))
 
-    def of(sort: PartKind, machine: str) -> Track[State]:
-        return lanes.get(ClusterPart.create(sort, machine).name, _WELL)
+    def get_part(kind: PartKind, machine: str) -> Track[State]:
+        return series.get(ClusterPart.create(kind, machine).name, _HEALTHY)
 
-    def put(name: str, rule: Callable[..., State], *tracks: Track[State]) -> None:
-        lanes[name] = _WELL
-        if not all(track is _WELL for track in tracks):
-            lanes[name] = made = Track(_UP)
+    def derive(name: str, rule: Callable[..., State], *tracks: Track[State]) -> None:
+        series[name] = _HEALTHY
+        if not all(track is _HEALTHY for track in tracks):
+            series[name] = result = Track(_UP)
             for time in collect_change_times(tracks):
-                made.set(time, rule(*(track.at(time) for track in tracks)))
+                result.set(time, rule(*(track.at(time) for track in tracks)))
 
     for name in learners:
-        put(
+        derive(
             ClusterPart.create("member", name).name,
-            lambda own: _UP if own is _UP else State.SYNCING,
-            of("member", name),
+            lambda state: _UP if state is _UP else State.SYNCING,
+            get_part("member", name),
         )
-        lanes.pop(ClusterPart.create("etcd", name).name, None)
-    ended = {fault.machine for fault in faults if KUBELET in fault.targets}
-    for name in (one.name for one in topology.machines if of("width", one.name) is not _WELL):
-        if name not in ended:  # it runs, and Talos finds it well: only what it says gets stuck
-            lanes.pop(ClusterPart.create("kubelet", name).name, None)
+        series.pop(ClusterPart.create("etcd", name).name, None)
+    stopped_kubelets = {fault.machine for fault in faults if KUBELET in fault.targets}
+    for name in (
+        component.name for component in topology.machines if get_part("width", component.name) is not _HEALTHY
+    ):
+        if name not in stopped_kubelets:  # Talos finds it healthy; only its large packets are lost.
+            series.pop(ClusterPart.create("kubelet", name).name, None)
     hanging = {fault.targets[0] for fault in faults if fault.kind == "pause" and not fault.machine}
     for name in (machine.name for machine in topology.machines):
-        answers = view == "outside" and name not in hanging
-        within = (of(sort, name) for sort in ("api", "etcd", "member", "kubelet"))
-        put(name, _reached if answers else _machine, lanes.get(name, _WELL), *within)
+        responds = view == "outside" and name not in hanging
+        services = (get_part(kind, name) for kind in ("api", "etcd", "member", "kubelet"))
+        derive(
+            name,
+            _observe_machine_directly if responds else _observe_machine,
+            series.get(name, _HEALTHY),
+            *services,
+        )
     pods = []
     for workload in topology.workloads:
         if workload.role == "vault":
             for name in workload.machines[: workload.replicas]:
-                put(ClusterPart.create("vault", name).name, _pod, of("vault", name), of("way", name))
-                pods.append(of("vault", name))
+                derive(
+                    ClusterPart.create("vault", name).name,
+                    _observe_pod,
+                    get_part("vault", name),
+                    get_part("way", name),
+                )
+                pods.append(get_part("vault", name))
         elif workload.machines:
-            put(workload.name, _pod, lanes.get(workload.name, _WELL), of("way", workload.machines[0]))
+            derive(
+                workload.name,
+                _observe_pod,
+                series.get(workload.name, _HEALTHY),
+                get_part("way", workload.machines[0]),
+            )
     for machine in topology.machines:
-        put(
+        derive(
             ClusterPart.create("way", machine.name).name,
-            lambda way: _DEGRADED if way is _DEGRADED else _UP,
-            of("way", machine.name),
+            lambda path: _DEGRADED if path is _DEGRADED else _UP,
+            get_part("way", machine.name),
         )
-    put("vault", _vault, lanes.get("vault", _WELL), *pods)
-    put("kubernetes-api", lambda own: _UP if own.serving else own, lanes.get("kubernetes-api", _WELL))
-    answering = sorted(
-        one.name for one in topology.machines if all(s.serving for s in lanes[one.name].values)
+    derive("vault", _observe_vault, series.get("vault", _HEALTHY), *pods)
+    derive(
+        "kubernetes-api",
+        lambda state: _UP if state.serving else state,
+        series.get("kubernetes-api", _HEALTHY),
     )
-    pairs = (ClusterPart.create("tunnel", a, b).name for a in answering for b in answering if a < b)
-    put("mesh", lambda *own: _DEGRADED if _DOWN in own else _UP, *(lanes.get(pair, _WELL) for pair in pairs))
-    return {name: track for name, track in lanes.items() if track.values != [_UP]}
+    responsive = sorted(
+        component.name
+        for component in topology.machines
+        if all(s.serving for s in series[component.name].values)
+    )
+    pairs = (ClusterPart.create("tunnel", a, b).name for a in responsive for b in responsive if a < b)
+    derive(
+        "mesh",
+        lambda *state: _DEGRADED if _DOWN in state else _UP,
+        *(series.get(pair, _HEALTHY) for pair in pairs),
+    )
+    return {name: track for name, track in series.items() if track.values != [_UP]}
 
 
-def _tracks(intervals: Sequence[Interval]) -> Lanes:
-    lanes: Lanes = {}
-    for one in intervals:
-        if one.state is not _UP or one.component in lanes:
-            lanes.setdefault(one.component, Track(_UP)).set(one.start, one.state)
-    return lanes
+def _build_tracks(intervals: Sequence[Interval]) -> SeriesByName:
+    series: SeriesByName = {}
+    for interval in intervals:
+        if interval.state is not _UP or interval.component in series:
+            series.setdefault(interval.component, Track(_UP)).set(interval.start, interval.state)
+    return series
 
 
-def _machine(own: State, api: State, *services: State) -> State:
-    if not own.serving:
-        return _SILENT
-    return _DEGRADED if api is _DOWN or any(one is not _UP for one in services) else _UP
+def _observe_machine(state: State, api: State, *services: State) -> State:
+    if not state.serving:
+        return _UNREACHABLE
+    return _DEGRADED if api is _DOWN or any(service is not _UP for service in services) else _UP
 
 
-def _reached(own: State, *within: State) -> State:
-    return _machine(_UP if own is _SILENT else own, *within)
+def _observe_machine_directly(state: State, *services: State) -> State:
+    return _observe_machine(_UP if state is _UNREACHABLE else state, *services)
 
 
-def _pod(own: State, way: State) -> State:
-    return _SILENT if way is _DOWN else own
+def _observe_pod(state: State, path: State) -> State:
+    return _UNREACHABLE if path is _DOWN else state
 
 
-def _vault(own: State, *pods: State) -> State:
-    if pods and all(pod is _SILENT for pod in pods):
-        return _SILENT
-    if not own.serving and own is not _DOWN:
-        return own
+def _observe_vault(state: State, *pods: State) -> State:
+    if pods and all(pod is _UNREACHABLE for pod in pods):
+        return _UNREACHABLE
+    if not state.serving and state is not _DOWN:
+        return state
     return _UP if all(pod is _UP for pod in pods) else _DEGRADED

@@ -1,1 +1,1 @@
-"""The report of an incident that nobody watched: what saved files prove, and what a simulation adds to it."""
+"""What imported logs contribute to the report and the terminal: the diagnosis, the proven impact and a replay."""

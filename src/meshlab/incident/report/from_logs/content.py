@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from meshlab.incident.detect.formatting import format_count, shorten_text, summarize_names
+from meshlab.incident.report.actions import list_advice_actions
 from meshlab.incident.report.from_logs.summary import (
     MIN_PROBABILITY,
     STATUS,
@@ -50,15 +51,6 @@ class Entry:
     commands: tuple[str, ...] = ()
 
 
-class Step(NamedTuple):
-    """A recommended action of kind ``now``, ``never`` or ``tell apart``."""
-
-    kind: str
-    text: str
-    reason: str = ""
-    commands: tuple[str, ...] = ()
-
-
 def state(summary: Summary) -> list[Entry]:
     """Return the state at capture: the totals, then each failing check."""
     capture = summary["capture"]
@@ -68,11 +60,13 @@ def state(summary: Summary) -> list[Entry]:
         return [Entry("unknown: the files contain no node, service or pod status")]
     totals = []
     for kind in dict.fromkeys(check["kind"] for check in checks):
-        own = [bool(check["healthy"]) for check in checks if check["kind"] == kind]
-        groups = (one for one in summary["members"] if one["group"] == ("vault" if kind == "seal" else kind))
-        count = max(len(own), sum(len(one["voters"]) + len(one["learners"]) for one in groups))
-        unknown = f" ({count - len(own)} without a status)" if count > len(own) else ""
-        totals.append(f"{sum(own)}/{count} {_CHECKED.get(kind, kind + 's')}{unknown}")
+        results = [bool(check["healthy"]) for check in checks if check["kind"] == kind]
+        groups = (
+            group for group in summary["members"] if group["group"] == ("vault" if kind == "seal" else kind)
+        )
+        count = max(len(results), sum(len(group["voters"]) + len(group["learners"]) for group in groups))
+        unknown = f" ({count - len(results)} without a status)" if count > len(results) else ""
+        totals.append(f"{sum(results)}/{count} {_CHECKED.get(kind, kind + 's')}{unknown}")
     at = f" ({times(capture['at'])} UTC)" if capture["at"] else ""
     entries = [Entry(f"{', '.join(totals)} healthy at capture{at}")]
     for check in (check for check in checks if check["healthy"] is False):
@@ -124,7 +118,7 @@ def episode_line(summary: Summary, index: int) -> str:
     when = (Times(summary)(episode["from"]) or "time unknown") + (
         f" for {humanize_duration(length)}" if length else ""
     )
-    symptom = ", cause unknown" if any(one["role"] == "symptom" for one in episode["causes"][:1]) else ""
+    symptom = ", cause unknown" if any(cause["role"] == "symptom" for cause in episode["causes"][:1]) else ""
     return f"#{index + 1} {when}, {STATUS[episode['resolved']]}{symptom}: {excerpt(episode['title'], 140)}"
 
 
@@ -132,8 +126,8 @@ def current_episode(summary: Summary) -> list[Entry]:
     """Return the selected episode, why it has its outcome, and whether its beginning may be lost."""
     if not (episode := selected(summary)):
         return [Entry("none found; a fault that logs no warning or error is not ruled out")]
-    why = f" ({episode['resolution']})" if episode["resolution"] else ""
-    entries = [Entry(episode_line(summary, summary["episode"]) + why)]
+    resolution = f" ({episode['resolution']})" if episode["resolution"] else ""
+    entries = [Entry(episode_line(summary, summary["episode"]) + resolution)]
     if episode["truncated"]:
         entries.append(
             Entry(f"it may have begun earlier: {summarize_names(episode['truncated'], 2)} wrapped")
@@ -143,13 +137,16 @@ def current_episode(summary: Summary) -> list[Entry]:
 
 def other_episodes(summary: Summary) -> list[Entry]:
     """Return the other episodes with their decisive lines: ongoing ones first, then by severity."""
-    others = [(index, one) for index, one in enumerate(summary["episodes"]) if index != summary["episode"]]
+    others = [
+        (index, episode) for index, episode in enumerate(summary["episodes"]) if index != summary["episode"]
+    ]
     others.sort(key=lambda pair: (pair[1]["resolved"] is not False, -pair[1]["severity"]))
     return [
         Entry(
-            episode_line(summary, index), quotes=tuple(quotes(one["causes"][0])[:1]) if one["causes"] else ()
+            episode_line(summary, index),
+            quotes=tuple(quotes(episode["causes"][0])[:1]) if episode["causes"] else (),
         )
-        for index, one in others
+        for index, episode in others
     ]
 
 
@@ -170,18 +167,20 @@ def causes(summary: Summary) -> list[Entry]:
     for rank, cause in enumerate(ranked, 1):
         if rank <= 3 or cause["probability"] >= MIN_PROBABILITY:
             reasons = "; ".join(cause["confidence_evidence"])
-            own = quotes(cause)
-            further = [one for one in own[1 : 1 + _FURTHER_QUOTES] if rank == 1 and one not in decisive]
+            lines = quotes(cause)
+            further = [line for line in lines[1 : 1 + _FURTHER_QUOTES] if rank == 1 and line not in decisive]
             text = f"{rank}. {cause_line(cause, first=rank == 1)}" + (f": {reasons}" if reasons else "")
-            entries.append(Entry(text, quotes=(*own[:1], *further)))
+            entries.append(Entry(text, quotes=(*lines[:1], *further)))
     return entries
 
 
 def messages(summary: Summary, *, background: bool = False, shown: Iterable[Entry] = ()) -> list[Entry]:
     """Return the selected episode's unusual message templates, or the `background` ones, except those `shown`."""
-    own = selected(summary).get("anomalies", [])
+    anomalies = selected(summary).get("anomalies", [])
     return _templates(
-        summary, [one for one in summary["unexplained"] if one not in own] if background else own, shown
+        summary,
+        [error for error in summary["unexplained"] if error not in anomalies] if background else anomalies,
+        shown,
     )
 
 
@@ -194,13 +193,15 @@ def _templates(summary: Summary, errors: Iterable[Summary], shown: Iterable[Entr
     times = Times(summary)
     quoted = {quote.place for entry in shown for quote in entry.quotes}
     entries = []
-    for one in errors:
-        if (place := one["proof"][0]) not in quoted:
+    for error in errors:
+        if (place := error["proof"][0]) not in quoted:
             quoted.add(place)
-            text = _REASONS.get(one["reason"], f"{one['reason']}: ") + format_count(one["count"], "line")
-            text += f" from {one['component']}" if one["component"] else ""
-            text += f", first at {times(one['at'])}" if one["at"] else ""
-            entries.append(Entry(text, quotes=(Quote(place, excerpt(one.get("raw") or one["text"])),)))
+            text = _REASONS.get(error["reason"], f"{error['reason']}: ") + format_count(
+                error["count"], "line"
+            )
+            text += f" from {error['component']}" if error["component"] else ""
+            text += f", first at {times(error['at'])}" if error["at"] else ""
+            entries.append(Entry(text, quotes=(Quote(place, excerpt(error.get("raw") or error["text"])),)))
     return entries
 
 
@@ -208,34 +209,23 @@ def changes(summary: Summary) -> list[Entry]:
     """Return what changed just before the selected episode, the latest first."""
     times = Times(summary)
     return [
-        Entry(f"{times(one['at']) or 'time unknown'}: {excerpt(one['text'], 240)}", tuple(one["proof"][:1]))
-        for one in sorted(selected(summary).get("changes", ()), key=lambda one: -seconds(one["at"]))
+        Entry(
+            f"{times(change['at']) or 'time unknown'}: {excerpt(change['text'], 240)}",
+            tuple(change["proof"][:1]),
+        )
+        for change in sorted(selected(summary).get("changes", ()), key=lambda change: -seconds(change["at"]))
     ]
-
-
-def steps(ranking: Summary) -> list[Step]:
-    """Return how to confirm the first cause, what to do about it and what to avoid."""
-    found = [
-        Step("tell apart", "distinguish between: " + "; ".join(one["between"]), "", (one["command"],))
-        for one in ranking["decide_by"]
-    ]
-    listed = {one["command"] for one in ranking["decide_by"]}
-    for advice in ranking["advice"]:
-        commands = tuple(one for one in advice.get("commands", ()) if one not in listed)
-        found.append(Step("now", advice["do"], advice["why"], commands))
-        found += [Step("never", advice["never"])] if advice["never"] else []
-    return found
 
 
 def actions(summary: Summary) -> list[Entry]:
-    """Return `steps` as entries. Advice for a resolved episode is marked as such."""
+    """Return the advice for the first cause as entries. Advice for a resolved episode is marked as such."""
     prefix = {"now": "if it recurs: "} if selected(summary).get("resolved") else {}
     return [
         Entry(
-            prefix.get(one.kind, "") + one.text + (f" ({one.reason})" if one.reason else ""),
-            commands=one.commands,
+            prefix.get(action.kind, "") + action.text + (f" ({action.why})" if action.why else ""),
+            commands=action.commands,
         )
-        for one in steps(summary["ranking"])
+        for action in list_advice_actions(summary["ranking"])
     ]
 
 

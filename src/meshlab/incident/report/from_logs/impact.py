@@ -1,209 +1,287 @@
-"""How long each service was away, as far as lines prove it: a lower bound, and nothing from silence."""
+"""The impact that logs prove: a lower bound on each service's downtime, and sustained failures of its clients.
+
+A service without log lines has an unknown impact, not none.
+"""
 
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import combinations
 from typing import Any
 
-from meshlab.incident.detect.bursts import group_overlapping
+from meshlab.incident.detect.bursts import group_by, group_overlapping
 from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding, TimeBounds, measure_gap
-from meshlab.incident.rank.scenario import modelled, services
+from meshlab.incident.rank.scenario import get_service_names, has_topology
 from meshlab.incident.record import Incident
-from meshlab.incident.report.formatting import BUDGET_S, budget
+from meshlab.incident.report.formatting import BUDGET_S, format_budget_share
+from meshlab.incident.report.from_logs.client_failures import (
+    describe_failures,
+    measure_duration,
+    select_client_failures,
+)
+from meshlab.incident.report.from_logs.summary import Summary, in_scope
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import State, Topology
 from meshlab.model.states import SERVICES
 from meshlab.model.units import humanize_duration
 
-SAME_S = 0.001
-"""Facts are kept to the microsecond; a row that is nearer to one of their ends is that end."""
+TIME_RESOLUTION_S = 0.001
+"""Findings are stored to the microsecond. A row this close to a finding's start or end is that event."""
 BURST_S = 1.0
-"""Lines within so long are one message, and say nothing of the length of what has no end."""
-MOST_CITED = 2
-RELIEF = {"nospace": "alarm", "audit-blocked": "audit"}
-"""By the kind of a fact, the key of the lines that say that it is over."""
+"""Lines within this time are one message, and give no duration for a fault without an end."""
+MAX_CITATIONS = 2
+RECOVERY_KEYS = {"nospace": "alarm", "audit-blocked": "audit"}
+"""The key of the rows that show recovery, by the kind of finding."""
 
 
 @dataclass(frozen=True)
 class OutagePeriod:
-    """One time in which a service was away, for `least` seconds or more.
+    """One outage of a service, which lasted `at_least_s`.
 
-    `last` is its end, or the last line that shows it where no line shows that it is `over`. Where it was away for its
-    `writes` only, reads may have been answered.
+    `last` is its end if it `has_ended`, and otherwise its last line. If it `is_write_only`, reads may have
+    succeeded.
     """
 
     start: TimeBounds
     last: TimeBounds
-    least: float
-    over: bool
+    at_least_s: float
+    has_ended: bool
     proof: tuple[str, ...]
-    writes: bool = False
+    is_write_only: bool = False
 
 
 @dataclass(frozen=True)
 class Impact:
-    """What lines prove of one service. `troubles` are facts of it that prove no outage; `through` is what it needs."""
+    """What the logs prove about one service.
+
+    `symptoms` are findings about it that prove no outage. `dependency` is the service whose outage it shares.
+    `client_failures` show that it failed those clients, which others may not have noticed.
+    """
 
     service: str
-    spells: tuple[OutagePeriod, ...] = ()
-    troubles: tuple[IncidentFinding, ...] = ()
-    through: str = ""
+    periods: tuple[OutagePeriod, ...] = ()
+    symptoms: tuple[IncidentFinding, ...] = ()
+    dependency: str = ""
+    client_failures: tuple[Summary, ...] = ()
 
     @property
-    def least(self) -> float | None:
-        """Seconds for which it was away at least; None where lines prove no length, which is not 0 s."""
-        dated = (one for one in self.spells if one.start != UNKNOWN_TIME)
-        runs = group_overlapping(dated, lambda one: (one.start[0], one.last[1]))
-        total = sum(max(one.least for one in run) for run in runs)
-        return total if total >= SAME_S else None
+    def is_known(self) -> bool:
+        return bool(self.periods or self.client_failures or self.symptoms)
 
     @property
-    def goes_on(self) -> bool:
-        return not all(one.over for one in self.spells)
+    def outage_s(self) -> float:
+        """The proven downtime of the whole service, in seconds."""
+        dated = (outage for outage in self.periods if outage.start != UNKNOWN_TIME)
+        groups = group_overlapping(dated, lambda outage: (outage.start[0], outage.last[1]))
+        return sum(max(outage.at_least_s for outage in group) for group in groups)
+
+    @property
+    def client_failures_s(self) -> float:
+        return measure_duration(self.client_failures)
+
+    @property
+    def at_least_s(self) -> float | None:
+        """The seconds for which the service failed some or all clients, or None if the logs give no duration."""
+        longest_s = max(self.outage_s, self.client_failures_s)
+        return longest_s if longest_s >= TIME_RESOLUTION_S else None
+
+    @property
+    def is_ongoing(self) -> bool:
+        has_open_outage = not all(outage.has_ended for outage in self.periods)
+        return has_open_outage or any(failure["ongoing"] for failure in self.client_failures)
 
     @property
     def proof(self) -> tuple[str, ...]:
-        """The lines of the longest spells; without any, those of the troubles."""
-        longest = sorted(self.spells, key=lambda one: (one.over, -one.least))
-        lines = [line for one in longest for line in one.proof] or [
-            line for one in self.troubles for line in one.proof[:1]
-        ]
-        return tuple(dict.fromkeys(lines))[:MOST_CITED]
+        """The lines of the longest outages and the client failures, or else of the symptoms."""
+        longest = sorted(self.periods, key=lambda outage: (outage.has_ended, -outage.at_least_s))
+        lines = [line for outage in longest for line in outage.proof]
+        lines += [line for failure in self.client_failures for line in failure["proof"]]
+        lines = lines or [line for symptom in self.symptoms for line in symptom.proof[:1]]
+        return tuple(dict.fromkeys(lines))[:MAX_CITATIONS]
 
     @property
     def text(self) -> str:
-        """How long it was away, in words."""
-        if not self.spells:
-            return "degraded, downtime unknown" if self.troubles else "unknown"
-        what = "rejected writes" if all(one.writes for one in self.spells) else "unavailable"
-        long = f" for at least {_at_least(self.least)}" if self.least else " for an unknown time"
-        through = f" (depends on {self.through})" if self.through else ""
-        return f"{what}{long}{through}{', no end logged' * self.goes_on}"
+        """The outage and the client failures in words."""
+        parts = [self._describe_outage()] if self.periods else []
+        parts += [describe_failures(self.client_failures)] if self.client_failures else []
+        return "; ".join(parts) or ("degraded, downtime unknown" if self.symptoms else "unknown")
 
     @property
     def share(self) -> str:
-        """What it took of the error budget, in words."""
-        return f"at least {budget(_down(self.least / BUDGET_S, 2) * BUDGET_S)}" if self.least else "unknown"
+        """The share of the error budget in words."""
+        if not self.at_least_s:
+            return "unknown"
+        return f"at least {format_budget_share(_round_down(self.at_least_s / BUDGET_S, 2) * BUDGET_S)}"
 
     def to_dict(self) -> dict[str, Any]:
+        has_failed = bool(self.periods or self.client_failures)
         return {
-            "away": True if self.spells else None,
-            "at_least_s": self.least,
-            "error_budget_at_least": self.least and self.least / BUDGET_S,
-            "end_seen": not self.goes_on if self.spells else None,
+            "away": has_failed or None,
+            "at_least_s": self.at_least_s,
+            "error_budget_at_least": self.at_least_s and self.at_least_s / BUDGET_S,
+            "end_seen": not self.is_ongoing if has_failed else None,
             "text": self.text,
             "proof": list(self.proof),
+            "client_failures": list(self.client_failures),
         }
 
+    def _describe_outage(self) -> str:
+        effect = "rejected writes" if all(outage.is_write_only for outage in self.periods) else "unavailable"
+        is_timed = self.outage_s >= TIME_RESOLUTION_S
+        duration = f"at least {_format_lower_bound(self.outage_s)}" if is_timed else "an unknown time"
+        dependency = f" (depends on {self.dependency})" if self.dependency else ""
+        end = "" if all(outage.has_ended for outage in self.periods) else ", no end logged"
+        return f"{effect} for {duration}{dependency}{end}"
 
-def _down(number: float, digits: int) -> float:
-    """A lower bound is not rounded up."""
+
+def _round_down(number: float, digits: int) -> float:
+    """Round a lower bound down to some significant digits."""
     step = 10.0 ** (math.floor(math.log10(number)) + 1 - digits)
     return math.floor(round(number / step, 2)) * step
 
 
-def _at_least(seconds: float) -> str:
+def _format_lower_bound(seconds: float) -> str:
     """Format like `humanize_duration`: minutes with whole seconds, hours and days with three digits."""
     if 60 <= seconds < 3600:
         return humanize_duration(math.floor(round(seconds, 3)))
     unit = 1 if seconds < 60 else 3600 if seconds < 2 * 86400 else 86400
-    return humanize_duration(_down(seconds / unit, 3) * unit)
+    return humanize_duration(_round_down(seconds / unit, 3) * unit)
 
 
-def impacts(incident: Incident, since: float = -math.inf, until: float = math.inf) -> tuple[Impact, ...]:
-    """Gives each service's impact by the spells that began between two instants, the longest first.
+def limit_to_episode(incident: Incident, summary: Summary) -> Incident:
+    """Return the incident with only the findings of the selected episode."""
+    return replace(incident, findings=tuple(incident.findings[index] for index in in_scope(summary)))
 
-    Without a design only the services are listed of which a fact tells.
+
+def assess_episode_impact(incident: Incident, summary: Summary) -> tuple[Impact, ...]:
+    """Return the impact of the selected episode on each service, the longest first."""
+    return assess_impact(limit_to_episode(incident, summary), select_client_failures(summary))
+
+
+def assess_impact(incident: Incident, client_failures: Iterable[Summary] = ()) -> tuple[Impact, ...]:
+    """Return the impact on each service, the longest first.
+
+    Without a topology, only the services that a finding or a client names are listed.
     """
     topology = incident.topology
-    rows = {row.evidence: row for row in incident.rows if row.dated}
-    called = services(topology)
-    found = incident.findings
-    known = topology.service_names if modelled(incident) else ()
-    spells: dict[str, list[OutagePeriod]] = {name: [] for name in known}
-    troubles: dict[str, list[IncidentFinding]] = {}
-    several = {one.name for one in topology.workloads if one.replicas > 1 and one.is_blockchain}
-    for one in found:
-        name = "vault" if one.kind == "audit-blocked" else one.component  # only who leads writes an audit log
-        name = called.get(name, name) if known else name
-        if one.state is None or name not in (*known, *SERVICES):
-            continue
-        full = (one.kind, one.fault) == ("nospace", "")
-        spells.setdefault(name, [])
-        # One server that is sealed, or one node of several, may leave the service as it was.
-        if full or not (one.state.serving or one.state is State.SEALED or name in several):
-            spells[name].append(replace(_spell(one, rows), writes=name == called.get("etcd", "etcd")))
-        else:
-            troubles.setdefault(name, []).append(one)
-    for name, spell in _by_their_machines(found, topology) if known else ():
-        spells[name].append(spell)
-    made = {
-        name: Impact(
-            name,
-            tuple(one for one in own if one.start[1] >= since and one.start[0] <= until),
-            tuple(troubles.get(name, ())),
-        )
-        for name, own in spells.items()
-    }
-    for api in (one for one in topology.services if one.role == "api" and known):
-        for needed in (made[name] for name in api.needs if name in made and made[name].spells):
-            own = made[api.name]
-            through = "" if own.spells else needed.service
-            made[api.name] = replace(own, spells=(*own.spells, *needed.spells), through=through)
-    return tuple(sorted(made.values(), key=lambda one: (not one.spells, -(one.least or 0), not one.troubles)))
-
-
-def _spell(one: IncidentFinding, rows: Mapping[str, EvidenceRow]) -> OutagePeriod:
-    """Gives the spell of a fact. What one file says of both ends is exact, however far off its clock may be."""
-    if one.start == UNKNOWN_TIME:
-        return OutagePeriod(UNKNOWN_TIME, UNKNOWN_TIME, 0.0, False, one.proof[:1])
-    own = [rows[line] for line in one.proof if line in rows]
-    # Other lines of a fact may tell of what came of it, and not that it still held.
-    first = _at(one.start, own)
-    again = [row for row in own if first and (row.kind, row.component) == (first.kind, first.component)]
-    last = _at(one.end, own) if one.end else max(again, key=lambda row: row.time, default=None)
-    end = one.end or ((last.t_lo, last.t_hi) if last else one.start)
-    # A fact goes from the first line to the last, also where it was over in between.
-    relieved = (
-        row for row in rows.values() if row.kind == "healthy" and row.keys.get(RELIEF.get(one.kind, ""))
+    is_modelled = has_topology(incident)
+    names = get_service_names(topology) if is_modelled else {}
+    periods, symptoms = _classify_findings(incident, names)
+    if is_modelled:
+        for name, outage in _derive_from_machines(incident.findings, topology):
+            periods[name].append(outage)
+    failures = group_by(
+        client_failures, lambda failure: str(names.get(failure["service"], failure["service"]))
     )
-    sure = next((row for row in relieved if one.start[0] <= row.time <= end[1]), last)
-    if measured := [row.took for row in own if row.keys.get("metric")]:
-        least = max(measured)
-    else:
-        least = (
-            measure_gap(first, sure)[0] if first and sure else (sure.t_lo if sure else end[0]) - one.start[1]
+    impacts = {
+        name: Impact(name, tuple(periods[name]), tuple(symptoms[name]), client_failures=tuple(failures[name]))
+        for name in (*(topology.service_names if is_modelled else ()), *periods, *symptoms, *failures)
+    }
+    for api in (service for service in topology.services if service.role == "api" and is_modelled):
+        for needed in (impacts[name] for name in api.needs if name in impacts and impacts[name].periods):
+            impact = impacts[api.name]
+            dependency = "" if impact.periods else needed.service
+            impacts[api.name] = replace(
+                impact, periods=(*impact.periods, *needed.periods), dependency=dependency
+            )
+    return tuple(
+        sorted(
+            impacts.values(),
+            key=lambda impact: (-(impact.at_least_s or 0), not impact.periods, not impact.symptoms),
         )
-    if one.end is None and least < BURST_S:
-        least = 0.0
-    proof = tuple(dict.fromkeys(row.evidence for row in (first, sure, last) if row)) or one.proof[:MOST_CITED]
-    return OutagePeriod(one.start, end, max(least, 0.0), one.end is not None, proof)
+    )
 
 
-def _at(moment: TimeBounds, rows: Iterable[EvidenceRow]) -> EvidenceRow | None:
-    return next((row for row in rows if abs(row.time - sum(moment) / 2) < SAME_S), None)
+def _classify_findings(
+    incident: Incident, names: Mapping[str, str]
+) -> tuple[dict[str, list[OutagePeriod]], dict[str, list[IncidentFinding]]]:
+    """Return the outages of each service, and its other findings. `names` are those of the topology."""
+    topology = incident.topology
+    rows = {row.evidence: row for row in incident.rows if row.dated}
+    services = {*SERVICES, *(topology.service_names if has_topology(incident) else ())}
+    replicated = {
+        workload.name for workload in topology.workloads if workload.replicas > 1 and workload.is_blockchain
+    }
+    periods: dict[str, list[OutagePeriod]] = defaultdict(list)
+    symptoms: dict[str, list[IncidentFinding]] = defaultdict(list)
+    for finding in incident.findings:
+        # Only the active Vault server writes an audit log, so a blocked one affects the whole service.
+        name = "vault" if finding.kind == "audit-blocked" else finding.component
+        name = names.get(name, name)
+        if finding.state is None or name not in services:
+            continue
+        is_full = (finding.kind, finding.fault) == ("nospace", "")
+        # One sealed server, or one failed replica of several, may leave the service available.
+        if is_full or not (finding.state.serving or finding.state is State.SEALED or name in replicated):
+            is_write_only = name == names.get("etcd", "etcd")
+            periods[name].append(replace(_measure_outage(finding, rows), is_write_only=is_write_only))
+        else:
+            symptoms[name].append(finding)
+    return periods, symptoms
 
 
-def _by_their_machines(
-    found: Sequence[IncidentFinding], topology: Topology
+def _measure_outage(finding: IncidentFinding, rows: Mapping[str, EvidenceRow]) -> OutagePeriod:
+    """Return the outage of a finding. Between two lines of one file, a clock offset does not affect the duration."""
+    if finding.start == UNKNOWN_TIME:
+        return OutagePeriod(UNKNOWN_TIME, UNKNOWN_TIME, 0.0, False, finding.proof[:1])
+    cited = [rows[line] for line in finding.proof if line in rows]
+    # A finding's other lines may show its consequences, not that the fault continued.
+    first = _find_row(finding.start, cited)
+    repeats = [row for row in cited if first and (row.kind, row.component) == (first.kind, first.component)]
+    last = (
+        _find_row(finding.end, cited) if finding.end else max(repeats, key=lambda row: row.time, default=None)
+    )
+    end = finding.end or ((last.t_lo, last.t_hi) if last else finding.start)
+    # A finding spans its first to its last line, even if the service recovered in between.
+    recoveries = (
+        row
+        for row in rows.values()
+        if row.kind == "healthy" and row.keys.get(RECOVERY_KEYS.get(finding.kind, ""))
+    )
+    last_certain = next((row for row in recoveries if finding.start[0] <= row.time <= end[1]), last)
+    if measured := [row.took for row in cited if row.keys.get("metric")]:
+        at_least_s = max(measured)
+    else:
+        at_least_s = (
+            measure_gap(first, last_certain)[0]
+            if first and last_certain
+            else (last_certain.t_lo if last_certain else end[0]) - finding.start[1]
+        )
+    if finding.end is None and at_least_s < BURST_S:
+        at_least_s = 0.0
+    proof = (
+        tuple(dict.fromkeys(row.evidence for row in (first, last_certain, last) if row))
+        or finding.proof[:MAX_CITATIONS]
+    )
+    return OutagePeriod(finding.start, end, max(at_least_s, 0.0), finding.end is not None, proof)
+
+
+def _find_row(time: TimeBounds, rows: Iterable[EvidenceRow]) -> EvidenceRow | None:
+    return next((row for row in rows if abs(row.time - sum(time) / 2) < TIME_RESOLUTION_S), None)
+
+
+def _derive_from_machines(
+    findings: Sequence[IncidentFinding], topology: Topology
 ) -> Iterator[tuple[str, OutagePeriod]]:
-    """Gives the times in which a design leaves a service too few machines that are on, or too few open servers."""
-    off = [one for one in found if (one.kind, one.state) == ("instance", State.DOWN)]
-    sealed = [one for one in found if (one.kind, one.state, one.fault) == ("sealed", State.SEALED, "")]
-    needs = [
-        (one.name, one.voters, one.quorum, off if one.engine == "etcd" else off + sealed)
-        for one in topology.raft_groups
+    """Yield the periods in which too few of a service's machines were running, or too few Vault servers unsealed."""
+    powered_off = [item for item in findings if (item.kind, item.state) == ("instance", State.DOWN)]
+    sealed = [
+        item for item in findings if (item.kind, item.state, item.fault) == ("sealed", State.SEALED, "")
     ]
-    needs += [(one.name, one.machines, 1, off) for one in topology.workloads if one.is_blockchain]
+    needs = [
+        (item.name, item.voters, item.quorum, powered_off if item.engine == "etcd" else powered_off + sealed)
+        for item in topology.raft_groups
+    ]
+    needs += [(item.name, item.machines, 1, powered_off) for item in topology.workloads if item.is_blockchain]
     for name, machines, needed, losses in needs:
-        own = [one for one in losses if one.component in machines and one.start != UNKNOWN_TIME]
-        for some in combinations(own, len(machines) - needed + 1):
-            start = max(one.start[0] for one in some), max(one.start[1] for one in some)
-            ends = [one.end for one in some if one.end]
-            end = (min(one[0] for one in ends), min(one[1] for one in ends)) if ends else start
-            if len({one.component for one in some}) == len(some) and (not ends or end[0] > start[1]):
-                proof = tuple(line for one in some for line in one.proof[:1])
+        relevant = [item for item in losses if item.component in machines and item.start != UNKNOWN_TIME]
+        for subset in combinations(relevant, len(machines) - needed + 1):
+            start = max(item.start[0] for item in subset), max(item.start[1] for item in subset)
+            ends = [item.end for item in subset if item.end]
+            end = (min(item[0] for item in ends), min(item[1] for item in ends)) if ends else start
+            if len({item.component for item in subset}) == len(subset) and (not ends or end[0] > start[1]):
+                proof = tuple(line for item in subset for line in item.proof[:1])
                 yield name, OutagePeriod(start, end, max(end[0] - start[1], 0.0), bool(ends), proof)

@@ -28,6 +28,10 @@ CONTEXT_S = 3600.0
 """Changes and other findings outside any episode are shown with an episode that is this close."""
 STATUS = {True: "resolved", False: "ongoing", None: "outcome unknown"}
 """By the value of ``resolved``."""
+CONFIRMED = "confirmed"
+"""The ``confidence`` of a cause that the operator confirmed or wrote."""
+OPERATOR = "operator"
+"""The ``author`` of advice that the operator wrote."""
 _MIN_OFFSET_S = 1.5
 _ZONE_STEP_S = 1800.0
 _IMPRECISE_S = 30.0
@@ -89,20 +93,20 @@ def numbers(summary: Summary) -> dict[int, int]:
 
 def in_scope(summary: Summary) -> list[int]:
     """Return the indexes of the selected episode's findings, and of nearby ones that belong to no episode."""
-    own, (start, end) = set(selected(summary).get("findings", ())), period(summary, CONTEXT_S)
+    indexes, (start, end) = set(selected(summary).get("findings", ())), period(summary, CONTEXT_S)
     first, last = (seconds(selected(summary).get(key)) for key in ("from", "to"))
     for other in summary[
         "episodes"
     ]:  # An outage without a cause of its own counts towards the episode around it.
         if other["from"] and not other["causes"] and first <= seconds(other["from"]) <= last:
-            own.update(other["findings"])
+            indexes.update(other["findings"])
     assigned = {index for episode in summary["episodes"] for index in episode["findings"]}
-    assigned |= {one["finding"] for one in summary["background"]}
+    assigned |= {item["finding"] for item in summary["background"]}
     return [
         index
-        for index, one in enumerate(summary["findings"])
-        if index in own
-        or (index not in assigned and (not one["began"] or start <= seconds(one["began"]) <= end))
+        for index, item in enumerate(summary["findings"])
+        if index in indexes
+        or (index not in assigned and (not item["began"] or start <= seconds(item["began"]) <= end))
     ]
 
 
@@ -135,11 +139,11 @@ def covered(summary: Summary) -> str:
     )
 
 
-def read(known: Summary) -> str:
+def read(summary: Summary) -> str:
     """Return the number of files and lines, and their formats."""
-    files = known["files"]
-    lines = sum(one["lines"] - one["blank"] for one in files)
-    formats = join_names(sorted({name for one in files for name in one["formats"]}))
+    files = summary["files"]
+    lines = sum(file["lines"] - file["blank"] for file in files)
+    formats = join_names(sorted({name for file in files for name in file["formats"]}))
     return f"{format_count(len(files), 'file')}, {lines:,} line{'s' * (lines != 1)}" + (
         f" ({formats})" if formats else ""
     )
@@ -147,19 +151,19 @@ def read(known: Summary) -> str:
 
 def clock_lines(clocks: Sequence[Summary], options: str = "--zone and --year") -> Iterator[str]:
     """Describe each clock that was wrong, was stepped or could not be aligned; `options` resolve the last case."""
-    for one in clocks:
-        low, high = one["offset_s"]
+    for clock in clocks:
+        low, high = clock["offset_s"]
         if low is None or high is None:
-            yield f"{one['clock']}: timestamps could not be converted to UTC; try {options}"
+            yield f"{clock['clock']}: timestamps could not be converted to UTC; try {options}"
         elif low > _MIN_OFFSET_S or high < -_MIN_OFFSET_S:
-            yield f"{one['clock']} is {offset(one)}"
-        for step in one["steps"]:
+            yield f"{clock['clock']} is {offset(clock)}"
+        for step in clock["steps"]:
             by = sum(step["by_s"]) / 2 if None not in step["by_s"] else 0.0
             amount = (
                 f" {'forward' if by > 0 else 'back'} by {humanize_duration(abs(round(by, 1)))}" if by else ""
             )
             at = f" at {step['at'][:19].replace('T', ' ')}" if step["at"] else ""
-            yield f"{one['clock']} was set{amount}{at}"
+            yield f"{clock['clock']} was set{amount}{at}"
 
 
 def offset(clock: Summary) -> str:
@@ -170,11 +174,11 @@ def offset(clock: Summary) -> str:
     if low <= 0 <= high:
         return f"accurate to {humanize_duration(max(-low, high))}"
     direction = "behind" if low > 0 else "ahead of"
-    least, most = sorted((abs(low), abs(high)))
-    zone = round((least + most) / 2 / _ZONE_STEP_S) * _ZONE_STEP_S
-    if zone and least - _MIN_OFFSET_S <= zone <= most + _MIN_OFFSET_S and most - least < 60:
+    smallest, largest = sorted((abs(low), abs(high)))
+    zone = round((smallest + largest) / 2 / _ZONE_STEP_S) * _ZONE_STEP_S
+    if zone and smallest - _MIN_OFFSET_S <= zone <= largest + _MIN_OFFSET_S and largest - smallest < 60:
         return f"in local time, {humanize_duration(zone)} {direction} UTC"
-    return f"{format_duration_range(least, most)} {direction.split()[0]}"
+    return f"{format_duration_range(smallest, largest)} {direction.split()[0]}"
 
 
 def brief(text: str) -> str:
@@ -184,21 +188,28 @@ def brief(text: str) -> str:
 
 def cause_line(cause: Summary, *, first: bool = False) -> str:
     """Return a cause's name and confidence. If a symptom ranks `first`, its cause is unknown."""
+    if cause.get("confidence") == CONFIRMED:
+        return f"{cause['name']} (confirmed by the operator)"
     role = f"symptom{' (cause unknown)' * first}: " if cause.get("role") == "symptom" else ""
     return f"{role}{cause['name']}" + (
         f" ({cause['confidence']} confidence)" if "confidence" in cause else ""
     )
 
 
+def list_confirmed(ranking: Summary) -> list[Summary]:
+    """Return the causes that the operator confirmed or wrote. They lead the ranking."""
+    return [cause for cause in ranking["causes"] if cause.get("confidence") == CONFIRMED]
+
+
 def cause_lines(ranking: Summary) -> Iterator[str]:
     """Describe each plausible cause in one line."""
-    return (cause_line(one) for one in ranking["causes"] if one["probability"] >= MIN_PROBABILITY)
+    return (cause_line(cause) for cause in ranking["causes"] if cause["probability"] >= MIN_PROBABILITY)
 
 
 def missing(known: Summary) -> Iterator[str]:
     """Describe the files that could not be read or were only partly parsed."""
-    for one in known["unread"]:
-        yield f"{one['path']} {one['why']}"
-    for one in sorted(known["files"], key=lambda one: -one["not_understood"]):
-        if one["not_understood"]:
-            yield f"{one['path']}: {one['not_understood']:,} of {one['lines'] - one['blank']:,} lines unparsed"
+    for file in known["unread"]:
+        yield f"{file['path']} {file['why']}"
+    for file in sorted(known["files"], key=lambda file: -file["not_understood"]):
+        if file["not_understood"]:
+            yield f"{file['path']}: {file['not_understood']:,} of {file['lines'] - file['blank']:,} lines unparsed"

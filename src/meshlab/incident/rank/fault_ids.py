@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from itertools import zip_longest
 
 from meshlab.incident.catalogue.table import SIMULATED_AS
-from meshlab.incident.rank.simulation.candidates import Candidate
+from meshlab.incident.rank.simulation.candidates import Candidate, candidates
 from meshlab.incident.rank.simulation.explain import Cause
 from meshlab.model import Topology
 from meshlab.model.components import Service
-from meshlab.simulate import Fault as Simulated
+from meshlab.simulate import Fault as SimulatorFault
 from meshlab.simulate.scenario.kinds.interface import KUBELET
 
 
-def kind_of(fault: Simulated, topology: Topology) -> str:
-    """Gives the vocabulary's word for a fault that was simulated."""
+def classify_fault(fault: SimulatorFault, topology: Topology) -> str:
+    """Return the catalogue id of a simulator fault."""
     machines = {machine.name for machine in topology.machines}
     if fault.kind == "partition":
         if machines.issuperset(fault.names) and len(fault.groups[0]) == 1:
@@ -30,22 +31,32 @@ def kind_of(fault: Simulated, topology: Topology) -> str:
     (name,) = fault.targets
     if name in machines:
         return "machine-lost"
-    if engines := [one.engine for one in topology.raft_groups if one.name == name]:
+    if engines := [component.engine for component in topology.raft_groups if component.name == name]:
         return "members-ended" if engines == ["etcd"] else "vaults-ended"
     if isinstance(topology[name], Service):
         return "api-away"
     if name in {place.name for place in (*topology.zones, *topology.sites)}:
         return "place-lost"
-    return "process-lost" if name in {one.name for one in topology.workloads} else "provider-away"
+    return "process-lost" if name in {component.name for component in topology.workloads} else "provider-away"
 
 
-def word_of(candidate: Candidate, topology: Topology) -> str:
-    """Gives the vocabulary's word for a candidate that is a fault."""
+def get_fault_id(candidate: Candidate, topology: Topology) -> str:
+    """Return the catalogue id of a candidate, which must have a fault."""
     assert candidate.fault is not None
-    return candidate.word or kind_of(candidate.fault, topology)
+    return candidate.fault_id or classify_fault(candidate.fault, topology)
 
 
-def kinds_of(cause: Cause, topology: Topology) -> list[str]:
-    """Gives the vocabulary's word for each fault of a cause."""
-    both = zip_longest(cause.scenario.faults, cause.words)
-    return [word or kind_of(fault, topology) for fault, word in both]
+def find_candidates(fault_id: str, components: Collection[str], topology: Topology) -> list[Candidate]:
+    """Return the candidates for a fault on some components. Without components, return all of its kind."""
+    return [
+        candidate
+        for candidate in candidates(topology)
+        if candidate.fault and get_fault_id(candidate, topology) == fault_id
+        if not components or {*components} == {*candidate.components}
+    ]
+
+
+def list_fault_ids(cause: Cause, topology: Topology) -> list[str]:
+    """Return the catalogue id of each fault of a cause."""
+    pairs = zip_longest(cause.scenario.faults, cause.fault_ids)
+    return [fault_id or classify_fault(fault, topology) for fault, fault_id in pairs]

@@ -1,0 +1,188 @@
+"""Create edits from what the operator types, for the Python API and the command line."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Any
+
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.edits.applying import remove_edits
+from meshlab.incident.edits.citations import read_cited_lines, resolve_references
+from meshlab.incident.edits.matching import assign_episodes, create_episode_edits
+from meshlab.incident.edits.model import (
+    NO_FAULT,
+    Edits,
+    EpisodeEdits,
+    KnownCause,
+    StatedCause,
+    parse_known_cause,
+)
+from meshlab.incident.record import Incident
+from meshlab.incident.report.from_logs.content import citation
+from meshlab.incident.report.from_logs.summary import Summary
+from meshlab.model import InputError
+from meshlab.model.masking.text import mask_text
+from meshlab.model.sanitize import sanitize_text
+from meshlab.model.suggestions import suggest_names
+
+MAX_TEXT_LENGTH = 500
+FALSE_ALARM = "nothing failed (false alarm)"
+_FAULT_REFERENCE_PATTERN = re.compile(r"[a-z0-9-]+=\S*")
+
+
+@dataclass(frozen=True)
+class EpisodeEditor:
+    """Changes the edits of the selected episode, or of a recording. Each change returns all the incident's edits.
+
+    `causes` is the ranking as the operator sees it, with the current `edits` applied. Its rows for "unknown
+    cause" and "no fault" have no ``chain``.
+    """
+
+    incident: Incident
+    summary: Summary
+    causes: Sequence[Mapping[str, Any]]
+    edits: Edits
+
+    def state_cause(
+        self, cause: int | str, *, fault: int | str | None = None, evidence: Iterable[str] | None = None
+    ) -> StatedCause:
+        """Return the cause that a rank, a ``KIND=COMPONENT`` or a text names. See `Incident.with_cause`.
+
+        Raises
+        ------
+        InputError
+            The rank, fault, component or a line does not exist, or the text is empty or too long.
+        """
+        if isinstance(cause, str) and not _is_fault_reference(cause.strip()):
+            stated = StatedCause() if fault is None else self._find_cause(fault, "fault")
+            stated = replace(stated, text=_clean_text(cause, "cause"))
+        elif fault is not None:
+            raise InputError.single("fault", "applies only to a written cause", "pass one or the other")
+        else:
+            stated = self._find_cause(cause, "cause")
+        if evidence is None:
+            return stated
+        assert self.incident.folder is not None
+        return replace(
+            stated, evidence=resolve_references(self.incident.folder, evidence), is_evidence_chosen=True
+        )
+
+    def confirm(self, *causes: StatedCause) -> Edits:
+        """Replace the confirmed causes. One that was rejected earlier is no longer rejected."""
+        current = self.current
+        rejected = tuple(old for old in current.rejected if not any(_is_same(old, new) for new in causes))
+        return self._replace_current(replace(current, confirmed=causes, rejected=rejected))
+
+    def reject(self, *ranks: int) -> Edits:
+        """Reject ranked causes. Rejecting a confirmed cause also withdraws its confirmation."""
+        current = self.current
+        causes = [self._find_ranked(rank, "rank") for rank in dict.fromkeys(ranks)]
+        confirmed = tuple(old for old in current.confirmed if old not in causes)
+        # Words that the operator withdraws are not a rejected diagnosis.
+        rejected = (replace(cause, text="") for cause in causes if cause.name)
+        return self._replace_current(
+            replace(current, confirmed=confirmed, rejected=(*current.rejected, *rejected))
+        )
+
+    def set_actions(self, actions: Iterable[str]) -> Edits:
+        """Replace the operator's follow-up actions."""
+        cleaned = tuple(_clean_text(action, "actions") for action in actions)
+        return self._replace_current(replace(self.current, actions=cleaned))
+
+    def describe_fault(self, cause: KnownCause, argument: str) -> StatedCause:
+        """Return a fault of the catalogue as a stated cause.
+
+        Raises
+        ------
+        InputError
+            It names a component that the incident does not have.
+        """
+        if cause.kind == NO_FAULT:
+            return StatedCause(FALSE_ALARM, NO_FAULT)
+        self._check_components(cause.components, argument)
+        name = FAULTS[cause.kind].describe("--".join(cause.components) or "a component")
+        stated = StatedCause(name, cause.kind, cause.components)
+        for confirmed in self.current.confirmed:
+            if _is_same(confirmed, stated):
+                return confirmed
+        ranked = next(filter(stated.matches, self.causes), None)
+        return self._describe_ranked(ranked) if ranked else stated
+
+    def _find_cause(self, reference: int | str, argument: str) -> StatedCause:
+        if isinstance(reference, str):
+            return self.describe_fault(parse_known_cause(reference.strip(), argument), argument)
+        return self._find_ranked(reference, argument)
+
+    def _find_ranked(self, rank: int, argument: str) -> StatedCause:
+        count = sum("chain" in cause for cause in self.causes)
+        if not 1 <= rank <= len(self.causes):
+            hint = f"the ranks are 1 to {count}" if count else "write the cause instead"
+            raise InputError.single(argument, f"there is no ranked cause {rank}", hint)
+        if "chain" not in self.causes[rank - 1]:
+            message = f"{rank} is {self.causes[rank - 1]['name']!r}, which is not a cause"
+            raise InputError.single(argument, message, f"write the cause, or {NO_FAULT!r} for a false alarm")
+        confirmed = self.current.confirmed
+        return confirmed[rank - 1] if rank <= len(confirmed) else self._describe_ranked(self.causes[rank - 1])
+
+    def _describe_ranked(self, cause: Mapping[str, Any]) -> StatedCause:
+        assert self.incident.folder is not None
+        locations = [citation(line) for line in (cause.get("quote"), *cause["for"]) if line]
+        evidence = read_cited_lines(self.incident.folder, locations)
+        return StatedCause(
+            cause["name"], cause.get("fault", cause["kind"]), tuple(cause["components"]), "", evidence
+        )
+
+    def _check_components(self, names: Iterable[str], argument: str) -> None:
+        incident = self.incident
+        known = {component.name for component in incident.topology} | {row.component for row in incident.rows}
+        # A finding about a pair of machines has the component "a--b".
+        known |= {name for finding in incident.findings for name in finding.component.split("--")}
+        known |= {check["name"] for check in self.summary["capture"]["checks"]}
+        known |= {
+            *self.summary["components"],
+            *(name for cause in self.causes for name in cause["components"]),
+        }
+        for name in (name for name in names if name not in known):
+            suggestions = suggest_names(name, known)
+            hint = (
+                f"did you mean {suggestions[0]!r}?"
+                if suggestions
+                else "`meshlab triage` lists the components"
+            )
+            raise InputError.single(argument, f"this incident has no component called {name[:60]!r}", hint)
+
+    @cached_property
+    def current(self) -> EpisodeEdits:
+        """The edits of the selected episode, which are empty if it has none yet."""
+        if self.incident.samples:
+            saved = self.edits[-1] if self.edits else None
+        else:
+            saved = assign_episodes(remove_edits(self.summary), self.edits).get(self.summary["episode"])
+        return saved or create_episode_edits(self.summary)
+
+    def _replace_current(self, changed: EpisodeEdits) -> Edits:
+        current = self.current
+        others = tuple(edit for edit in self.edits if edit != current)
+        return (*others, changed) if changed.describe() else others
+
+
+def _is_fault_reference(text: str) -> bool:
+    return text == NO_FAULT or text in FAULTS or bool(_FAULT_REFERENCE_PATTERN.fullmatch(text))
+
+
+def _is_same(first: StatedCause, second: StatedCause) -> bool:
+    return second.matches({"name": first.name, "kind": first.fault, "components": first.components})
+
+
+def _clean_text(text: str, argument: str) -> str:
+    """Return the operator's words on one line, with secrets masked."""
+    if not isinstance(text, str) or not text.strip():
+        raise InputError.single(argument, "expected text that is not empty")
+    line = " ".join(sanitize_text(mask_text(text)).split())
+    if len(line) > MAX_TEXT_LENGTH:
+        message = f"has {len(line):,} characters; the limit is {MAX_TEXT_LENGTH}"
+        raise InputError.single(argument, message, "state it in a sentence or two")
+    return line

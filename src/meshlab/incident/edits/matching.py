@@ -1,0 +1,76 @@
+"""Find the episode that each edit belongs to, after the evidence may have been analysed again or replaced."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from hashlib import sha256
+from typing import Any
+
+from meshlab.incident.edits.model import Edits, EpisodeEdits
+from meshlab.incident.report.from_logs.summary import Summary, seconds, selected
+
+CLOCK_TOLERANCE_S = 60.0
+"""More evidence can change the clock corrections, and with them the times of an episode."""
+
+
+def create_episode_edits(summary: Summary) -> EpisodeEdits:
+    """Return empty edits for the selected episode, or for all the evidence if there is no episode."""
+    episode = selected(summary)
+    scope = episode or summary
+    return EpisodeEdits(
+        scope["from"], scope["to"], tuple(episode.get("components", ())), _digest_evidence(summary)
+    )
+
+
+def assign_episodes(summary: Summary, edits: Edits) -> dict[int, EpisodeEdits]:
+    """Return the edits by episode index, the most recently changed last.
+
+    An index beyond the last episode stands for a period in which the analysis found none. Edits of other evidence,
+    such as an earlier incident that was stored in the same folder, are left out.
+    """
+    assigned: dict[int, EpisodeEdits] = {}
+    next_index = len(summary["episodes"])
+    for edit in edits:
+        is_same_incident = _is_same_incident(summary, edit)
+        index = _find_episode(summary, edit, is_same_incident)
+        if index is None and is_same_incident and edit.confirmed and not summary.get("cut"):
+            index, next_index = next_index, next_index + 1
+        if index is not None:
+            assigned.pop(index, None)
+            assigned[index] = edit
+    return assigned
+
+
+def _digest_evidence(summary: Summary) -> str:
+    files = sorted((file["path"], file["lines"]) for file in summary["files"])
+    return sha256(json.dumps([files, summary["from"], summary["to"]]).encode()).hexdigest()[:16]
+
+
+def _is_same_incident(summary: Summary, edit: EpisodeEdits) -> bool:
+    """Return whether the files are unchanged, or still contain a cited line of that period."""
+    if edit.evidence_digest == _digest_evidence(summary):
+        return True
+    lines = (line for cause in (*edit.confirmed, *edit.rejected) for line in cause.evidence)
+    return any(line.line is not None for line in lines) and _overlaps(summary, edit)
+
+
+def _find_episode(summary: Summary, edit: EpisodeEdits, is_same_incident: bool) -> int | None:
+    distances = {}
+    for index, episode in enumerate(summary["episodes"]):
+        shares_component = not set(edit.components).isdisjoint(episode["components"])
+        if _overlaps(episode, edit) and (is_same_incident or (shares_component and edit.start)):
+            shift_s = abs(seconds(episode["from"]) - seconds(edit.start))
+            shift_s += abs(seconds(episode["to"]) - seconds(edit.end))
+            changed_components = set(edit.components).symmetric_difference(episode["components"])
+            distances[index] = (not shares_component, shift_s, len(changed_components))
+    return min(distances, key=distances.__getitem__, default=None)
+
+
+def _overlaps(period: Mapping[str, Any], edit: EpisodeEdits) -> bool:
+    """Return whether the ``from`` and ``to`` of a mapping overlap an edit. Two undated periods overlap."""
+    if not (period["from"] and edit.start):
+        return not (period["from"] or edit.start)
+    start = max(seconds(period["from"]), seconds(edit.start))
+    end = min(seconds(period["to"] or period["from"]), seconds(edit.end or edit.start))
+    return start <= end + CLOCK_TOLERANCE_S

@@ -1,0 +1,143 @@
+"""The data of the operator's edits. It names causes and episodes by content, since a reanalysis renumbers them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.model import InputError
+from meshlab.model.suggestions import suggest_names
+
+NO_FAULT = "nothing"
+"""The fault id that marks a false alarm."""
+UNCLASSIFIED = "unknown"
+"""The fault id of a cause that is not in the catalogue."""
+
+
+@dataclass(frozen=True)
+class KnownCause:
+    """A confirmed fault: its catalogue id and the components that it affected."""
+
+    kind: str
+    components: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        return f"{self.kind}={'+'.join(self.components)}" if self.components else self.kind
+
+
+def parse_known_cause(text: str, argument: str = "--cause") -> KnownCause:
+    """Parse ``machine-lost=master-1``, ``mesh-pair-down=master-1+worker-2`` or ``nothing``.
+
+    Raises
+    ------
+    InputError
+        The fault is not in the catalogue.
+    """
+    kind, _, components = text.partition("=")
+    if kind != NO_FAULT and kind not in FAULTS:
+        suggestions = suggest_names(kind, [*FAULTS, NO_FAULT])
+        hint = f"did you mean {suggestions[0]!r}?" if suggestions else "docs/faults.md lists the faults"
+        raise InputError.single(argument, f"there is no fault {kind[:60]!r}", hint)
+    return KnownCause(kind, tuple(filter(None, components.split("+"))))
+
+
+def _check_timestamps(*timestamps: str | None) -> None:
+    """Raise `ValueError` for a time that is not in RFC 3339, which only a hand-edited file can contain."""
+    for timestamp in filter(None, timestamps):
+        datetime.fromisoformat(timestamp)
+
+
+@dataclass(frozen=True)
+class CitedLine:
+    """A line of evidence with its masked text, by which it is found again if the logs are replaced.
+
+    `line` is None if the current evidence no longer contains the text. `at` is its time in RFC 3339, and
+    `message` is the parsed message, without the timestamp and other prefixes.
+    """
+
+    file: str
+    line: int | None
+    text: str
+    at: str | None = None
+    message: str = ""
+
+    def __post_init__(self) -> None:
+        _check_timestamps(self.at)
+
+    @property
+    def location(self) -> str:
+        return self.file if self.line is None else f"{self.file}:{self.line}"
+
+
+@dataclass(frozen=True)
+class StatedCause:
+    """A cause that the operator confirmed or rejected.
+
+    Attributes
+    ----------
+    name, fault, components
+        As in the ranking or the catalogue. `name` is empty for a cause that is only written.
+    text
+        The operator's wording, which replaces `name` in the diagnosis.
+    evidence
+        The lines that the operator chose if `is_evidence_chosen`, and otherwise those that the ranking cited.
+    """
+
+    name: str = ""
+    fault: str = UNCLASSIFIED
+    components: tuple[str, ...] = ()
+    text: str = ""
+    evidence: tuple[CitedLine, ...] = ()
+    is_evidence_chosen: bool = False
+
+    @property
+    def title(self) -> str:
+        return self.text or self.name
+
+    def matches(self, cause: Mapping[str, Any]) -> bool:
+        """Return whether a ranked cause is this one, even if a later release words it differently."""
+        if cause["name"] == self.name:
+            return True
+        if self.fault == UNCLASSIFIED or self.fault != cause.get("fault", cause["kind"]):
+            return False
+        return set(self.components) <= set(cause["components"])
+
+
+@dataclass(frozen=True)
+class EpisodeEdits:
+    """The edits of one episode, or of a whole recording.
+
+    Attributes
+    ----------
+    start, end, components
+        The period (RFC 3339) and components of the episode when it was edited.
+    evidence_digest
+        Identifies the files that had been analysed.
+    actions
+        Follow-up actions in the operator's words.
+    """
+
+    start: str | None = None
+    end: str | None = None
+    components: tuple[str, ...] = ()
+    evidence_digest: str = ""
+    confirmed: tuple[StatedCause, ...] = ()
+    rejected: tuple[StatedCause, ...] = ()
+    actions: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        _check_timestamps(self.start, self.end)
+
+    def describe(self) -> str:
+        """Return the edits in one line."""
+        parts = [f"confirmed: {cause.title}" for cause in self.confirmed]
+        parts += [f"rejected: {cause.title}" for cause in self.rejected]
+        parts += [f"action: {action}" for action in self.actions]
+        return "; ".join(parts)
+
+
+Edits = tuple[EpisodeEdits, ...]
+"""All edits of an incident, the most recently changed episode last."""

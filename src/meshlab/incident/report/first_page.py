@@ -1,0 +1,145 @@
+"""The first page of a report: summary, impact, timeline, cause and actions. Each section has a bounded length."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from meshlab.incident.detect.formatting import format_count, join_names, shorten_text, summarize_names
+from meshlab.incident.report.actions import Action
+from meshlab.incident.report.blocks import COUNTERFACTUALS
+from meshlab.incident.report.counterfactuals import select_worthwhile
+from meshlab.incident.report.facts import ReportFacts
+from meshlab.incident.report.from_logs import content
+from meshlab.incident.report.from_logs.summary import list_confirmed
+from meshlab.incident.report.timeline import select_milestones
+from meshlab.reporting.blocks import Block, Code, Section, Sentence, Statement
+
+MAX_IMPACT_ENTRIES = 5
+MAX_ACTIONS = 5
+MAX_COMMANDS = 2
+MAX_QUOTES, MAX_CHOSEN_QUOTES = 2, 4
+MAX_QUOTE_LENGTH = 360
+ACTION_LABELS = {
+    "now": "Do",
+    "never": "Avoid",
+    "wake": "Page",
+    "tell apart": "Check",
+    "prevent": "Prevent",
+    "detect": "Monitor",
+    "model": "Calibrate",
+    "follow-up": "Follow up",
+}
+
+
+def build_first_page(facts: ReportFacts) -> tuple[Section, ...]:
+    return (
+        Section("Summary", tuple(_summarize(facts)), anchor="summary"),
+        Section("Impact", _limit(facts.impact, MAX_IMPACT_ENTRIES, "Impact in detail"), anchor="impact"),
+        Section("Timeline", _list_timeline(facts), anchor="timeline"),
+        Section("Cause", tuple(_explain_cause(facts)), anchor="cause"),
+        Section("Actions", tuple(_list_actions(facts)), anchor="actions"),
+    )
+
+
+def get_cause_name(facts: ReportFacts) -> str:
+    return join_names(cause["name"] for cause in list_confirmed(facts.ranking)) or facts.cause_name
+
+
+def split_actions(actions: Sequence[Action]) -> tuple[list[Action], list[Action]]:
+    """Return the actions of the first page, and the rest. The operator's own are always on the first page."""
+    recommended = [action for action in actions if action.kind != "follow-up"]
+    written = [action for action in actions if action.kind == "follow-up"]
+    return [*recommended[:MAX_ACTIONS], *written], recommended[MAX_ACTIONS:]
+
+
+def _limit(statements: Sequence[Statement], limit: int, section: str) -> tuple[Statement, ...]:
+    if len(statements) <= limit:
+        return tuple(statements)
+    return *statements[: limit - 1], Statement(f"{len(statements) - limit + 1} more under {section}.")
+
+
+def _summarize(facts: ReportFacts) -> Iterator[Block]:
+    if list_confirmed(facts.ranking):
+        yield Sentence(f"Cause, confirmed by the operator: {get_cause_name(facts).rstrip('.')}.", lead=True)
+    else:
+        yield Sentence(facts.conclusion.text, lead=True)
+    yield from facts.status
+    if facts.replay_check.reproduces is False:
+        yield Statement("Simulating this cause does not reproduce the symptoms; see Cause.")
+    for change, saving in list(select_worthwhile(facts.counterfactuals or ()).items())[:1]:
+        yield Statement(f"Most effective change: {change}, which {saving}.", (COUNTERFACTUALS,))
+
+
+def _list_timeline(facts: ReportFacts) -> tuple[Statement, ...]:
+    milestones, omitted = select_milestones(facts)
+    statements = [
+        Statement(
+            f"{facts.format_time(milestone.time)} {milestone.label}: {milestone.text}", milestone.evidence[:1]
+        )
+        for milestone in milestones
+    ]
+    if not statements:
+        return (Statement("No symptom with a known time was found."),)
+    notes = [f"{format_count(omitted, 'further event')} on the following pages."] if omitted else []
+    if not any(milestone.label in ("Detection", "Response") for milestone in milestones):
+        notes.append("No alert or operator response was logged.")
+    return (*statements, Statement(" ".join(notes))) if notes else tuple(statements)
+
+
+def _explain_cause(facts: ReportFacts) -> Iterator[Block]:
+    ranking = facts.ranking
+    confirmed = list_confirmed(ranking)
+    for cause in confirmed:
+        reasons = "".join(f"; {reason}" for reason in cause["confidence_evidence"])
+        yield Statement(f"Confirmed: {cause['name'].rstrip('.')}{reasons}.")
+        yield from _show_evidence(cause)
+    if not confirmed:
+        yield facts.conclusion
+        # A recording can have candidates although its cause is unknown.
+        for cause in ranking["causes"][:1]:
+            if "confidence" in cause or cause["probability"] >= max(
+                ranking["none_of_these"], ranking["nothing_failed"]
+            ):
+                yield from _show_evidence(cause)
+    yield from facts.cause_notes
+    if rejected := ranking.get("rejected"):
+        yield Statement(f"Rejected by the operator: {'; '.join(cause['name'] for cause in rejected)}.")
+    yield Statement(facts.replay_check.describe(), facts.replay_check.list_citations()[:3])
+
+
+def _show_evidence(cause: Mapping[str, Any]) -> Iterator[Block]:
+    """Yield the reasons for a cause's confidence, its lines, and the objects that failed as a result."""
+    if cause.get("evidence_chosen"):
+        quotes = [content.Quote(content.citation(line), line["raw"]) for line in cause["for"]]
+        shown = quotes[:MAX_CHOSEN_QUOTES]
+    else:
+        quotes = shown = content.quotes(cause)[:MAX_QUOTES]
+    yield from (Code(shorten_text(quote.text, MAX_QUOTE_LENGTH), (quote.place,)) for quote in shown)
+    if len(quotes) > len(shown):
+        yield Statement(f"{len(quotes) - len(shown)} more under Evidence chosen by the operator.")
+    if missing := sum(line["line"] is None for line in cause["for"] if "at" in line):
+        yield Statement(f"No longer in the logs, and quoted as saved: {format_count(missing, 'line')}.")
+    if "evidence_chosen" in cause and not cause["for"]:
+        yield Statement("No evidence was cited.")
+    if cause.get("object"):
+        consequences = cause.get("consequences")
+        effects = f" As a result: {summarize_names(consequences)}." if consequences else ""
+        yield Statement(f"Failing object: {cause['object']}.{effects}")
+
+
+def _list_actions(facts: ReportFacts) -> Iterator[Block]:
+    shown, rest = split_actions(facts.actions)
+    is_resolved = any(cause.get("resolved") for cause in facts.ranking["causes"][:1])
+    labels = ACTION_LABELS | ({"now": "If it recurs"} if is_resolved else {})
+    for action in shown:
+        text = action.text.removeprefix("do not ") if action.kind == "never" else action.text
+        label = "Do not" if text != action.text else labels[action.kind]
+        reason = f" ({action.why})" if action.why else ""
+        yield Statement(f"{label}: {text}{reason}", action.evidence[:1])
+        yield from map(Code, action.commands[:MAX_COMMANDS])
+    if rest:
+        yield Statement(f"{len(rest)} more under All actions.")
+    if not shown:
+        is_written = bool(list_confirmed(facts.ranking))
+        yield Statement("No action was recorded for this cause." if is_written else "No action to recommend.")

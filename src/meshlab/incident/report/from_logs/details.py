@@ -1,0 +1,215 @@
+"""The sections of a report that only imported logs have: findings, other episodes, state, clocks and files."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from meshlab.incident.detect.changes import CHANGES_COMPONENT
+from meshlab.incident.detect.formatting import format_count, join_names, summarize_names
+from meshlab.incident.rank.scenario import has_spec, has_topology
+from meshlab.incident.record import Incident
+from meshlab.incident.report.blocks import MAX_ROWS, REPLAY, build_table
+from meshlab.incident.report.formatting import BUDGET, format_range
+from meshlab.incident.report.from_logs import content
+from meshlab.incident.report.from_logs.content import Entry, limited
+from meshlab.incident.report.from_logs.impact import Impact
+from meshlab.incident.report.from_logs.lanes import Lane
+from meshlab.incident.report.from_logs.replay import CauseSimulation, NotSimulated
+from meshlab.incident.report.from_logs.summary import (
+    Summary,
+    Times,
+    clock_lines,
+    lasted,
+    numbered,
+    numbers,
+    offset,
+)
+from meshlab.incident.store.rows import EvidenceRow
+from meshlab.incident.store.topology import collect_assumptions
+from meshlab.model.units import humanize_duration
+from meshlab.reporting.blocks import Block, Code, Fact, Figure, Section, Statement, Table
+
+MAX_ENTRIES = 15
+_TIMELINE = Figure(
+    "lanes",
+    "Findings over time (UTC)",
+    "Numbers refer to the findings below. An arrow means that no end was logged."
+    " A thin line spans a component's log records; outside it, the state is unknown.",
+)
+
+
+def list_detail_sections(
+    incident: Incident,
+    summary: Summary,
+    impacts: Sequence[Impact],
+    simulation: CauseSimulation | NotSimulated,
+    lanes: Sequence[Lane],
+) -> tuple[Section, ...]:
+    times = Times(summary)
+    findings = numbered(summary)
+    causes = content.causes(summary)
+    lists = {
+        "All candidate causes": causes if len(causes) > 1 else [],
+        "Unusual messages": content.messages(summary, shown=causes),
+        "Changes just before the episode": content.changes(summary),
+        "Recent messages outside this episode": content.recent(summary, causes),
+        "Other episodes": content.other_episodes(summary),
+    }
+    background = content.messages(summary, background=True)
+    coverage = [replace(entry, text=f"Coverage: {entry.text}") for entry in content.coverage(summary)]
+    state = [*content.state(summary)[:MAX_ROWS], *coverage[:MAX_ROWS], *content.members(summary)]
+    changes: tuple[Block, ...] = (
+        *_list_findings(findings, times, changes=True),
+        *_tabulate_commands(incident.rows, times),
+    )
+    return (
+        Section(
+            "Logged and predicted downtime", tuple(_compare_downtime(impacts, simulation)), anchor="downtime"
+        ),
+        Section("Findings over time", (_TIMELINE,) * any(lane.logged or lane.marks for lane in lanes)),
+        Section("Findings", _list_findings(findings, times, changes=False)),
+        Section("Changes and commands", changes),
+        *(Section(title, convert_entries(limited(entries, MAX_ENTRIES))) for title, entries in lists.items()),
+        Section("State at capture", convert_entries(state)),
+        *_describe_cluster(incident),
+        Section("Background messages", convert_entries(limited(background, MAX_ENTRIES)), folded=True),
+        Section("Findings outside this episode", _tabulate_other_findings(summary, times), folded=True),
+        Section("Clocks", _describe_clocks(summary), folded=True),
+        Section("Files", tuple(_describe_files(summary)), folded=True, anchor="files"),
+    )
+
+
+def _compare_downtime(
+    impacts: Sequence[Impact], simulation: CauseSimulation | NotSimulated
+) -> Iterator[Block]:
+    if isinstance(simulation, NotSimulated):
+        rows = (
+            (impact.service, impact.text, impact.share, impact.proof) for impact in impacts if impact.is_known
+        )
+        yield from build_table(
+            f"Lower bounds from the logs. {BUDGET}", ("service", "logged", "error budget"), rows
+        )
+        return
+    setup = simulation.setup
+    outlooks = simulation.prediction.services
+    predictions = {
+        name: (format_range(outlook.p05, outlook.p95), humanize_duration(outlook.p50))
+        for name, outlook in outlooks.items()
+    }
+    comparisons = (
+        (
+            impact.service,
+            *predictions.get(impact.service, ("not modelled", "")),
+            impact.text,
+            impact.share,
+            impact.proof,
+        )
+        for impact in impacts
+    )
+    horizon = humanize_duration(setup.scenario.horizon)
+    caption = f"The first cause alone, simulated for {horizon}, and lower bounds from the logs. {BUDGET}"
+    headings = ("service", "predicted outage (90 %)", "median", "logged", "error budget")
+    yield from (replace(table, source=(REPLAY,)) for table in build_table(caption, headings, comparisons))
+    evidence = (*setup.finding.proof[:1], REPLAY)
+    yield Statement(
+        f"Scenario: {simulation.faults}. It models one uninterrupted fault, without other faults or operator actions."
+        " Its times come from the logs, so agreement with them does not confirm the cause.",
+        evidence,
+    )
+    if setup.is_open_ended:
+        yield Statement("No end was logged, so the fault lasts until the simulation ends.", evidence)
+
+
+def convert_entries(entries: Iterable[Entry]) -> tuple[Block, ...]:
+    blocks: list[Block] = []
+    for entry in entries:
+        blocks.append(Statement(entry.text, entry.evidence))
+        blocks += [Code(quote.text, (quote.place,)) for quote in entry.quotes]
+        blocks += [Code(command) for command in entry.commands]
+    return tuple(blocks)
+
+
+def _list_findings(findings: Mapping[int, Summary], times: Times, *, changes: bool) -> tuple[Fact, ...]:
+    facts = []
+    for number, finding in findings.items():
+        if (finding["component"] == CHANGES_COMPONENT) == changes:
+            head = (
+                times.since(finding) or "time unknown",
+                lasted(finding),
+                "" if changes else finding["component"],
+                finding["state"],
+            )
+            facts.append(
+                Fact(number, " · ".join(filter(None, head)), finding["text"], tuple(finding["proof"]))
+            )
+    return tuple(facts)
+
+
+def _tabulate_other_findings(summary: Summary, times: Times) -> tuple[Table, ...]:
+    shown = numbered(summary)
+    others = {
+        user_number: summary["findings"][index]
+        for index, user_number in numbers(summary).items()
+        if user_number not in shown
+    }
+    return build_table(
+        "Findings of other episodes, of successful boots and of the background.",
+        ("finding", "time", "description"),
+        [
+            (str(number), times.since(finding), finding["text"], finding["proof"][:1])
+            for number, finding in others.items()
+        ],
+    )
+
+
+def _tabulate_commands(rows: Iterable[EvidenceRow], times: Times) -> tuple[Table, ...]:
+    typed = [row for row in rows if row.kind == "command" and not row.keys.get("changes")]
+    cells = [(times.of(row), str(row.keys.get("command") or row.text), [row.evidence]) for row in typed]
+    return build_table("Read-only commands.", ("time", "command"), cells)
+
+
+def _describe_cluster(incident: Incident) -> Iterator[Section]:
+    if not has_topology(incident):
+        return
+    origin = "as given in the spec" if has_spec(incident) else "derived from the evidence and partly assumed"
+    caption = "Shaded components had findings in this episode; the state of the others is not shown."
+    yield Section("Cluster", (Figure("topology", f"The cluster, {origin}", caption),))
+    rows = [(summarize_names(names), gap) for gap, names in collect_assumptions(incident.topology).items()]
+    table = build_table(
+        "The diagram and the simulations use these values.", ("components", "assumption"), rows
+    )
+    yield Section("Assumptions about the cluster", table, folded=True)
+
+
+def _describe_clocks(summary: Summary) -> tuple[Block, ...]:
+    clocks = sorted(summary["clocks"], key=lambda item: (not list(clock_lines([item])), item["clock"]))
+    rows = [(item["clock"], offset(item), f"{item['how']}: {item['why']}") for item in clocks]
+    return (
+        *build_table(
+            "Times in this report are corrected for these offsets.", ("clock", "offset", "basis"), rows
+        ),
+        *(Statement(f"{item}.") for item in summary.get("contradictions", ())[:MAX_ROWS]),
+    )
+
+
+def _describe_files(summary: Summary) -> Iterator[Block]:
+    unparsed = {file["path"]: file["not_understood"] for file in summary["files"]}
+    if summary["silent"]:
+        yield Statement(f"No timestamped log records for {join_names(summary['silent'])}.")
+    yield from (Statement(f"Not read: {file['path']} {file['why']}.") for file in summary["unread"])
+    for path, lines in summary["not_understood"].items():
+        yield Statement(
+            f"{path}: {format_count(unparsed[path], 'line')} unparsed",
+            tuple(f"{path}:{line}" for line in lines),
+        )
+    rows = [
+        (
+            file["path"],
+            ", ".join(file["formats"]),
+            f"{file['lines'] - file['blank']:,}",
+            f"{file['not_understood']:,}",
+        )
+        for file in summary["files"]
+    ]
+    yield from build_table("Blank lines are not counted.", ("file", "format", "lines", "unparsed"), rows)

@@ -1,0 +1,241 @@
+"""Collect the facts of the report for the selected episode of imported logs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from meshlab.incident.detect.changes import CHANGES_COMPONENT
+from meshlab.incident.detect.formatting import join_names, summarize_names
+from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding
+from meshlab.incident.rank.scenario import has_topology
+from meshlab.incident.record import Incident
+from meshlab.incident.report.actions import Action, list_advice_actions
+from meshlab.incident.report.counterfactuals import list_preventive_actions
+from meshlab.incident.report.facts import Milestone, ReportFacts
+from meshlab.incident.report.formatting import UNKNOWN_CAUSE
+from meshlab.incident.report.from_logs import content
+from meshlab.incident.report.from_logs.details import list_detail_sections
+from meshlab.incident.report.from_logs.impact import Impact, assess_episode_impact, limit_to_episode
+from meshlab.incident.report.from_logs.lanes import build_lanes
+from meshlab.incident.report.from_logs.replay import (
+    CauseSimulation,
+    NotSimulated,
+    find_worst_states,
+    simulate_cause,
+)
+from meshlab.incident.report.from_logs.summary import (
+    Summary,
+    Times,
+    brief,
+    covered,
+    list_confirmed,
+    numbered,
+    period,
+    read,
+    seconds,
+    selected,
+)
+from meshlab.incident.store.events import format_rfc3339
+from meshlab.model.units import humanize_duration
+from meshlab.reporting.blocks import Statement
+
+MAX_CONSEQUENCES = 3
+LOG_MARGIN_S = 60.0
+
+
+def collect_log_facts(
+    incident: Incident, summary: Summary, simulation: CauseSimulation | NotSimulated | None = None
+) -> ReportFacts:
+    """Return the facts of a stored incident and its diagnosis. `simulation` is computed if it is not given."""
+    simulation = simulation or simulate_cause(incident, summary)
+    episode = limit_to_episode(incident, summary)
+    impacts = assess_episode_impact(incident, summary)
+    lanes = build_lanes(summary, list(numbered(summary).items()))
+    times = Times(summary)
+    start, end = period(summary, LOG_MARGIN_S)
+    cause_name, conclusion = _conclude(summary)
+    consequences = _list_consequences(episode, summary)
+    return ReportFacts(
+        incident=episode,
+        name=summary["name"],
+        subtitle=f"{covered(summary)} · {read(summary)}",
+        ranking={**summary["ranking"], "rejected": selected(summary).get("rejected", [])},
+        cause_name=cause_name,
+        conclusion=conclusion,
+        status=tuple(_describe_status(summary)),
+        impact=tuple(_describe_impact(summary, impacts)),
+        onset=seconds(selected(summary).get("from")) or None,
+        milestones=(
+            *_list_symptoms(incident, summary),
+            *_list_outage_milestones(impacts),
+            *_find_end(summary),
+        ),
+        format_time=lambda time: times(format_rfc3339(time)),
+        cause_notes=tuple(_describe_cause(summary, consequences)),
+        replay_check=simulation.check,
+        actions=list_log_actions(summary, simulation),
+        counterfactuals=simulation.tried,
+        counterfactual_notes=simulation.counterfactual_notes
+        if isinstance(simulation, CauseSimulation)
+        else "",
+        lessons=tuple(_list_lessons(episode, consequences)),
+        details=list_detail_sections(incident, summary, impacts, simulation, lanes),
+        log_rows=tuple(
+            row
+            for row in incident.rows
+            if row.dated and start <= row.time <= end and row.kind not in ("command", "sample")
+        ),
+        simulations=simulation.descriptions if isinstance(simulation, CauseSimulation) else {},
+        lanes=lanes,
+        worst_states=find_worst_states(episode),
+    )
+
+
+def list_log_actions(summary: Summary, simulation: CauseSimulation | NotSimulated) -> tuple[Action, ...]:
+    """Return the advice for the first cause, then the changes that saved downtime in its simulation."""
+    return *list_advice_actions(summary["ranking"]), *list_preventive_actions(simulation.tried or ())
+
+
+def _conclude(summary: Summary) -> tuple[str, Statement]:
+    """Return the name of the first cause, and a sentence that includes how certain it is."""
+    if not selected(summary):
+        text = "No known failure pattern was found. A fault that logs no warning or error is not ruled out."
+        return "no known failure found", Statement(text)
+    if not summary["ranking"]["causes"]:
+        return UNKNOWN_CAUSE, Statement("The cause is unknown.")
+    cause = summary["ranking"]["causes"][0]
+    if cause["role"] == "symptom":
+        return UNKNOWN_CAUSE, Statement(f"The cause is unknown. Main symptom: {cause['name']}.")
+    return cause["name"], Statement(
+        f"Most likely cause, not confirmed: {cause['name']} ({cause['confidence']} confidence)."
+    )
+
+
+def _describe_status(summary: Summary) -> Iterator[Statement]:
+    if episode := selected(summary):
+        outcome = {True: "Resolved", False: "Ongoing when the logs end", None: "Outcome unknown"}[
+            episode["resolved"]
+        ]
+        reason = f": {episode['resolution']}" if episode["resolution"] else ""
+        yield Statement(f"{_describe_period(summary)} {outcome}{reason}.".strip())
+    capture = summary["capture"]
+    if state := " ".join(filter(None, (capture["summary"], capture.get("coverage", {}).get("summary")))):
+        yield Statement(f"At capture: {state}")
+    if len(summary["episodes"]) > 1:
+        yield Statement(
+            f"This is episode {summary['episode'] + 1} of {len(summary['episodes'])} in these logs."
+        )
+    for description in summary.get("unapplied_edits", ()):
+        yield Statement(f"Saved edits match no episode of these logs and were not applied ({description}).")
+
+
+def _describe_period(summary: Summary) -> str:
+    episode = selected(summary)
+    if not episode["from"]:
+        return ""
+    duration_s = round(seconds(episode["to"] or episode["from"]) - seconds(episode["from"]))
+    earlier = (
+        f", or earlier ({summarize_names(episode['truncated'], 1)} wrapped)" if episode["truncated"] else ""
+    )
+    duration = f", and was logged for {humanize_duration(duration_s)}" if duration_s else ""
+    return f"It began at {Times(summary)(episode['from'])} UTC{earlier}{duration}."
+
+
+def _describe_impact(summary: Summary, impacts: Sequence[Impact]) -> Iterator[Statement]:
+    known = [impact for impact in impacts if impact.is_known]
+    for impact in known:
+        share = f"; {impact.share} of a month's error budget" if impact.at_least_s else ""
+        scope = " for those clients" * (bool(share) and impact.client_failures_s > impact.outage_s)
+        yield Statement(f"{impact.service}: {impact.text}{share}{scope}.", impact.proof[:1])
+    if not selected(summary).get("resolved"):
+        for entry in content.limited(content.state(summary)[1:], 2, "State at capture"):
+            yield Statement(
+                f"Failing at capture: {entry.text}" if entry.evidence else entry.text, entry.evidence
+            )
+    if not any(impact.periods or impact.client_failures for impact in known):
+        yield Statement("No outage or sustained client failure was logged, so the downtime is unknown.")
+    elif unknown := [impact.service for impact in impacts if not impact.is_known]:
+        yield Statement(f"Availability unknown: {join_names(unknown)}.")
+
+
+def _list_symptoms(incident: Incident, summary: Summary) -> Iterator[Milestone]:
+    """Yield the first cause's finding, then the first finding of each other kind in the episode, unless rejected."""
+    causes = summary["ranking"]["causes"][:1]
+    own = [index for cause in causes if cause["role"] != "symptom" for index in cause["findings"][:1]]
+    rejected = {index for cause in selected(summary).get("rejected", ()) for index in cause["findings"]}
+    seen = set()
+    for index in dict.fromkeys((*own, *selected(summary).get("findings", ()))):
+        if index in rejected:
+            continue
+        finding = incident.findings[index]
+        key = finding.fault or finding.kind
+        if finding.start != UNKNOWN_TIME and finding.component != CHANGES_COMPONENT and key not in seen:
+            seen.add(key)
+            label = "Cause" if index in own else "Finding"
+            yield Milestone(sum(finding.start) / 2, label, brief(finding.text), finding.proof)
+
+
+def _list_outage_milestones(impacts: Sequence[Impact]) -> Iterator[Milestone]:
+    for impact in impacts:
+        dated = [outage for outage in impact.periods if outage.start != UNKNOWN_TIME]
+        if dated and not impact.dependency and all(outage.has_ended for outage in impact.periods):
+            last = max(dated, key=lambda outage: outage.last)
+            yield Milestone(
+                sum(last.last) / 2, "Recovery", f"the outage of {impact.service} ended", last.proof[-1:]
+            )
+        if failures := impact.client_failures:
+            first = min(failures, key=lambda failure: failure["from"])
+            text = f"requests to {impact.service} began to fail"
+            yield Milestone(seconds(first["from"]), "Impact", text, tuple(first["proof"][:1]))
+
+
+def _find_end(summary: Summary) -> list[Milestone]:
+    episode = selected(summary)
+    if not episode.get("to") or episode["to"] == episode["from"]:
+        return []
+    text = {
+        True: "the last symptom",
+        False: "still failing",
+        None: "the last symptom; no recovery was logged",
+    }
+    return [
+        Milestone(
+            seconds(episode["to"]), "End" if episode["resolved"] else "Latest", text[episode["resolved"]]
+        )
+    ]
+
+
+def _list_consequences(episode: Incident, summary: Summary) -> list[IncidentFinding]:
+    """Return the first finding of each kind and component that the ranking attributes to the first cause."""
+    chain = [link for cause in summary["ranking"]["causes"][:1] for link in cause["chain"][1:]]
+    links = {(link["kind"], "--".join(link["components"])) for link in chain}
+    first_by_link: dict[tuple[str, str], IncidentFinding] = {}
+    for finding in episode.findings:
+        if (finding.kind, finding.component) in links:
+            first_by_link.setdefault((finding.kind, finding.component), finding)
+    return list(first_by_link.values())
+
+
+def _describe_cause(summary: Summary, consequences: Sequence[IncidentFinding]) -> Iterator[Statement]:
+    for cause in summary["ranking"]["causes"][:1]:
+        if cause["confidence_evidence"] and not list_confirmed(summary["ranking"]):
+            yield Statement(f"Basis: {'; '.join(cause['confidence_evidence'])}.")
+        if consequences and not cause.get("consequences"):
+            shown = consequences[:MAX_CONSEQUENCES]
+            rest = f"; and {len(consequences) - len(shown)} more" if len(consequences) > len(shown) else ""
+            yield Statement(f"It led to: {'; '.join(brief(finding.text) for finding in shown)}{rest}.")
+
+
+def _list_lessons(incident: Incident, consequences: Sequence[IncidentFinding]) -> Iterator[Statement]:
+    """Yield what went well and any near miss, where the logs show one."""
+    elections = [finding for finding in consequences if finding.kind == "election"]
+    if won := next((election for election in elections if election.end), None):
+        yield Statement(f"What went well: {won.component} elected a new leader.", won.proof[:2])
+    groups = incident.topology.raft_groups if has_topology(incident) else ()
+    tolerates_one = any(group.engine == "etcd" and len(group.voters) - group.quorum == 1 for group in groups)
+    losses = (finding for finding in consequences if (finding.kind, finding.fault) == ("peer-lost", ""))
+    lost = next((finding for finding in losses if finding.end is None), None)
+    elected = next((election for election in elections if election.component == "etcd"), None)
+    if tolerates_one and lost and elected and elected.start[1] >= lost.start[0]:
+        text = "Near miss: after losing one member, etcd needed every remaining voter to elect a leader."
+        yield Statement(text, (*lost.proof[:1], *elected.proof[:1]))

@@ -1,0 +1,261 @@
+"""The actions that follow from a recording: its cause, its final state, its quorum margins and model errors."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from meshlab.incident.advise.actions import build_fault_advice, build_fault_check_command
+from meshlab.incident.advise.condition import (
+    IMPAIRMENTS,
+    advise_on_condition,
+    find_responders,
+    infer_condition_from_recording,
+)
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.collect.observe.margin import compute_quorum_margins
+from meshlab.incident.detect.bursts import group_by
+from meshlab.incident.rank.fault_ids import get_fault_id
+from meshlab.incident.rank.simulation.candidates import candidates
+from meshlab.incident.rank.simulation.explain import Explanation
+from meshlab.incident.rank.simulation.replay import Outage
+from meshlab.incident.rank.simulation.window import BLIP_S
+from meshlab.incident.record import Incident
+from meshlab.incident.report.actions import Action, list_advice_actions
+from meshlab.incident.report.blocks import RANKING, REPLAY
+from meshlab.incident.report.counterfactuals import (
+    KMS_UNSEAL,
+    SPEC_CHANGES,
+    Counterfactual,
+    list_preventive_actions,
+    select_worthwhile,
+)
+from meshlab.incident.report.formatting import format_range
+from meshlab.incident.report.from_logs.summary import list_confirmed
+from meshlab.model import State, Timeline, Topology
+from meshlab.model.units import humanize_duration
+
+MAX_CITATIONS = 2
+CHECK_OBSERVER = Action(
+    "now",
+    "first probe one machine from another location or open its console; check this host's VPN, tunnel and load",
+    "no machine responded; the other actions apply only if this host's connection was working",
+)
+BYPASS_OMNI = Action(
+    "now",
+    "check the cluster without going through Omni; check this host's load and its connection to Omni",
+    "Omni was down or too slow to forward probes, so the machines were not observed in that period",
+)
+
+
+def recommend_actions(
+    incident: Incident,
+    explanation: Explanation,
+    outages: Sequence[Outage],
+    counterfactuals: Sequence[Counterfactual] = (),
+    ranking: Mapping[str, Any] | None = None,
+) -> tuple[Action, ...]:
+    """Return the recommended actions, most urgent first. An action with several reasons is listed once.
+
+    `ranking` is the explanation as JSON, with the operator's edits applied.
+    """
+    omni = cite_last_failures(incident.timeline, ["management"])
+    proposed = [
+        *([CHECK_OBSERVER] if explanation.all_silent else []),
+        *([replace(BYPASS_OMNI, evidence=omni)] if explanation.unprobed_s else []),
+        *_advise_on_cause(explanation, ranking),
+        *_list_recovery_actions(incident, explanation),
+        *_list_deciding_checks(incident.topology, explanation),
+        *list_preventive_actions(counterfactuals),
+        *_list_design_changes(incident, select_worthwhile(counterfactuals)),
+    ]
+    if explanation.known:  # Otherwise the replay is not of what happened.
+        proposed += _list_model_errors(outages)
+    groups = group_by(proposed, lambda action: (action.kind, action.text))
+    merged = tuple(map(_merge_actions, groups.values()))
+    return merged or (Action("detect", "keep monitoring", "the observations call for no other action"),)
+
+
+def _merge_actions(actions: Sequence[Action]) -> Action:
+    reasons = dict.fromkeys(action.why for action in actions)
+    evidence = dict.fromkeys(location for action in actions for location in action.evidence)
+    return replace(actions[0], why="; ".join(filter(None, reasons)), evidence=tuple(evidence)[:MAX_CITATIONS])
+
+
+def _advise_on_cause(explanation: Explanation, ranking: Mapping[str, Any] | None) -> list[Action]:
+    """Return the advice for a confirmed or logged cause. A simulated one is advised on by the final state."""
+    advice = list_advice_actions(ranking) if ranking else []
+    if ranking and list_confirmed(ranking):
+        return advice
+    written = [action for action in advice if action.kind == "follow-up"]
+    logged = explanation.best.logged_cause if explanation.known else explanation.leading_logged_cause
+    if logged is None:
+        return written
+    return [
+        _convert_advice(build_fault_advice(FAULTS[logged.kind], logged.components[0]), logged.proof),
+        *written,
+    ]
+
+
+def cite_last_failures(observed: Timeline, names: Iterable[str]) -> tuple[str, ...]:
+    """Return the first sample of each component's last unhealthy interval."""
+    histories = (
+        [interval for interval in observed.get_intervals(name) if interval.state is not State.UP]
+        for name in names
+    )
+    return tuple(line for intervals in histories if intervals for line in intervals[-1].evidence[:1])
+
+
+def _convert_advice(advice: Mapping[str, str], evidence: tuple[str, ...]) -> Action:
+    return Action(
+        "now", "; but ".join(filter(None, (advice["do"], advice["never"]))), advice["why"], evidence
+    )
+
+
+def _missed_last_probes(observed: Timeline, name: str) -> bool:
+    """Return whether a healthy machine became unresponsive too shortly before the end to count as down."""
+    intervals = observed.get_intervals(name)[-2:]
+    states = [interval.state for interval in intervals]
+    return states == [State.UP, State.UNREACHABLE] and intervals[-1].length <= BLIP_S
+
+
+def _list_recovery_actions(incident: Incident, explanation: Explanation) -> list[Action]:
+    """Return the actions for the state at the end of the recording. Voters are counted as in `advise`."""
+    observed = incident.timeline
+    topology = incident.topology
+    condition = infer_condition_from_recording(observed, topology)
+    late = [item.name for item in topology.machines if _missed_last_probes(observed, item.name)]
+    condition = replace(condition, down=tuple(name for name in condition.down if name not in late))
+    parts, groups = advise_on_condition(condition, topology)
+    down = [item.name for item in topology.machines if item.name in condition.down]
+    proposed: list[Action] = []
+    if late:
+        text = f"probe {', '.join(late)} again before restarting or draining any node"
+        why = "only the last probes timed out, so the failure may be transient"
+        proposed.append(Action("now", text, why, cite_last_failures(observed, late)))
+    for advice in groups:
+        now = advice.now
+        name = advice.group
+        lost = [voter for voter in now.lost if voter in down]
+        lines = cite_last_failures(observed, [name, *down])
+        if lost and now.margin < 0:
+            text = f"bring back {min(-now.margin, len(lost))} of {', '.join(lost)} before anything else"
+            proposed.append(Action("now", text, f"{name} has no quorum and rejects writes", lines))
+        elif lost and now.margin == 0:
+            text = f"do not restart or drain any other voter of {name} until {', '.join(lost)} is back"
+            proposed.append(Action("now", text, "it is one failure from losing its quorum", lines))
+        elif now.margin == 0 and lines:
+            proposed.append(
+                Action("never", f"do not restart or drain {', '.join(now.up)}", advice.verdict, lines)
+            )
+    for (name, impairment), part in zip(dict.fromkeys(condition.all_states), parts, strict=True):
+        if impairment != "sealed":
+            affected = (
+                item.name for item in topology.raft_groups if item.engine in IMPAIRMENTS[impairment].engines
+            )
+            proposed.append(_convert_advice(part, cite_last_failures(observed, [name, *affected])))
+    if sealed := sorted(condition.get_components_in("sealed")):
+        why = "a Shamir-sealed pod neither votes nor serves requests until an operator unseals it"
+        proposed.append(
+            Action(
+                "now", f"unseal Vault on {', '.join(sealed)}", why, cite_last_failures(observed, ["vault"])
+            )
+        )
+    if down:
+        text = f"bring back or replace {', '.join(down)}"
+        proposed.append(
+            Action(
+                "now", text, "still unresponsive when the recording ended", cite_last_failures(observed, down)
+            )
+        )
+    if not explanation.all_silent:
+        for item in find_responders(condition, topology, groups):
+            short = (group.group for group in groups if group.now.lost)
+            lines = cite_last_failures(observed, [*item.components, *short])
+            proposed += [Action("wake", item.who, item.why, lines[:1])] if item.at_once else []
+    return proposed
+
+
+def _list_deciding_checks(topology: Topology, explanation: Explanation) -> list[Action]:
+    names = explanation.indistinguishable
+    if len(names) < 2 or not explanation.known or explanation.best.logged_cause:
+        return []
+    alike = (candidate for candidate in candidates(topology) if candidate.name in names and candidate.fault)
+    checks = (
+        build_fault_check_command(
+            FAULTS[get_fault_id(candidate, topology)], candidate.components[0], topology
+        )
+        for candidate in alike
+    )
+    why = f"the recording cannot distinguish between: {', '.join(names)}"
+    return [Action("tell apart", f"run: {'; '.join(dict.fromkeys(checks))}", why, (RANKING,))]
+
+
+def _list_design_changes(incident: Incident, proposed: Collection[str]) -> list[Action]:
+    """Return the design changes that the recording suggests, although no simulation shows a saving."""
+    topology = incident.topology
+    observed = incident.timeline
+    changes: list[Action] = []
+    near = [
+        margin
+        for margin in compute_quorum_margins(topology, observed)
+        if margin.spare <= 0 and margin.seconds > 1.0
+    ]
+    shared = _find_colocated_groups(topology)
+    if near and shared:
+        seconds = max(margin.seconds for margin in near)
+        changes.append(
+            Action(
+                "prevent",
+                f"run the voters of {' and '.join(shared)} on separate machines, or use five voters each",
+                f"they share all their machines and could tolerate no further failure for {humanize_duration(seconds)}",
+                cite_last_failures(observed, shared),
+            )
+        )
+    vault = next((workload for workload in topology.workloads if workload.role == "vault"), None)
+    is_manual = vault is not None and vault.seal == "shamir" and KMS_UNSEAL not in proposed
+    if is_manual and _was_vault_machine_lost(incident):
+        changes.append(
+            Action(
+                "prevent",
+                f"auto-unseal Vault with a KMS key: in the spec, {SPEC_CHANGES[KMS_UNSEAL]}",
+                "a restarted pod is sealed and does not vote until an operator unseals it",
+                cite_last_failures(observed, ["vault"]),
+            )
+        )
+    return changes
+
+
+def _find_colocated_groups(topology: Topology) -> list[str]:
+    groups = [group for group in topology.raft_groups if len(group.voters) > 1]
+    return [
+        group.name
+        for group in groups
+        if any(set(group.voters) == set(other.voters) for other in groups if other is not group)
+    ]
+
+
+def _was_vault_machine_lost(incident: Incident) -> bool:
+    voters = {
+        voter for group in incident.topology.raft_groups if group.name == "vault" for voter in group.voters
+    }
+    return any(
+        not interval.state.serving and interval.length > 1.0
+        for voter in voters
+        for interval in incident.timeline.get_intervals(voter)
+    )
+
+
+def _list_model_errors(outages: Sequence[Outage]) -> list[Action]:
+    wrong = [outage for outage in outages if outage.inside is False]
+    return [
+        Action(
+            "model",
+            f"find out why {outage.service} was unavailable for {humanize_duration(outage.observed or 0.0)},"
+            " then calibrate",
+            f"predicted {format_range(outage.predicted.low, outage.predicted.high)} (90 % interval)",
+            (REPLAY,),
+        )
+        for outage in wrong
+    ]

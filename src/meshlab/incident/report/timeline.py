@@ -1,0 +1,74 @@
+"""The short timeline of the first page: changes, cause, symptoms, detection, response and recovery."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import chain, zip_longest
+
+from meshlab.incident.detect.bursts import group_by
+from meshlab.incident.detect.changes import CHANGES_COMPONENT
+from meshlab.incident.detect.formatting import shorten_text
+from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding
+from meshlab.incident.record import Incident
+from meshlab.incident.report.facts import Milestone, ReportFacts
+from meshlab.incident.report.from_logs.content import citation
+from meshlab.incident.report.from_logs.summary import CONTEXT_S, list_confirmed, seconds
+
+MAX_MILESTONES = 8
+MAX_TEXT_LENGTH = 130
+
+
+def select_milestones(facts: ReportFacts) -> tuple[list[Milestone], int]:
+    """Return the milestones of the first page in time order, and how many others there are.
+
+    Each label gets one entry before any gets a second, so that many symptoms cannot hide the recovery.
+    """
+    milestones = [*_list_chosen_evidence(facts), *facts.milestones]
+    if facts.onset is not None and facts.incident.timeline.epoch is not None:
+        milestones += [
+            *_list_changes(facts.incident, facts.onset),
+            *_find_detection(facts.incident, facts.onset),
+        ]
+    by_label = group_by(milestones, lambda milestone: milestone.label).values()
+    shown = list(filter(None, chain.from_iterable(zip_longest(*by_label))))[:MAX_MILESTONES]
+    shown = [milestone._replace(text=shorten_text(milestone.text, MAX_TEXT_LENGTH)) for milestone in shown]
+    return sorted(shown, key=lambda milestone: milestone.time), len(milestones) - len(shown)
+
+
+def list_dated_changes(findings: Sequence[IncidentFinding]) -> list[tuple[float, IncidentFinding]]:
+    """Return the time and finding of each logged change."""
+    return [
+        (sum(finding.start) / 2, finding)
+        for finding in findings
+        if finding.component == CHANGES_COMPONENT and finding.start != UNKNOWN_TIME
+    ]
+
+
+def _list_chosen_evidence(facts: ReportFacts) -> Iterator[Milestone]:
+    for cause in list_confirmed(facts.ranking):
+        for line in cause["for"] if cause["evidence_chosen"] else ():
+            if line["at"]:
+                yield Milestone(seconds(line["at"]), "Evidence", line["text"], (citation(line),))
+
+
+def _list_changes(incident: Incident, onset: float) -> Iterator[Milestone]:
+    """Yield the changes around the first symptom, the nearest first. Those certainly after it are responses."""
+    for time, change in sorted(list_dated_changes(incident.findings), key=lambda pair: abs(pair[0] - onset)):
+        if time >= onset - CONTEXT_S:
+            yield Milestone(
+                time, "Response" if change.start[0] > onset else "Change", change.text, change.proof[:1]
+            )
+
+
+def _find_detection(incident: Incident, onset: float) -> list[Milestone]:
+    """Return the first alert after the first symptom, or else the first command that an operator ran."""
+    later = [
+        row for row in incident.rows if row.dated and onset <= row.t_hi and row.time <= onset + 24 * CONTEXT_S
+    ]
+    if alert := next((row for row in later if row.keys.get("alert")), None):
+        return [
+            Milestone(alert.time, "Detection", f"the alert {alert.keys['alert']} fired", (alert.evidence,))
+        ]
+    if command := next((row for row in later if row.kind == "command"), None):
+        return [Milestone(command.time, "Detection", "an operator ran a command", (command.evidence,))]
+    return []

@@ -1,0 +1,81 @@
+"""`meshlab incident cause` and `incident keep` change what later reports say."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from command_line import CliResult
+
+from fakes.failing_clients import APISERVER_LOG, write_api_outage
+from meshlab.incident.pipeline import analyse_files
+
+Cli = Callable[..., CliResult]
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> str:
+    analyse_files([write_api_outage(tmp_path / "logs")], tmp_path / "night")
+    return str(tmp_path / "night")
+
+
+def test_edits_apply_until_reset(meshlab: Cli, folder: str, tmp_path: Path) -> None:
+    automatic = meshlab("incident", "cause", folder, "--json").document
+    options = (
+        "--reject",
+        "1",
+        "--text",
+        "Bad policy",
+        "--evidence",
+        f"{APISERVER_LOG}:2",
+        "--action",
+        "Lint it",
+    )
+    edited = meshlab("incident", "cause", folder, *options, "--json").document
+    assert (edited["rejected"], edited["actions"]) == ([automatic["causes"][0]["cause"]], ["Lint it"])
+
+    for command in (("triage", folder), ("incident", "ingest", str(tmp_path / "logs"), "-o", folder)):
+        cause = meshlab(*command, "--json").document["causes"][0]
+        assert (cause["name"], cause["confidence"], cause["quote"]["line"]) == ("Bad policy", "confirmed", 2)
+    assert "Bad policy" in meshlab("triage", folder).stdout
+
+    assert meshlab("incident", "cause", folder, "--reset", "--json").document == automatic
+
+
+def test_ranks_refer_to_the_listing(meshlab: Cli, folder: str) -> None:
+    second = meshlab("incident", "cause", folder, "--json").document["causes"][1]["cause"]
+    edited = meshlab("incident", "cause", folder, "--reject", "1", "--confirm", "2", "--json").document
+    assert (edited["causes"][0]["cause"], edited["causes"][0]["confidence"]) == (second, "confirmed")
+
+
+def test_kept_cause_opens_the_report_without_changing_its_rank(
+    meshlab: Cli, folder: str, tmp_path: Path
+) -> None:
+    for _ in range(2):
+        assert (
+            meshlab("incident", "keep", folder, "--cause", "machine-lost=master-1", "--json").document["rank"]
+            is None
+        )
+    result = meshlab("incident", folder, "--report", str(tmp_path / "report.html"), "--json").document
+    assert (result["causes"][0]["fault"], result["causes"][0]["confidence"]) == ("machine-lost", "confirmed")
+    assert result["causes"][0]["name"] in (tmp_path / "report.md").read_text().splitlines()[0]
+    assert meshlab("incident", "recheck", folder, "--json").document["incidents"][0]["new"]["rank"] is None
+
+
+@pytest.mark.parametrize(
+    ("options", "named"),
+    [
+        (("--confirm", "99"), "--confirm"),
+        (("--reject", "99"), "--reject"),
+        (("--fault", "bad policy"), "--fault"),
+        (("--text", ""), "--text"),
+        (("--evidence", "kubelet.log:1"), "--evidence"),
+        (("--confirm", "1", "--evidence", "etcd.log:1"), "--evidence"),
+        (("--confirm", "1", "--reset"), "--reset"),
+    ],
+)
+def test_invalid_edit_saves_nothing(meshlab: Cli, folder: str, options: tuple[str, ...], named: str) -> None:
+    result = meshlab("incident", "cause", folder, *options)
+    assert (result.returncode, named in result.stderr) == (2, True)
+    assert not (Path(folder) / "edits.json").exists()

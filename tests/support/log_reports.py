@@ -1,0 +1,18 @@
+"""Build the report of imported logs, as the API and the command line do."""
+
+from __future__ import annotations
+
+from meshlab.incident.record import Incident
+from meshlab.incident.report.document import Report, build_report
+from meshlab.incident.report.from_logs.facts import collect_log_facts
+from meshlab.incident.report.from_logs.summary import Summary
+from meshlab.reporting.blocks import Block
+
+
+def build_log_report(incident: Incident, summary: Summary) -> Report:
+    return build_report(collect_log_facts(incident, summary))
+
+
+def get_blocks(report: Report, anchor: str) -> tuple[Block, ...]:
+    (section,) = (section for section in report.sections if section.anchor == anchor)
+    return section.blocks
