@@ -29,7 +29,6 @@ from meshlab.model import InputError
 
 if TYPE_CHECKING:
     from meshlab.incident.record import Incident
-    from meshlab.incident.report.document import Report
     from meshlab.incident.report.from_logs.summary import Summary
 
 
@@ -93,7 +92,11 @@ def explain(
     with CandidateProgress("candidates") as progress:
         result = post_mortem(incident, seed=seed, progress=progress)
     if report:
-        _write_report(report, result.report)
+        from meshlab.views.plots.report_figures import render_report
+
+        with show_activity("writing the report"):
+            texts = render_report(result.report, report.parent)
+        _write_report(report, *texts)
     print_result(result.to_dict(), as_json, "" if as_json else format_diagnosis(result, every))
 
 
@@ -105,8 +108,6 @@ def _explain_logs(
     With `links`, the report links to the evidence files, which must then stay on disk.
     """
     from meshlab.commands.incidents.screen import print_triage
-    from meshlab.incident.report.document import build_report
-    from meshlab.incident.report.from_logs.facts import collect_log_facts
     from meshlab.incident.report.from_logs.impact import assess_episode_impact
     from meshlab.incident.report.from_logs.replay import simulate_cause
 
@@ -121,17 +122,17 @@ def _explain_logs(
             "simulation": simulation.to_dict(),
         }
     if report:
-        _write_report(report, build_report(collect_log_facts(incident, summary, simulation)), links=links)
+        from meshlab.views.plots.log_report import render_log_report
+
+        assert incident.folder is not None
+        with show_activity("writing the report"):
+            texts = render_log_report(incident.folder, summary, report.parent, simulation, links=links)
+        _write_report(report, *texts)
     print_triage(summary, as_json, **extra_keys)
 
 
-def _write_report(file: Path, report: Report, *, links: bool = True) -> None:
+def _write_report(file: Path, html: str, markdown: str) -> None:
     """Write the HTML report, and a Markdown copy next to it."""
-    from meshlab.incident.report.markdown import markdown
-    from meshlab.views.plots.report_figures import render_report_figures, render_report_page
-
-    with show_activity("writing the report"):
-        page = render_report_page(report, render_report_figures(report))
-    write_output(file, page)
-    write_output(file.with_suffix(".md"), markdown(report, at=file.parent, links=links))
+    write_output(file, html)
+    write_output(file.with_suffix(".md"), markdown)
     print_notice(f"wrote {file} and {file.with_suffix('.md')}")

@@ -100,6 +100,11 @@ def render_report_page(report: Report, pictures: Mapping[str, bytes]) -> str:
     return html(report, figures, load_viewer_script() if log_data else "")
 
 
+def render_report(report: Report, at: Path, *, links: bool = True) -> tuple[str, str]:
+    """Return the report as self-contained HTML, and as Markdown with links relative to the folder `at`."""
+    return render_report_page(report, render_report_figures(report)), markdown(report, at=at, links=links)
+
+
 def write_report(report: Report, folder: Path) -> ReportFiles:
     """Write a self-contained report.html for a recording, and report.md with its two figures."""
     folder.mkdir(parents=True, exist_ok=True)
