@@ -10,6 +10,7 @@ import typer
 from meshlab.commands.incidents.evidence import (
     At,
     Episode,
+    Verbose,
     parse_selection_time,
     select_episode,
     temporary_folder,
@@ -49,6 +50,7 @@ def explain(
     ] = None,
     at: At = "",
     episode: Episode = None,
+    verbose: Verbose = False,
     as_json: Json = False,
 ) -> None:
     """Rank the likely causes of an incident. Example: `meshlab incident incident --report report.html`
@@ -70,7 +72,7 @@ def explain(
                 [folder], store, topology=load_topology(spec) if spec else None, name=folder.name
             )
             summary = select_episode(analysis.summary, time, episode)
-            _explain_logs(analysis.incident, summary, report, seed, as_json, links=False)
+            _explain_logs(analysis.incident, summary, report, seed, as_json, verbose, links=False)
         return
     if spec and not (folder / HEADER_FILE).exists() and (folder / SAMPLES_FILE).exists():
         begin_recording(folder, load_topology(spec), folder.name, {})
@@ -83,7 +85,7 @@ def explain(
         log_summary = load_summary(folder)
         assert log_summary is not None
         summary = select_episode(log_summary, parse_selection_time(at, episode), episode)
-        _explain_logs(incident, summary, report, seed, as_json)
+        _explain_logs(incident, summary, report, seed, as_json, verbose)
         return
     if at or episode:
         raise InputError.single(
@@ -97,11 +99,18 @@ def explain(
         with show_activity("writing the report"):
             texts = render_report(result.report, report.parent)
         _write_report(report, *texts)
-    print_result(result.to_dict(), as_json, "" if as_json else format_diagnosis(result, every))
+    print_result(result.to_dict(), as_json, "" if as_json else format_diagnosis(result, every or verbose))
 
 
 def _explain_logs(
-    incident: Incident, summary: Summary, report: Path | None, seed: int, as_json: bool, *, links: bool = True
+    incident: Incident,
+    summary: Summary,
+    report: Path | None,
+    seed: int,
+    as_json: bool,
+    verbose: bool,
+    *,
+    links: bool = True,
 ) -> None:
     """Print the diagnosis of imported logs, and write their report.
 
@@ -128,7 +137,7 @@ def _explain_logs(
         with show_activity("writing the report"):
             texts = render_log_report(incident.folder, summary, report.parent, simulation, links=links)
         _write_report(report, *texts)
-    print_triage(summary, as_json, **extra_keys)
+    print_triage(summary, as_json, verbose, **extra_keys)
 
 
 def _write_report(file: Path, html: str, markdown: str) -> None:

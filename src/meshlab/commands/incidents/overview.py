@@ -8,7 +8,9 @@ from dataclasses import dataclass, replace
 from textwrap import wrap
 
 from meshlab.incident.detect.formatting import format_count, summarize_names
+from meshlab.incident.report.actions import list_advice_actions
 from meshlab.incident.report.from_logs import content
+from meshlab.incident.report.from_logs.client_failures import describe_client_failures
 from meshlab.incident.report.from_logs.content import Entry, Quote, excerpt
 from meshlab.incident.report.from_logs.summary import Summary, cause_line, covered, missing, selected
 from meshlab.model.sanitize import sanitize_text
@@ -127,7 +129,7 @@ def _list_cause(summary: Summary) -> Iterator[_Item]:
 
 def _list_impact(summary: Summary) -> Iterator[_Item]:
     cause: Summary = next(iter(summary["ranking"]["causes"]), {})
-    texts: list[str] = []
+    texts = [entry.text for entry in describe_client_failures(summary)[:2]]
     if cause.get("clients"):
         texts.insert(0, f"connections from {summarize_names(cause['clients'], 3)} fail")
     if cause.get("consequences"):
@@ -158,7 +160,7 @@ def _count_objects(labels: Sequence[str]) -> str:
 
 def _list_next_steps(summary: Summary) -> Iterator[_Item]:
     prefix = "if it recurs: " if selected(summary).get("resolved") else ""
-    for step in content.steps(summary["ranking"]):
+    for step in list_advice_actions(summary["ranking"]):
         if step.kind == "tell apart" and _is_minor(summary):
             continue
         text = excerpt(prefix + step.text if step.kind == "now" else step.text, QUOTE_LENGTH)
@@ -195,6 +197,8 @@ def _list_others(summary: Summary, *, with_causes: bool) -> Iterator[_Item]:
     if episodes:
         text = f"{format_count(len(episodes), 'other episode')}: select one with --episode N or --at TIME"
         yield _Item("also", Entry(text), 1)
+    for description in summary.get("unapplied_edits", ())[:1]:
+        yield _Item("also", _shorten(Entry(f"saved edits match no episode of these logs ({description})")), 1)
     if references := summary.get("broken_references"):
         rest = f" (and {len(references) - 1} more)" if len(references) > 1 else ""
         yield _Item(
