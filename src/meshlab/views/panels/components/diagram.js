@@ -159,7 +159,11 @@ class DiagramView {
       placeholder: "Find by name",
       "aria-label": "Find a component",
     });
-    search.addEventListener("change", () => this.find(search.value.trim()));
+    search.addEventListener("keydown", (event) => event.key === "Enter" && this.find(search.value.trim()));
+    search.addEventListener("input", ({ inputType }) => {
+      const isSuggestion = !inputType || inputType === "insertReplacementText";
+      if (isSuggestion) this.find(search.value);
+    });
     const modes = this.mode === "fail" ? [this.createModeSwitch()] : [];
     const zoom = [
       createButton("−", "Zoom out", () => this.viewport.zoomBy(1 / ZOOM_STEP)),

@@ -1,0 +1,147 @@
+"""Browser tests of the design editor and the interactive diagram, in JupyterLab at 1440 by 1000 pixels."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import nbformat
+import pytest
+from accessibility_checks import OUTPUT, choose_theme, find_horizontal_overflow, find_unreachable_controls
+from notebook_lab import (
+    JupyterLabServer,
+    find_axe_violations,
+    find_unlabelled_controls,
+    get_tracebacks,
+    open_notebook,
+    run_all,
+)
+
+import meshlab
+from support.clock import WAIT_TIMEOUT_S
+
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.browser,
+    pytest.mark.filterwarnings("default::ResourceWarning"),
+]
+CELLS = (
+    "import meshlab\nmeshlab.starter().widget(file='fixed.yaml')",
+    "meshlab.new_cluster('large', workers=97).fail().widget()",
+    "meshlab.starter().simulate(fail='us-east-1a', duration='20m', replicates=2).widget()",
+)
+EDITOR = ".meshlab-editor-panel"
+
+
+@pytest.fixture(scope="module")
+def tab(lab: JupyterLabServer) -> Iterator[Any]:
+    cells = [nbformat.v4.new_code_cell(source) for source in CELLS]
+    metadata = {"kernelspec": {"name": "python3", "display_name": "Python 3"}}
+    nbformat.write(nbformat.v4.new_notebook(cells=cells, metadata=metadata), lab.root / "diagram.ipynb")
+    with open_notebook(lab, "diagram.ipynb", width=1440, file_browser=True) as page:
+        run_all(page)
+        assert get_tracebacks(page) == []
+        yield page
+
+
+def expect(locator: Any) -> Any:
+    """Return Playwright's assertions, which wait. It is imported here because the tests skip without it."""
+    from playwright import sync_api
+
+    sync_api.expect.set_options(timeout=1000 * WAIT_TIMEOUT_S)
+    return sync_api.expect(locator)
+
+
+def find_component(panel: Any, name: str) -> Any:
+    return panel.locator(f'[role="button"][data-name="{name}"]')
+
+
+def get_focused_name(tab: Any) -> str:
+    return str(tab.evaluate("document.activeElement.dataset.name"))
+
+
+def test_zone_is_failed_and_the_design_fixed_and_saved(lab: JupyterLabServer, tab: Any) -> None:
+    panel = tab.locator(EDITOR)
+    verdicts = panel.locator("table.meshlab-verdicts")
+    comparison = panel.locator("table.meshlab-comparison")
+    find_component(panel, "us-east-1a").click()
+    expect(verdicts.get_by_role("row", name=re.compile("^etcd"))).to_contain_text("degraded")
+    expect(find_component(panel, "us-east-1a")).to_have_attribute("aria-pressed", "true")
+    find_component(panel, "cp-1").hover()
+    expect(panel.get_by_role("tooltip")).to_contain_text(re.compile("cp-1.*down.*m6i.xlarge"))
+
+    panel.get_by_role("button", name="Click to edit").click()
+    find_component(panel, "worker-2").click()
+    expect(panel.locator("select option:checked")).to_contain_text("worker-2")
+    panel.get_by_role("button", name="Add a copy").click()
+    expect(comparison.get_by_role("row", name="N+1")).to_contain_text(re.compile("ends on.*holds", re.DOTALL))
+    panel.get_by_label("memory").fill("1GiB")
+    panel.get_by_role("button", name="Apply").click()
+    expect(comparison.get_by_role("row", name="N+1")).not_to_contain_text("holds")
+    panel.get_by_role("button", name="Undo").click()
+    expect(panel.get_by_label("memory")).to_have_value("64 GiB")
+    panel.get_by_role("button", name="Save").click()
+    panel.get_by_role("link", name="fixed.yaml").wait_for()
+    assert meshlab.load(lab.root / "fixed.yaml") == meshlab.starter().add_machine("worker-3", like="worker-2")
+
+    expect(panel.locator(".meshlab-stale")).to_have_count(0)
+    assert find_unlabelled_controls(tab, EDITOR) == []
+    assert find_unreachable_controls(tab, panel) == []
+    assert find_horizontal_overflow(tab, ".meshlab-panel") == []
+    for theme in ("Dark", "Light"):
+        choose_theme(tab, theme)
+        assert find_axe_violations(tab, OUTPUT) == []
+
+
+def test_pool_is_operated_by_keyboard(tab: Any) -> None:
+    panel = tab.locator(".meshlab-failure-panel")
+    svg = panel.locator(".meshlab-stage > svg")
+    panel.get_by_label("Find a component").press_sequentially("worker-76")
+    tab.keyboard.press("Enter")
+    expect(find_component(panel, "worker-76")).to_be_focused()
+    tab.keyboard.press("ArrowRight")
+    assert get_focused_name(tab) == "worker-77"
+    tab.keyboard.press("Enter")
+    expect(svg).to_contain_text("worker-77: down")
+    assert get_focused_name(tab) == "worker-77"
+
+    def measure_cell() -> float:
+        return float(find_component(panel, "worker-1").evaluate("node => node.getScreenCTM().a"))
+
+    width = measure_cell()
+    tab.keyboard.press("+")
+    assert measure_cell() == pytest.approx(1.5 * width, rel=0.01)
+    tab.keyboard.press("0")
+    assert measure_cell() == pytest.approx(width, rel=0.01)
+    tab.keyboard.press("Space")
+    expect(svg).not_to_contain_text("worker-77: down")
+
+
+def test_arrow_keys_reach_every_component(tab: Any) -> None:
+    unreached = tab.locator(f"{EDITOR} .meshlab-stage").evaluate(
+        """stage => {
+            const reached = new Set([stage.querySelector('[tabindex="0"]')]);
+            for (const node of reached) {
+                for (const key of ["ArrowLeft", "ArrowRight", "ArrowUp", "ArrowDown"]) {
+                    node.focus();
+                    node.dispatchEvent(new KeyboardEvent("keydown", {key, bubbles: true}));
+                    reached.add(document.activeElement);
+                }
+            }
+            return [...stage.querySelectorAll("[role=button]")].filter(n => !reached.has(n)).map(n => n.dataset.name);
+        }"""
+    )
+    assert unreached == []
+
+
+def test_time_slider_moves_through_a_simulation(tab: Any) -> None:
+    panel = tab.locator(".meshlab-scenario-panel")
+    machine = find_component(panel, "cp-1")
+    expect(machine).to_have_attribute("aria-label", re.compile("▼ down"))
+    panel.get_by_role("button", name="Previous change").press("Enter")
+    expect(machine).to_have_attribute("aria-label", re.compile("● up"))
+    panel.get_by_role("slider", name="time").fill("600")
+    expect(machine).to_have_attribute("aria-label", re.compile("▼ down"))
+    tab.keyboard.press("End")
+    expect(machine).to_have_attribute("aria-label", re.compile("● up"))
