@@ -65,12 +65,14 @@ def test_sliders_update_results_and_plan_exports(
     lab: JupyterLabServer, planning_page: Any, tmp_path: Path
 ) -> None:
     tab = planning_page
-    panel = tab.locator(".meshlab-whatif-panel")
-    assert find_unlabelled_controls(tab, ".meshlab-whatif-panel") == []
+    panel = tab.locator(".meshlab-editor-panel")
+    panel.get_by_role("button", name="What if growth or load changes?").click()
+    panel.locator(".meshlab-answer").wait_for()
+    assert find_unlabelled_controls(tab, ".meshlab-editor-panel") == []
     answer = panel.locator(".meshlab-answer")
     capacity_table = panel.locator("table.meshlab-room")
     first, years = _parse_first_exhaustion(answer.inner_text())
-    take_screenshot(tab, ".meshlab-whatif-panel", tmp_path / "whatif.png")
+    take_screenshot(tab, ".meshlab-editor-panel", tmp_path / "whatif.png")
 
     panel.get_by_role("slider", name="data growth multiplier").focus()
     for _ in range(10):
@@ -86,7 +88,7 @@ def test_sliders_update_results_and_plan_exports(
     tab.keyboard.press("ArrowRight")
     capacity_table.get_by_text("worker-4, ").first.wait_for()
     assert re.search(r"total.*\+\d{3}", panel.locator("table.meshlab-cost").text_content())
-    take_screenshot(tab, ".meshlab-whatif-panel", tmp_path / "whatif-turned.png")
+    take_screenshot(tab, ".meshlab-editor-panel", tmp_path / "whatif-turned.png")
 
     panel.get_by_role("button", name="Export the plan").click()
     panel.get_by_role("link", name="../out/capacity-plan.html").wait_for(timeout=2_000 * WAIT_TIMEOUT_S)
@@ -97,7 +99,7 @@ def test_sliders_update_results_and_plan_exports(
     _check_provenance_links(tab.context.browser, written, tmp_path / "plan.png")
 
     choose_theme(tab, "Dark")
-    take_screenshot(tab, ".meshlab-whatif-panel", tmp_path / "whatif-dark.png")
+    take_screenshot(tab, ".meshlab-editor-panel", tmp_path / "whatif-dark.png")
     choose_theme(tab, "Light")
 
     tab.locator(".meshlab-links a", has_text="decision.html").click()
@@ -176,18 +178,18 @@ def test_toggles_work_and_dead_kernel_is_reported(
 ) -> None:
     tab = planning_page
     assert find_axe_violations(tab, OUTPUT) == []
-    panel = tab.locator(".meshlab-failure-panel")
+    panel = tab.locator(".meshlab-editor-panel")
     verdicts = panel.locator("table.meshlab-verdicts")
     assert "no-quorum" not in verdicts.inner_text()
-    assert find_unlabelled_controls(tab, ".meshlab-failure-panel") == []
+    assert find_unlabelled_controls(tab, ".meshlab-editor-panel") == []
 
-    panel.get_by_label("master-1", exact=True).check()
-    panel.get_by_label("master-2", exact=True).check()
+    panel.get_by_role("button", name="master-1, ").click()
+    panel.get_by_role("button", name="master-2, ").click()
     verdicts.get_by_text("no-quorum").first.wait_for()
     assert re.search(r"etcd\s+✖ no-quorum\s+1 of 3 voters, 2 needed", verdicts.inner_text())
-    take_screenshot(tab, ".meshlab-failure-panel", tmp_path / "failure.png")
+    take_screenshot(tab, ".meshlab-editor-panel", tmp_path / "failure.png")
 
-    panel.get_by_label("master-1", exact=True).focus()
+    panel.get_by_role("button", name="master-1, ").focus()
     tab.keyboard.press("Space")
     verdicts.get_by_text("loses quorum").first.wait_for()
 
@@ -198,12 +200,14 @@ def test_toggles_work_and_dead_kernel_is_reported(
         button = panel.get_by_role("button", name="Clear all failures", include_hidden=True)
         assert button.is_disabled()
         assert "Reload the page" in panel.inner_text() and "Run All Above" in panel.inner_text()
-        take_screenshot(tab, ".meshlab-failure-panel", tmp_path / "away.png")
+        take_screenshot(tab, ".meshlab-editor-panel", tmp_path / "away.png")
     finally:
         os.kill(kernel, signal.SIGCONT)
     panel.get_by_text("kernel is not responding").wait_for(state="detached")
     wait_until(button.is_enabled, WAIT_TIMEOUT_S, "the button to come back")
-    panel.get_by_label("discovery", exact=True).focus()
+    verdicts.locator("xpath=../..").evaluate(
+        "box => [box, ...box.querySelectorAll('summary')].at(-1).focus()"
+    )
     tab.keyboard.press("Tab")
     ring = "() => getComputedStyle(document.activeElement).outlineWidth"
     assert button.evaluate("node => node === document.activeElement") and tab.evaluate(ring) == "3px"
@@ -212,9 +216,8 @@ def test_toggles_work_and_dead_kernel_is_reported(
 
     os.kill(kernel, signal.SIGKILL)
     panel.get_by_text("kernel is not responding").wait_for()
-    whatif = tab.locator(".meshlab-whatif-panel")
-    whatif.get_by_text("kernel is not responding").wait_for()
-    assert whatif.get_by_role("button", name="Export the plan", include_hidden=True).is_disabled()
+    tab.locator(".meshlab-scenario-panel").get_by_text("kernel is not responding").wait_for()
+    assert panel.get_by_role("button", name="Export the plan", include_hidden=True).is_disabled()
 
 
 def test_opening_notebook_does_not_modify_it(lab: JupyterLabServer, running_browser: Any) -> None:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import State, Topology
 from meshlab.model.units import humanize_duration
-from meshlab.reporting.html import html_table
+from meshlab.reporting.html import html_table, render_message
 from meshlab.simulate import Prediction, Scenario, load_scenario, simulate
 from meshlab.views.panels.components.background import LatestRequestWorker
 from meshlab.views.panels.components.diagram import TimelineDiagram
@@ -184,7 +184,7 @@ class ScenarioPanel(Panel):
             caption,
             ["service", "downtime (median)", "90 % interval", "degraded (median)", "recovered"],
             rows,
-        ) + "".join(f"<p>{escape(note)}</p>" for note in notes)
+        ) + "".join(f"<p>{render_message(note)}</p>" for note in notes)
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
