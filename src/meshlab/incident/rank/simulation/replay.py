@@ -145,7 +145,8 @@ def replay(
         name: [_sum_downtime(series.get(name), scenario.horizon) for series in replicate_series]
         for name in prediction.services
     }
-    return Replay(scenario, prediction, observed, outages(prediction, observed, apparent_s))
+    timeouts_s = {group.name: group.election for group in topology.raft_groups}
+    return Replay(scenario, prediction, observed, outages(prediction, observed, apparent_s, timeouts_s))
 
 
 def _sum_downtime(series: Track[State] | None, horizon: float) -> float:
@@ -154,12 +155,16 @@ def _sum_downtime(series: Track[State] | None, horizon: float) -> float:
 
 
 def outages(
-    prediction: Prediction, observed: Timeline, apparent_s: Mapping[str, Sequence[float]] | None = None
+    prediction: Prediction,
+    observed: Timeline,
+    apparent_s: Mapping[str, Sequence[float]] | None = None,
+    election_timeouts_s: Mapping[str, float] | None = None,
 ) -> tuple[Outage, ...]:
     """Return each service's predicted and observed downtime.
 
     `apparent_s` is the downtime that the observer would record in some replicates. If it lies outside the interval
-    predicted for the service's own clients, the observation is compared with it instead.
+    predicted for the service's own clients, the observation is compared with it instead. `election_timeouts_s` has
+    the election timeout of each Raft group.
     """
     results = []
     for service, outlook in prediction.services.items():
@@ -178,6 +183,10 @@ def outages(
         low = outlook.p05
         high = outlook.p95
         note = _describe_observation(observed, service, unseen, late)
+        missed_s = _bound_missed_elections(observed, service, (election_timeouts_s or {}).get(service, 0.0))
+        if missed_s:
+            unseen += missed_s
+            note = "; ".join(filter(None, (note, "the leader changed, but the probes missed the election")))
         samples = (apparent_s or {}).get(service)
         apparent = None
         if samples and (min(samples) > high or max(samples) < low):
@@ -205,6 +214,21 @@ def outages(
             )
         )
     return tuple(replace(outage, inside=_overlaps(outage)) for outage in results)
+
+
+def _bound_missed_elections(observed: Timeline, service: str, election_timeout_s: float) -> float:
+    """Return the most seconds without a leader in elections for which the probes show no outage.
+
+    Slow probes can show the old leader and then the new one. Followers report a dead leader for up to twice the
+    election timeout, so the outage may have begun that long before the last such report.
+    """
+    total_s = 0.0
+    for event in observed.events:
+        if event.component == service and event.kind == "election":
+            earliest = max(0.0, event.span[0] - 2 * election_timeout_s)
+            if not observed.downtime(service, earliest, event.time):
+                total_s += event.time - earliest
+    return total_s
 
 
 def _overlaps(outage: Outage) -> bool | None:
