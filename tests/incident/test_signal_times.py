@@ -136,6 +136,27 @@ def test_installer_error_outranks_a_transient_symptom(tmp_path: Path) -> None:
     assert summary["ranking"]["causes"][0]["fault"] == "install-failed"
 
 
+def test_dump_of_an_old_kubectl_is_not_read_as_log_lines(tmp_path: Path) -> None:
+    event = {
+        "name": "web-0.1",
+        "selfLink": "/api/v1/namespaces/shop/events/web-0.1",
+        "InvolvedObject": {"Kind": "Pod", "Namespace": "shop", "Name": "web-0"},
+        "Type": "Warning",
+        "Reason": "BackOff",
+        "Message": "Back-off restarting failed container",
+        "FirstTimestamp": format_time(DAY),
+        "LastTimestamp": format_time(0),
+        "Count": 900,
+    }
+    files = {
+        f"shop/{resource}.json": json.dumps({"selfLink": f"/api/v1/{resource}", "Items": items}, indent=4)
+        for resource, items in (("events", [event]), ("pods", []))
+    }
+    summary = triage(tmp_path, files)
+    (episode,) = summary["episodes"]
+    assert (measure_age(episode["from"]), summary["not_understood"]) == (DAY, {})
+
+
 def test_completed_pod_is_no_error(tmp_path: Path) -> None:
     condition = {"type": "Ready", "status": "False", "reason": "PodCompleted"}
     status = {"phase": "Succeeded", "conditions": [{**condition, "lastTransitionTime": format_time(HOUR)}]}

@@ -125,7 +125,11 @@ def with_kind(item: dict[str, Any], parent: dict[str, Any]) -> dict[str, Any]:
 
 def is_empty_list(item: dict[str, Any] | None) -> bool:
     """Return whether a document is a Kubernetes list without items."""
-    return item is not None and "metadata" in item and item.get("items", True) in ([], None)
+    if item is None:
+        return False
+    if "selfLink" in item:  # the layout of an old kubectl
+        return item.get("Items", True) in ([], None)
+    return "metadata" in item and item.get("items", True) in ([], None)
 
 
 def _count_bytes(text: str) -> int:

@@ -8,6 +8,8 @@ from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord
 from meshlab.incident.parse.parsers.kubernetes import audit, events, klog, objects, tables
 from meshlab.incident.parse.parsers.kubernetes.fields import get_mapping
 from meshlab.incident.parse.parsers.shapes import LineShape
+from meshlab.model.snapshot.files.export import kind_of_resource
+from meshlab.model.snapshot.files.internal_layout import convert_list
 
 _WATCH_EVENT_TYPES = ("ADDED", "MODIFIED", "DELETED")
 
@@ -44,6 +46,8 @@ class KubernetesParser(LogParser):
     def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if "auditID" in item or str(item.get("apiVersion", "")).startswith("audit.k8s.io/"):
             return (audit.parse_audit_entry(item),) if "verb" in item else None
+        if "selfLink" in item and "name" in item:
+            item = _convert_internal_object(item)
         if "involvedObject" in item or "regarding" in item:
             return tuple(events.parse_event_object(item))
         if isinstance(text := item.get("description"), str) and len(item) == 1 and text.startswith("Name:"):
@@ -65,3 +69,10 @@ class KubernetesParser(LogParser):
 
     def detect_shape(self, text: str) -> LineShape | None:
         return klog.detect_shape(text, self.name) if text[:1] in "IWEF" else None
+
+
+def _convert_internal_object(item: Item) -> Item:
+    """Return an object from the dump of an old kubectl in the layout of the API. Its link names its kind."""
+    resource = str(item["selfLink"]).rpartition("/")[0].rpartition("/")[2]
+    (converted,) = convert_list({"Items": [item]})["items"]
+    return {**converted, "kind": kind_of_resource(resource)}
