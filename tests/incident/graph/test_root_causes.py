@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
-from shop_cluster import PORT, Shop, ago, condition
+from shop_cluster import NOW, PORT, Shop, ago, condition
 
 from meshlab.commands.incidents.overview import render_overview
 from meshlab.incident.graph.needed_logs import ContainerLog, MachineLog, list_needed_logs
 from meshlab.model import Topology
+from meshlab.model.snapshot import Health, system_record
 
 CART = "Pod shop/cart-5d9c7b6f48-k2m4x"
 REFUSED = f"ERROR cannot load the cart: dial tcp 10.96.0.21:{PORT}: connect: connection refused"
@@ -273,6 +276,57 @@ def test_references_that_healthy_clusters_have_raise_no_alarm(shop, tmp_path):
         "standby",
         "metrics",
     ]
+
+
+def test_retired_applications_are_only_listed(shop, tmp_path):
+    shop.remove_pod("stock")
+    shop.objects["Deployment", "stock"]["spec"]["replicas"] = 0
+    shop.add("Service", "legacy", spec={"selector": {"app": "legacy"}, "clusterIP": "10.96.1.1"})
+    shop.add_application("cart", "worker-2", env={"PUBLIC_URL": "http://cart:3000"})
+    for key in (("Deployment", "stock"), ("Service", "legacy")):
+        shop.objects[key]["metadata"]["creationTimestamp"] = ago(30 * 86_400)
+    summary = shop.triage(tmp_path / "settled")
+    assert (summary["ongoing"], summary["failing"]) == (False, [])
+    assert {reference["name"] for reference in summary["broken_references"]} == {"stock", "legacy", "cart"}
+    shop.add_event("Deployment", "stock", "ScalingReplicaSet", "Scaled down to 0", event_type="Normal")
+    assert get_first(shop.triage(tmp_path / "recent"))[1] == "zero-replicas"
+
+
+def test_events_of_deleted_pods_are_resolved(shop, tmp_path):
+    shop.add_event("Pod", "gone", "BackOff", "Back-off restarting failed container")
+    summary = shop.triage(tmp_path)
+    assert summary["ongoing"] is False
+
+
+def test_ready_static_pod_follows_from_its_node(shop, tmp_path):
+    shop.fail_node("cp-1", False, "container runtime network not ready: cni plugin not initialized")
+    pod = {key: shop.pod("cart")[key] for key in ("spec", "status")}
+    pod["spec"] = {**pod["spec"], "nodeName": "cp-1"}
+    shop.add("Pod", "etcd-cp-1", "kube-system", owner=("Node", "cp-1"), **pod)
+    assert get_first(shop.triage(tmp_path))[:2] == ("Node cp-1", "network-plugin")
+
+
+def test_fault_that_came_and_went_after_the_failure_does_not_explain_it(shop, tmp_path):
+    shop.fail_node("cp-1")
+    shop.objects["Node", "cp-1"]["status"]["conditions"][0]["lastTransitionTime"] = ago(9000)
+    lines = [(3000, "warn", "slow fdatasync"), (1, "info", "finished scheduled compaction")]
+    shop.logs["etcd-cp-1.log"] = "".join(
+        json.dumps({"level": level, "ts": ago(age_s), "msg": message, "took": "2.5s"}) + "\n"
+        for age_s, level, message in lines
+    )
+    assert get_first(shop.triage(tmp_path))[1] == "node-unreachable"
+
+
+@pytest.mark.parametrize(
+    ("failing_s", "first"), [(5, "Node worker-2"), (600, "Talos service kubelet on cp-1")]
+)
+def test_health_check_that_just_failed_ranks_last(shop, tmp_path, failing_s, first):
+    shop.fail_node("worker-2")
+    health = Health("down", "Unhealthy", "context deadline exceeded", NOW.timestamp() - failing_s)
+    shop.system_records.append(
+        system_record("TalosService", "kubelet", health, "Talos", node="cp-1", phase="Running")
+    )
+    assert get_first(shop.triage(tmp_path))[0] == first
 
 
 def test_client_that_cannot_reach_a_healthy_service(shop, tmp_path):

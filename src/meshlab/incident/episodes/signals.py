@@ -303,6 +303,8 @@ class _History:
     def _decide_status(self, signal: Signal, chronic: bool) -> tuple[bool | None, str]:
         if signal.finding and signal.finding.recovery:
             return True, f"recovery is logged at {signal.finding.recovery}"
+        if self._concerns_deleted_pods(signal):
+            return True, "the pods that it concerns no longer exist"
         vouched = self._vouched_for(signal)
         passing = "the status checks pass at capture"
         if not signal.dated:
@@ -351,6 +353,11 @@ class _History:
         if persistent or (signal.count > 1 and silence <= max(4 * interval, RETRY_S / 2)):
             return False, "no recovery is logged before the evidence ends"
         return None, "the evidence ends too soon to show a recovery"
+
+    def _concerns_deleted_pods(self, signal: Signal) -> bool:
+        locations = (signal.burst.place,) if signal.burst else signal.finding.proof if signal.finding else ()
+        rows = [self._rows.get(location) for location in locations]
+        return bool(rows) and all(row and self._subjects.is_about_deleted_pod(row) for row in rows)
 
     def _is_in_back_off(self, signal: Signal) -> bool:
         """Return whether a signal shows a crashed container. The kubelet waits up to five minutes to restart one."""

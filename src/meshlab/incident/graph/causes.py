@@ -122,10 +122,14 @@ def _group_roots(roots: Sequence[Failure]) -> list[list[Failure]]:
 
 
 def _get_priority(group: Sequence[Failure], consequence_count: int) -> tuple[object, ...]:
-    """Sort by layer. Within one, prefer a stated reason, and then the larger impact."""
+    """Sort by layer. Within one, prefer a stated reason, and then the larger impact.
+
+    A momentary failure cannot explain older ones, so it ranks with the workloads.
+    """
     lead = group[0]
     confidence = CONFIDENCES.index(lead.explanation.confidence)
-    return LAYERS.index(lead.layer), confidence, -len(group) - consequence_count, lead.label
+    layer = "workload" if lead.is_momentary else lead.layer
+    return LAYERS.index(layer), confidence, -len(group) - consequence_count, lead.label
 
 
 def _get_order(failure: Failure) -> tuple[int, str]:

@@ -188,8 +188,8 @@ class Dependencies:
         text = " ".join(line.text for line in explanation.lines)
         is_cni = pod in self._cni_pods.get(node, ())
         hosts = list(self._find_host(node))
-        # Static pods and the CNI agent start before their node is Ready.
-        if pod.is_static or is_cni:
+        # Static pods and the CNI agent start before their node is Ready, so a missing CNI does not stop them.
+        if (pod.is_static or is_cni) and pod.check.status != "NodeNotReady":
             hosts = [host for host in hosts if host.explanation.fault.id != "network-plugin"]
         yield from hosts
         if (

@@ -93,6 +93,8 @@ class Failure:
         The controller of a pod, else the object itself. Its replicas share one cause.
     is_static
         Whether it is a static pod.
+    is_momentary
+        Whether it began to fail just before the capture without a stated reason, and may recover by itself.
     """
 
     kind: str
@@ -100,6 +102,7 @@ class Failure:
     explanation: Explanation
     workload: Record | None = None
     is_static: bool = False
+    is_momentary: bool = False
 
     @property
     def record(self) -> Record | None:

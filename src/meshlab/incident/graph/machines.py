@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from meshlab.incident.catalogue.table import Catalogue
 from meshlab.incident.detect.capture import CHECK_LABELS, StatusCheck
@@ -16,6 +17,7 @@ from meshlab.model.parsing.coercion import as_string
 from meshlab.model.snapshot import Record
 from meshlab.model.snapshot.health import unix_time
 
+MOMENTARY_S = 30.0
 PRESSURES = ("DiskPressure", "MemoryPressure", "PIDPressure")
 _KINDS = {"node": "Node", "machine": "Machine", "service": "Talos service", "tunnel": "KubeSpan tunnel"}
 
@@ -34,7 +36,17 @@ def explain_platform_check(
         explanation = _explain_service(record, line, logs)
     else:
         explanation = explain("unhealthy", line, source=STATUS, detail=check.status)
-    return Failure(_KINDS.get(check.kind, CHECK_LABELS[check.kind][0]), check, explanation)
+    # Health checks of a busy node time out now and then.
+    is_momentary = (
+        check.kind == "service"
+        and record.status.get("phase") == "Running"
+        and check.since is not None
+        and objects.capture.at - check.since < MOMENTARY_S
+    )
+    if is_momentary:
+        explanation = replace(explanation, doubt="its health check has only just begun to fail")
+    kind = _KINDS.get(check.kind, CHECK_LABELS[check.kind][0])
+    return Failure(kind, check, explanation, is_momentary=is_momentary)
 
 
 def _explain_node(node: Record, line: Line, objects: ObjectIndex, catalogue: Catalogue) -> Explanation:

@@ -202,10 +202,10 @@ class ObjectIndex:
         time = unix_time(timestamp)
         return None if time is None or math.isnan(self.capture.at) else max(self.capture.at - time, 0.0)
 
-    def get_pod_age(self, pod: Record) -> float | None:
-        if (age_s := self.get(pod, "metadata", "ageSeconds")) is not None:
+    def get_object_age(self, record: Record) -> float | None:
+        if (age_s := self.get(record, "metadata", "ageSeconds")) is not None:
             return as_number(age_s)
-        return self.get_age(pod.get("metadata", "creationTimestamp"))
+        return self.get_age(record.get("metadata", "creationTimestamp"))
 
     def is_static(self, pod: Record) -> bool:
         """Return whether the kubelet runs a pod independently of the API."""

@@ -24,6 +24,8 @@ from meshlab.model.snapshot import Detail, Record
 
 SPEC = "a comparison of the objects"
 NO_CLIENT = "no client is seen to fail on it"
+SETTLED_AGE_S = 86_400.0
+"""An object that has been unused at this age is assumed to be unused on purpose."""
 Port = dict[str, Any]
 
 
@@ -120,7 +122,8 @@ class ServiceFailures:
             failure = Failure(
                 idle[0].kind, build_check("reference", idle[0], "0 replicas"), explanation, idle[0]
             )
-            self._add(failure, errors, is_certain=not self._is_autoscaled(idle[0]))
+            is_intended = self._is_autoscaled(idle[0]) or (not is_used and self._has_long_been_idle(idle[0]))
+            self._add(failure, errors, is_certain=not is_intended)
         elif not selected:
             text = f"no pod matches the selector {_format_labels(selector)}" if selector else "no endpoints"
             if namesake and (labels := self.objects.get_labels(namesake)):
@@ -140,15 +143,40 @@ class ServiceFailures:
             scaler.get("spec", "scaleTargetRef", "name") == controller.name for scaler in scalers
         )
 
+    def _has_long_been_idle(self, controller: Record) -> bool:
+        """Return whether a controller is old, and was scaled down before the oldest Event that is still stored."""
+        age_s = self.objects.get_object_age(controller)
+        return (
+            age_s is not None
+            and age_s > SETTLED_AGE_S
+            and self.objects.snapshot.covers("Event", controller.namespace)
+            and not self.objects.list_events(controller)
+        )
+
+    def _is_leftover(self, service: Record) -> bool:
+        """Return whether a Service is old and internal, in a namespace whose pods' environments are all known."""
+        age_s = self.objects.get_object_age(service)
+        return (
+            age_s is not None
+            and age_s > SETTLED_AGE_S
+            and self.objects.get(service, "spec", "type") in (None, "ClusterIP")
+            and all(
+                pod.detail >= Detail.DESCRIBED for pod in self.objects.list_records("Pod", service.namespace)
+            )
+        )
+
     def _may_be_empty(self, service: Record, selector: dict[str, Any], namesake: Record | None) -> bool:
         """Return whether a Service is of a type that often has no endpoints in a healthy cluster.
 
-        Those are scrape targets, Services of operators, and Services for a role such as the standby of a database.
+        Those are scrape targets, Services of operators, Services for a role such as the standby of a database, and
+        those left over from a deleted application.
         """
         if self.objects.get(service, "spec", "clusterIP") == "None" or service.owner or not selector:
             return True
         matches_some = any(self.objects.get_labelled(service.namespace, *label) for label in selector.items())
-        return namesake is None and (matches_some or service.namespace == "kube-system")
+        return namesake is None and (
+            matches_some or service.namespace == "kube-system" or self._is_leftover(service)
+        )
 
     def _check_ports(self, service: Record, targets: list[Record]) -> None:
         ports = [port for port in as_mappings(service.get("spec", "ports")) if port.get("targetPort")]
@@ -185,7 +213,8 @@ class ServiceFailures:
                 return
             detail = f"Service {service.name} has no port {address.port}"
             lines = self._find_error(address.namespace, address.name, address.port)
-            is_certain = True
+            # A workload's own address is often a default for links, which it never calls.
+            is_certain = workload not in map(self.objects.get_workload, self.objects.select(service))
         elif not self.objects.is_listed("Service", address.namespace):
             return
         elif self.objects.find_namesake(address.namespace, address.name):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from meshlab.incident.detect.capture import Capture, StatusCheck
 from meshlab.incident.graph.logs import LogIndex
 from meshlab.incident.graph.objects import ObjectIndex
+from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.snapshot import Record
 
 _NODE_AGENTS = ("kubelet", "containerd", "cri", "kubectl", "kubernetes")
@@ -39,6 +40,16 @@ class Subjects:
                 known = self._by_program.get((node.node, program))
                 if known is None or known.kind == "node":
                     self._by_program[node.node, program] = node
+
+    def is_about_deleted_pod(self, row: EvidenceRow) -> bool:
+        """Return whether a row is an Event of a pod that a complete list of its namespace lacks."""
+        namespace, name = (str(row.keys.get(key, "")) for key in ("namespace", "name"))
+        return (
+            row.keys.get("object") == "Pod"
+            and bool(namespace and name)
+            and self.capture.snapshot.covers("Pod", namespace)
+            and self._objects.find("Pod", namespace, name) is None
+        )
 
     def find_check(self, component: str, program: str, place: str) -> StatusCheck | None:
         """Return the check of the pod or service that a line is about, else of the one that logged it."""

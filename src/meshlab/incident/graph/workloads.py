@@ -47,7 +47,7 @@ class WorkloadFailures:
             explanation = explain("unhealthy", Line(check.proof, "its node is not Ready"), source=STATUS)
         else:
             explanation = PodExplainer(pod, self.objects, self.logs, self.catalogue).explain()
-        age_s = self.objects.get_pod_age(pod)
+        age_s = self.objects.get_object_age(pod)
         is_probed = explanation.fault.id == "probes-fail" and explanation.role != "cause"
         if is_probed and age_s is not None and age_s < STARTUP_GRACE_S / 5:
             explanation = replace(explanation, doubt="the pod may still be starting")
@@ -132,7 +132,7 @@ class WorkloadFailures:
             if (started := unix_time(dig(terminated, "startedAt")))
             if (finished := unix_time(dig(terminated, "finishedAt")))
         ]
-        mean_run_s = (self.objects.get_pod_age(pod) or math.inf) / restarts
+        mean_run_s = (self.objects.get_object_age(pod) or math.inf) / restarts
         is_system_pod = self.objects.is_static(pod) and ready_s is None
         return (
             restarts >= MIN_RESTARTS
@@ -226,7 +226,7 @@ def is_ignored_by_scheduler(pod: Record, objects: ObjectIndex) -> bool:
         return False
     if pod.condition("PodScheduled") or objects.list_events(pod):
         return False
-    age_s = objects.get_pod_age(pod)
+    age_s = objects.get_object_age(pod)
     return age_s is None or age_s >= 10
 
 

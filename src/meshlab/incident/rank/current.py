@@ -12,8 +12,9 @@ from itertools import islice
 
 from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.detect.interface import Evidence
+from meshlab.incident.episodes.baseline import GAP_S
 from meshlab.incident.episodes.grouping import Episode, episodes
-from meshlab.incident.episodes.signals import Signal
+from meshlab.incident.episodes.signals import RETRY_S, Signal
 from meshlab.incident.graph.interface import LOG, ROLES, Failure, ObjectDiagnosis, RootCause
 from meshlab.incident.rank.hypotheses import EpisodeRanking, Hypothesis, rank_episode
 
@@ -154,7 +155,7 @@ def _explains(hypothesis: Hypothesis, cause: RootCause, signal: Signal, scope: _
     """Return whether a fault from the logs says more about a root cause than the object's own explanation."""
     lead = hypothesis.lead
     explanation = cause.explanation
-    if lead.refuted or lead.background or not scope.includes(lead):
+    if lead.refuted or lead.background or not scope.includes(lead) or _missed_onset(lead, cause):
         return False
     if explanation.role == "symptom":
         return lead.serious or (
@@ -178,6 +179,14 @@ def _explains(hypothesis: Hypothesis, cause: RootCause, signal: Signal, scope: _
             lead.fault.severity == "critical" or (leads_to_it and cause.lead.is_static)
         )
     return is_active_cause and leads_to_it and scope.shares_node(lead) and explanation.fault.role != "cause"
+
+
+def _missed_onset(signal: Signal, cause: RootCause) -> bool:
+    """Return whether a fault is over, and either ended well before a root cause began or only began after it."""
+    onsets = [failure.check.since for failure in cause.failures if failure.check.since is not None]
+    if not (signal.resolved and onsets):
+        return False
+    return signal.last + GAP_S < min(onsets) or signal.start > max(onsets) + RETRY_S
 
 
 def _demote(hypothesis: Hypothesis) -> Hypothesis:
