@@ -19,7 +19,12 @@ from meshlab.provision.adopt import (
     is_adopted,
     require_created_by_meshlab,
 )
-from meshlab.provision.compare import read_completed_steps
+from meshlab.provision.maintenance.config_rollout import (
+    Rollout,
+    add_rollout,
+    find_rollout,
+    mark_recovery_steps,
+)
 from meshlab.provision.notices import AWS_ONLY_HINT
 from meshlab.provision.observed_state import ObservedState, observe_cluster
 from meshlab.provision.ordering import order_free_steps_first
@@ -106,7 +111,7 @@ def plan_bringup(
     """
     created_by_meshlab = not is_adopted(topology, target)
 
-    def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
+    def add_steps(builder: PlanBuilder, observed: ObservedState, rollout: Rollout | None) -> None:
         if not created_by_meshlab:
             return (
                 add_bound_cluster_checks(builder)
@@ -119,22 +124,30 @@ def plan_bringup(
         if builder.mode == "direct" or not without_omni:
             _require_explicit_addresses(builder)
         require_supported_design(builder)
-        for system in (*SYSTEMS, verify.SYSTEM):
+        for system in SYSTEMS:
             system.bring_up(builder)
-        builder.steps = order_free_steps_first(builder, read_completed_steps(observed.journal))
+        if rollout:
+            add_rollout(builder, rollout)
+        verify.SYSTEM.bring_up(builder)
+        builder.steps = order_free_steps_first(builder, builder.completed_steps)
 
-    name = f"Bring up {topology.name}"
-    plan = build_plan(
-        topology,
-        target,
-        name,
-        add_steps,
-        purpose="bring-up",
-        mode=mode,
-        fresh=fresh,
-        compare_live=compare_live,
-        report_only=report_only,
-    )
+    def build(rollout: Rollout | None) -> Plan:
+        return build_plan(
+            topology,
+            target,
+            f"Bring up {topology.name}",
+            lambda builder, observed: add_steps(builder, observed, rollout),
+            purpose="bring-up",
+            mode=mode,
+            fresh=fresh,
+            compare_live=compare_live,
+            report_only=report_only,
+        )
+
+    plan = build(None)
+    # Only the comparison shows which running machines get a new config, and so must take turns.
+    if not report_only and (rollout := find_rollout(plan)):
+        plan = mark_recovery_steps(build(rollout))
     if created_by_meshlab and plan.mode == "direct":
         require_reachable_machines(PlanBuilder(topology, target), plan)
     return plan

@@ -58,8 +58,13 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     from meshlab.model.components import LoadBalancer
     from meshlab.provision.compare import has_only_checks
     from meshlab.provision.drain_preview import format_drain_notices
+    from meshlab.provision.protection.summary import format_protection_notices
     from meshlab.provision.systems.aws.unsupported import list_scaling_groups
     from meshlab.provision.systems.chains.resync import describe_resyncs
+    from meshlab.provision.systems.talos.installer import describe_unapplied_extensions
+    from meshlab.provision.systems.talos.patches.conflicts import list_virtual_ips
+    from meshlab.provision.systems.talos.patches.references import list_planned_documents
+    from meshlab.provision.systems.talos.patches.validation import list_unknown_kinds
     from meshlab.provision.unapplied import describe_unapplied_settings
 
     if has_only_checks(plan):
@@ -69,10 +74,13 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
             *(f"Check {step.id} does not pass: {plan.reasons.get(step.id, '')}" for step in failed_checks),
         ]
     if plan.purpose != "bring-up" or not plan.changes:
-        return format_drain_notices(plan, topology)
+        return [*format_drain_notices(plan, topology), *format_protection_notices(plan, topology)]
+    documents = list_planned_documents(plan)
+    virtual_ips = list_virtual_ips(documents)
     lines = [
         f"this plan does not create load balancer {balancer.name}: create it before using it to reach the API"
         for balancer in topology.get_components(LoadBalancer)
+        if balancer.address not in virtual_ips
     ]
     aws_sites = {site.name for site in topology.sites if site.place == "aws-region"}
     lines += [
@@ -94,11 +102,14 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     if orchestrator is not None and plan.mode == "direct":
         omissions = ", without disk encryption" if orchestrator.disk_encryption else ""
         omissions += ", without etcd backups" if orchestrator.backup_every else ""
-        omissions += ", without system extensions" if orchestrator.extensions else ""
         lines.append(
             f"machines are configured directly{omissions}; use --mode omni to go through {orchestrator.name}"
         )
-    if topology.versions.cni != "flannel":
+    if unknown_kinds := list_unknown_kinds(documents):
+        lines.append(f"meshlab does not know {', '.join(unknown_kinds)}; Talos will check these documents")
+    if not topology.overlay and any(step.operation == "talos.mesh" for step in plan):
+        lines.append("KubeSpan stays on, although the spec has no `overlay`; a patch can disable it")
+    if topology.versions.cni != "flannel" and not any(step.settings.get("from_patches") for step in plan):
         lines.append(
             f"this plan does not install the CNI ({topology.versions.cni}): once the Kubernetes API is up, the run"
             " waits for you to install it"
@@ -115,6 +126,7 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
         " these instances: run `meshlab apply` after a loss, and include that delay in each machine's `repair` time"
         for name in list_scaling_groups(topology, provisioned=True)
     ]
+    lines += [*describe_unapplied_extensions(plan, topology), *format_protection_notices(plan, topology)]
     return [*lines, *describe_unapplied_settings(topology), *describe_resyncs(plan, topology)]
 
 

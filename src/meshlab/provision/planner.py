@@ -8,7 +8,8 @@ from dataclasses import replace
 
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
-from meshlab.provision.compare import compare, compare_with_results, is_wait_step
+from meshlab.model.spec.talos_options import without_patches
+from meshlab.provision.compare import compare, compare_with_results, is_wait_step, read_completed_steps
 from meshlab.provision.observed_state import ObservedState, observe_cluster
 from meshlab.provision.ownership import NotOwned, check_plan, find_unowned
 from meshlab.provision.plan.builder import Mode, PlanBuilder
@@ -18,6 +19,7 @@ from meshlab.provision.run.lease_backends import can_reach_aws, has_aws_steps
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.aws.account import require_same_account
 from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.talos.patches.references import iter_references
 
 DECLARATIVE_PURPOSES: tuple[Purpose, ...] = ("bring-up", "destroy")
 """These plans describe a desired state and skip steps whose result exists. Other plans run all of their steps."""
@@ -64,7 +66,12 @@ def build_plan(
     if matches and not fresh and (open_plan := find_open_plan(target, topology.name, matches)):
         return open_plan
     with observe_cluster(topology, target) as observed:
-        builder = PlanBuilder(topology, target, mode=observed.resolve_mode(mode))
+        builder = PlanBuilder(
+            topology,
+            target,
+            mode=observed.resolve_mode(mode),
+            completed_steps=read_completed_steps(observed.journal),
+        )
         add_steps(builder, observed)
         steps = (
             sort_topologically(tuple(builder.steps))
@@ -136,7 +143,8 @@ def _is_same_request(stored_plan: Plan, new_plan: Plan, observed: ObservedState)
     from meshlab.model.spec import dump, load
 
     def make_request_key(plan: Plan) -> object:
-        return plan.purpose, plan.mode, {step.operation for step in plan} & _OPTIONAL_OPERATIONS
+        operations = {step.operation for step in plan} & _OPTIONAL_OPERATIONS
+        return plan.purpose, plan.mode, operations, _list_patches(plan)
 
     run = observed.journal.run(stored_plan.run)
     target = observed.context.target
@@ -154,4 +162,12 @@ def _is_same_request(stored_plan: Plan, new_plan: Plan, observed: ObservedState)
     except MeshlabError:
         return False
     same_target = (stored_target.dial_rules, stored_target.reach) == (target.dial_rules, target.reach)
-    return same_target and dump(topology) == dump(observed.topology)
+    return same_target and dump(topology) == dump(without_patches(observed.topology))
+
+
+def _list_patches(plan: Plan) -> dict[str, list[tuple[str, str]]]:
+    """Return the patches of each step. The spec that is stored with a run omits them."""
+    patches = {
+        step.id: [(entry["source"], entry["digest"]) for entry in iter_references([step])] for step in plan
+    }
+    return {step: entries for step, entries in patches.items() if entries}

@@ -71,10 +71,12 @@ def _describe_node_settings(topology: Topology) -> Iterator[str]:
 
 
 def describe_unencrypted_volumes(topology: Topology) -> str:
-    """Return a notice naming the user volumes that ``disk-encryption: true`` does not cover, if there are any."""
+    """Return a notice that ``disk-encryption: true`` does not encrypt the user volumes that exist already."""
     names = sorted(
         {name for workload in topology.workloads if workload.volume == "local" for name in workload.volumes}
     )
     if not (names and topology.orchestrator and topology.orchestrator.disk_encryption):
         return ""
-    return f"`disk-encryption` covers only STATE and EPHEMERAL; these user volumes stay unencrypted: {', '.join(names)}"
+    return (
+        f"`disk-encryption` covers only new user volumes; existing ones stay unencrypted: {', '.join(names)}"
+    )

@@ -21,7 +21,6 @@ from meshlab.live.talos.config_schema.minors import MINORS
 from meshlab.live.talos.config_schema.selector import check_selector
 from meshlab.live.talos.config_schema.validation import ConfigError, validate
 from meshlab.live.talos.machine_config import build_documents
-from meshlab.live.talos.patch import merge_values
 from meshlab.live.talos.settings import TALOS_VERSION, ClusterSettings, NodeSettings
 from meshlab.live.target import Target
 from meshlab.model import Topology
@@ -41,11 +40,14 @@ VALID_CASES = [
 """Cases that must pass: the unmodified configs and a valid counterpart of each kind of error."""
 
 
-def drop_null_keys(value: Any) -> Any:
-    """Recursively remove the keys that a case sets to None."""
-    if not isinstance(value, dict):
-        return value
-    return {key: drop_null_keys(child) for key, child in value.items() if child is not None}
+def apply_change(config: Any, change: Any) -> Any:
+    """Overwrite values. Unlike a patch, a change can set an empty value or another type, and None removes a key."""
+    if not isinstance(change, dict):
+        return change
+    result = dict(config) if isinstance(config, dict) else {}
+    for key, value in change.items():
+        result[key] = apply_change(result.get(key), value)
+    return {key: value for key, value in result.items() if value is not None}
 
 
 def build_config(case: dict[str, Any], talos: str = TALOS_VERSION) -> str:
@@ -63,7 +65,7 @@ def build_config(case: dict[str, Any], talos: str = TALOS_VERSION) -> str:
     )
     if "document" in case:
         others.append({"apiVersion": "v1alpha1", **case["document"]})
-    return yaml_text.dump_all([drop_null_keys(merge_values(main, case.get("change", {}))), *others])
+    return yaml_text.dump_all([apply_change(main, case.get("change", {})), *others])
 
 
 def format_case_id(case: dict[str, Any]) -> str:
@@ -160,7 +162,9 @@ def iter_planned_configs(cluster: Topology, talos: str, folder: Path) -> Iterato
     target = Target(
         "here", folder, registry_auth_file=write_auth_file(folder, "registry.example:5000", "a: b")
     )
-    context: Any = SimpleNamespace(target=target, connections=SimpleNamespace(talos_secrets=shared_bundle()))
+    context: Any = SimpleNamespace(
+        target=target, secret_store=None, connections=SimpleNamespace(talos_secrets=shared_bundle())
+    )
     for step in plan_bringup(cluster, target, mode="direct", compare_live=False).steps:
         if {"cluster", "node"} <= step.settings.keys():
             yield step.id, render_desired_config(context, step.settings).reveal()

@@ -33,16 +33,16 @@ DESCRIPTIVE_FIELDS = {
     "zone": "site subnet_id",
     # on-premises hardware is discovered, not provisioned
     "machine": "other_addresses memory network_rate boot disks host monthly_cost ephemeral_storage extended_resources"
-    " not_ready observed patches installer_image extensions",
+    " not_ready observed",
     "link": "a b latency loss bandwidth mtu routed",
     "overlay": "technology discovery claimed_prefix",
     "discovery": "within",
     # used only in Omni mode
-    "orchestrator": "endpoint hosted disk_encryption backup_every extensions workers_at_once monthly_cost",
+    "orchestrator": "endpoint hosted disk_encryption backup_every workers_at_once monthly_cost",
     "raft-group": "engine database_size",
     "service": "role members needs",
     "workload": "group unscheduled max_replicas needs min_ready startup software leader part_of consensus_image",
-    "group": "technology machines patches installer_image extensions",
+    "group": "technology machines",
     "firewall": "machines rules",
     "networks": "operators pod_mtu",
     "versions": "etcd omni images",  # Talos bundles etcd, and meshlab does not install Omni

@@ -10,10 +10,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
-from meshlab.emulate.kubernetes.objects.resources import get_resource
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_KIND, get_resource_by_kind
 from meshlab.emulate.kubernetes.objects.status import Object
+from meshlab.live import yaml_text
 from meshlab.live.talos.config_schema.minors import NETWORK_POLICIES_KEY
 from meshlab.live.talos.config_view import ConfigView
 
@@ -92,7 +94,19 @@ def build_bootstrap_manifests(config: ConfigView) -> list[Object]:
             tolerations=[control_plane_toleration],
         )
         objects += _build_workload("Deployment", "kube-dns", pod, replicas=2)
-    return objects
+    return [*objects, *_read_inline_manifests(config)]
+
+
+def _read_inline_manifests(config: ConfigView) -> list[Object]:
+    """Return the user's inline manifests, namespaces first. Kinds that the emulator does not serve are skipped."""
+    texts = [entry.get("contents") for entry in config.get_value("cluster.inlineManifests") or ()]
+    texts += [document.get("manifest") for document in config.get_documents("KubeInlineManifestConfig")]
+    objects: list[Object] = []
+    for text in texts:
+        with suppress(ValueError):  # Talos reports the manifest in its log, and boots.
+            objects += [item for item in yaml_text.load_all(str(text or "")) if isinstance(item, dict)]
+    served = [item for item in objects if (item.get("apiVersion"), item.get("kind")) in RESOURCES_BY_KIND]
+    return sorted(served, key=lambda item: item["kind"] != "Namespace")
 
 
 def build_cni_placeholder(cni: str) -> list[Object]:
@@ -116,11 +130,13 @@ async def create_missing_objects(client: KubeClient, objects: Sequence[Object]) 
 
 
 async def _try_create(client: KubeClient, manifest: Object) -> bool:
-    """Try to create the object and return whether it now exists."""
+    """Try to create the object and return whether it now exists or is invalid."""
     try:
-        await client.create(get_resource(f"{manifest['kind'].lower()}s"), manifest, timeout_s=10.0)
+        await client.create(
+            get_resource_by_kind(manifest["apiVersion"], manifest["kind"]), manifest, timeout_s=10.0
+        )
     except KubeError as error:
-        return error.code == 409
+        return error.code in (400, 409, 422)
     return True
 
 

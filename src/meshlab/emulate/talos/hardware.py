@@ -5,6 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Literal
 
+from meshlab.live.talos.config_view import ConfigView
+from meshlab.live.talos.disk_selector import check_selector, select_disks
+from meshlab.live.talos.disks import BlockDevice
 from meshlab.live.talos.extensions import Extensions
 from meshlab.live.talos.settings import TALOS_VERSION
 
@@ -90,3 +93,25 @@ class Hardware:
     def provider_id(self) -> str:
         """The Node's provider ID in the cloud controller manager's format; empty outside AWS."""
         return f"aws:///{self.zone}/{self.instance_id}" if self.platform == "aws" and self.instance_id else ""
+
+
+def select_install_disk(hardware: Hardware, config: ConfigView) -> str:
+    """Return the path of the disk that a config installs Talos on: the selector's first match, or the named disk."""
+    selector = config.get_value("machine.install.diskSelector")
+    if check_selector(selector):
+        return str(config.get_value("machine.install.disk") or "")
+    disks = (
+        BlockDevice(
+            f"/dev/{disk.name}",
+            disk.size,
+            disk.model,
+            disk.serial,
+            disk.transport,
+            disk.rotational,
+            disk.readonly,
+        )
+        for disk in hardware.disks
+    )
+    if matches := sorted(disk.path for disk in select_disks(selector, disks)):
+        return matches[0]
+    raise ValueError("no disks matched the install disk selector")

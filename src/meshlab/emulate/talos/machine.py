@@ -27,7 +27,7 @@ from meshlab.emulate.talos.api.upgrade import parse_installer_version, parse_sch
 from meshlab.emulate.talos.disk import Disk
 from meshlab.emulate.talos.environment import Site, Stage
 from meshlab.emulate.talos.etcd import EtcdNotRunningError, EtcdService
-from meshlab.emulate.talos.hardware import Hardware
+from meshlab.emulate.talos.hardware import Hardware, select_install_disk
 from meshlab.emulate.talos.log import EventLog, KernelLog, ServiceTable, pb
 from meshlab.emulate.talos.request import LifecycleRequest
 from meshlab.emulate.talos.siderolink import SideroLink, find_siderolink, is_complete
@@ -346,7 +346,7 @@ class Machine:
         await asyncio.sleep(self.site.timings.install_s)
         image = await self._pull_images("machine.install.image")
         assert self.config is not None and self.config_text is not None
-        device = str(self.config.get_value("machine.install.disk") or "")
+        device = select_install_disk(self.hardware, self.config)
         self.disk.install(
             parse_installer_version(image) if image else self.hardware.talos,
             parse_schematic_id(image),

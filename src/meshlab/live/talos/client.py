@@ -251,15 +251,19 @@ class TalosClient:
         mode: ApplyMode = "auto",
         dry_run: bool = False,
         timeout_s: float | None = None,
+        revert_after_s: float | None = None,
     ) -> Any:
         """Apply a config and return ``machine.ApplyConfiguration``, with ``mode_details`` and ``warnings``.
 
-        The default mode is ``auto``, as in talosctl. The protocol's default would reboot.
+        The default mode is ``auto``, as in talosctl. The protocol's default would reboot. In mode ``try``, Talos
+        restores the previous config after `revert_after_s`, by default one minute.
         """
         text = config.reveal() if isinstance(config, Secret) else config
         request = self._pb.ApplyConfigurationRequest(
             data=text.encode(), mode=mode.upper().replace("-", "_"), dry_run=dry_run
         )
+        if revert_after_s is not None:
+            request.try_mode_timeout.FromMilliseconds(round(1000 * revert_after_s))
         return self._call_machine("ApplyConfiguration", request, timeout_s=timeout_s)
 
     def bootstrap(self, *, recover_etcd: bool = False, recover_skip_hash_check: bool = False) -> None:

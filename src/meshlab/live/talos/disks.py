@@ -17,12 +17,13 @@ MIB = 2**20
 class Partition:
     """A partition, with its label (or file system, or device path) and its offset and size in bytes.
 
-    The size is 0 if only the kernel lists the partition.
+    The size is 0 if only the kernel lists the partition. `signature` is its format, such as ``xfs`` or ``luks``.
     """
 
     label: str
     offset: int
     size: int
+    signature: str = ""
 
 
 @dataclass(frozen=True)
@@ -51,6 +52,10 @@ class BlockDevice:
     signature: str | None = None
     partitions: tuple[Partition, ...] = ()
     symlinks: tuple[str, ...] = ()
+    wwid: str = ""
+    uuid: str = ""
+    modalias: str = ""
+    bus_path: str = ""
 
     @property
     def name(self) -> str:
@@ -112,11 +117,16 @@ def read_disks(client: TalosClient) -> tuple[BlockDevice, ...]:
                     volume.partition_label or volume.label or volume.name or volume.dev_path,
                     volume.offset,
                     volume.size,
+                    volume.name,
                 )
                 for volume in volumes
                 if volume.parent_dev_path == disk.dev_path
             ),
             symlinks=tuple(disk.symlinks),
+            wwid=disk.wwid,
+            uuid=disk.uuid,
+            modalias=disk.modalias,
+            bus_path=disk.bus_path,
         )
         for disk in (resource.spec for resource in client.list(resources.DISK))
         if not disk.cdrom and not disk.dev_path.startswith("/dev/loop")

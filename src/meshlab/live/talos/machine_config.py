@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
-from meshlab.live.talos.config_schema.minors import get_minor
+from meshlab.live.talos.config_layout.folding import list_replacing_kinds
+from meshlab.live.talos.config_schema.documents import split_v1alpha1
+from meshlab.live.talos.config_schema.images import set_images
+from meshlab.live.talos.config_schema.minors import get_default_installer, get_minor
+from meshlab.live.talos.patch import apply_patch_document, parse_documents
 from meshlab.live.talos.secrets_bundle import RotatableCA, SecretsBundle, encode, encode_pair
 from meshlab.live.talos.settings import ClusterSettings, KubeSpanSettings, NodeSettings, UserVolume
 
@@ -18,9 +23,9 @@ Document = dict[str, Any]
 
 
 def generate_machine_config(
-    bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings
+    bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings, patches: Sequence[str] = ()
 ) -> Secret[str]:
-    """Generate and validate the multi-document config of one machine.
+    """Generate and validate the multi-document config of one machine, with `patches` applied in order.
 
     Only a control-plane node's config contains CA keys and etcd settings.
 
@@ -31,11 +36,31 @@ def generate_machine_config(
     meshlab.live.talos.config_schema.minors.UnknownTalos
         The Talos version is unsupported.
     """
-    from meshlab.live.talos.config_schema.validation import validate
+    patch_documents = [document for patch in patches for document in parse_documents(patch, "patch")]
+    documents = build_patch_base(bundle, cluster, node, patch_documents)
+    for document in patch_documents:
+        documents = apply_patch_document(documents, document)
+    validate_known_documents(documents, cluster.talos_version)
+    return Secret(
+        yaml_text.dump_all(documents), name=f"machine configuration of {node.hostname or node.role}"
+    )
 
-    text = yaml_text.dump_all(build_documents(bundle, cluster, node))
-    validate(text, version=cluster.talos_version)
-    return Secret(text, name=f"machine configuration of {node.hostname or node.role}")
+
+def build_patch_base(
+    bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings, patch_documents: Sequence[Document]
+) -> list[Document]:
+    """Return a machine's documents before patching. A setting has the Talos 1.14 layout if a patch uses it."""
+    documents = build_documents(bundle, cluster, node)
+    kinds = list_replacing_kinds(patch_documents) - get_minor(cluster.talos_version).unsupported_documents
+    return split_v1alpha1(documents, kinds) if kinds else documents
+
+
+def validate_known_documents(documents: Sequence[Document], version: str) -> None:
+    """Raise `ConfigError` for an invalid config. Documents of a kind that meshlab does not know are left to Talos."""
+    from meshlab.live.talos.config_schema.validation import is_known_kind, validate
+
+    known = [document for document in documents if "kind" not in document or is_known_kind(document["kind"])]
+    validate(yaml_text.dump_all(known), version=version)
 
 
 def build_documents(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings) -> list[Document]:
@@ -47,6 +72,12 @@ def build_documents(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeS
         "machine": _build_machine_section(bundle, cluster, node),
         "cluster": _build_cluster_section(bundle, cluster, node),
     }
+    set_images(
+        v1alpha1_document,
+        cluster.images,
+        cluster.kubernetes_version,
+        control_plane=node.role == "controlplane",
+    )
     if cluster.kubespan is not None and not get_minor(cluster.talos_version).has_kubespan_document:
         v1alpha1_document["machine"]["network"]["kubespan"] = build_kubespan_config(cluster.kubespan)
     return [v1alpha1_document, *build_shared_documents(cluster), *build_node_documents(node)]
@@ -90,7 +121,7 @@ def _build_machine_section(bundle: SecretsBundle, cluster: ClusterSettings, node
         "network": {},
         "install": {
             "disk": node.install_disk,
-            "image": node.install_image or f"ghcr.io/siderolabs/installer:{cluster.talos_version}",
+            "image": node.install_image or get_default_installer(cluster.talos_version),
             "wipe": False,
             "grubUseUKICmdline": True,
         },
@@ -244,9 +275,13 @@ def _build_user_volume(volume: UserVolume) -> Document:
     for key, value in (("grow", volume.grow), ("minSize", volume.min_size), ("maxSize", volume.max_size)):
         if value is not None:
             provisioning[key] = value
-    return _build_document(
+    document = _build_document(
         "UserVolumeConfig",
         name=volume.name,
         provisioning=provisioning,
         filesystem={"type": volume.filesystem},
     )
+    if volume.kms_endpoint:
+        kms_key = {"slot": 0, "kms": {"endpoint": volume.kms_endpoint}}
+        document["encryption"] = {"provider": "luks2", "keys": [kms_key]}
+    return document

@@ -38,6 +38,8 @@ class UserVolume:
         CEL expression that selects the disk, e.g. ``disk.transport == "nvme" && !system_disk``.
     min_size, max_size
         Sizes as Talos writes them (``100GB``, ``2TiB``).
+    kms_endpoint
+        If set, the volume is encrypted with a key that this key management service seals.
     """
 
     name: str
@@ -46,6 +48,7 @@ class UserVolume:
     max_size: str | None = None
     grow: bool | None = None
     filesystem: Literal["xfs", "ext4"] = "xfs"
+    kms_endpoint: str = ""
 
 
 @dataclass(frozen=True)
@@ -64,6 +67,10 @@ class ClusterSettings:
         NTP servers. Empty selects the Talos default.
     flannel_policies
         Whether to run kube-network-policies with flannel. Requires Talos 1.13.
+    images
+        Images that replace the defaults, by component.
+    initial_talos_version
+        The version that Omni created the cluster with, which decides the config layout. Empty: `talos_version`.
     """
 
     name: str
@@ -84,6 +91,8 @@ class ClusterSettings:
     etcd_advertised_subnets: tuple[str, ...] = ()
     time_servers: tuple[str, ...] = ()
     flannel_policies: bool = False
+    images: Mapping[str, str] = field(default_factory=dict)
+    initial_talos_version: str = ""
 
     @property
     def pod_network(self) -> dict[str, object]:

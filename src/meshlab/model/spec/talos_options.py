@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import copy
 import os
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 from meshlab.model.components import Machine, MachineGroup
-from meshlab.model.spec.inline_patch import iter_patch_owners
+from meshlab.model.spec.inline_patch import InlinePatch, iter_patch_owners
 from meshlab.model.topology import Topology
 
 Scope = Topology | MachineGroup | Machine
@@ -65,13 +66,28 @@ def list_cluster_extensions(topology: Topology) -> tuple[str, ...]:
 
 def without_patches(topology: Topology) -> Topology:
     """Return a copy that is safe to store or display: inline patches can contain secrets."""
+    return _map_patches(topology, lambda patches: ())
+
+
+def with_relative_patch_paths(topology: Topology, folder: Path) -> Topology:
+    """Return a copy whose patch files are named relative to `folder`. An import finds them by absolute paths."""
+
+    def relocate(patch: str) -> str:
+        if isinstance(patch, InlinePatch):
+            return patch
+        return os.path.relpath(Path(topology.origin).parent / Path(patch).expanduser(), folder)
+
+    return _map_patches(topology, lambda patches: tuple(map(relocate, patches)))
+
+
+def _map_patches(topology: Topology, convert: Callable[[tuple[str, ...]], tuple[str, ...]]) -> Topology:
     components = tuple(
-        replace(component, patches=())
+        replace(component, patches=convert(component.patches))
         if isinstance(component, Machine | MachineGroup) and component.patches
         else component
         for component in topology.components
     )
-    return replace(topology, components=components, patches=())
+    return replace(topology, components=components, patches=convert(topology.patches))
 
 
 def relocate_patch_paths(spec: dict[str, Any], origin: str, folder: Path) -> dict[str, Any]:

@@ -41,6 +41,11 @@ class PlanBuilder:
     edits: dict[str, tuple[FieldDiff, ...]] = field(default_factory=dict)
     """The changes that maintenance steps will make, by step id, if they are known in advance."""
 
+    completed_steps: frozenset[str] = frozenset()
+    """The steps that have completed since the cluster was last destroyed. An existing cluster keeps their results."""
+    cache: dict[Any, Any] = field(default_factory=dict, repr=False, compare=False)
+    """Inputs that several steps need and that are read once, such as patch files."""
+
     def __post_init__(self) -> None:
         self.topology = without_observed_hardware(self.topology)
 

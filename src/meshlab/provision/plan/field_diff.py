@@ -28,6 +28,8 @@ class FieldDiff:
         Replaces the generated one-line description.
     interrupts
         The machines that the change can reboot or disconnect. None means that the step's own effects apply.
+    reboots
+        For a setting of a machine config, whether it takes effect only after a reboot.
     """
 
     path: str
@@ -35,6 +37,7 @@ class FieldDiff:
     desired: Any = None
     description: str = ""
     interrupts: tuple[str, ...] | None = None
+    reboots: bool | None = None
 
     def __str__(self) -> str:
         if self.description:
@@ -65,13 +68,17 @@ class FieldDiff:
         plain: dict[str, Any] = json.loads(json.dumps(values, default=Secret.mask))
         if self.interrupts is not None:
             plain["interrupts"] = list(self.interrupts)
+        if self.reboots is not None:
+            plain["reboots"] = self.reboots
         return {"place": self.path, **plain, "words": str(self)}
 
     @classmethod
     def from_dict(cls, data: Mapping[str, Any]) -> FieldDiff:
         """Load the output of `to_dict`. Secrets stay masked."""
         interrupts = tuple(data["interrupts"]) if "interrupts" in data else None
-        return cls(data["place"], data["there"], data["wanted"], data["words"], interrupts)
+        return cls(
+            data["place"], data["there"], data["wanted"], data["words"], interrupts, data.get("reboots")
+        )
 
     def masked(self) -> FieldDiff:
         """Return a copy with secrets masked, which is safe to store and display."""

@@ -46,7 +46,10 @@ def preview(plan: Plan, step: Step | str, *, irreversible: bool = False) -> str:
 
 def format_diff(plan: Plan, step: Step) -> list[str]:
     """Return a step's changes to an existing resource as unified diff lines."""
-    lines = [line for edit in plan.edits.get(step.id, ()) for line in edit.lines()]
+    edits = plan.edits.get(step.id, ())
+    lines = [line for edit in edits for line in edit.lines()]
+    if lines and any(edit.reboots is not None for edit in edits):
+        lines.append("# needs a reboot" if any(edit.reboots for edit in edits) else "# needs no reboot")
     return [f"--- {step.id} (current)", f"+++ {step.id} (planned)", *lines] if lines else []
 
 

@@ -22,6 +22,7 @@ from dataclasses import dataclass, replace
 
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Timeline, Topology
+from meshlab.model.spec.talos_options import without_patches
 from meshlab.provision.guard.live_membership import open_live_guard
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
@@ -40,6 +41,7 @@ from meshlab.provision.state.records import Outcome, Record, RecordKind
 from meshlab.provision.state.seal import seal, verify
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import ClientsRequired, RunDirectory, Workspace
+from meshlab.provision.systems.talos.patches.references import store_patches
 
 RUNNER_COMMAND = (sys.executable, "-P", "-m", "meshlab.provision.run.runner")
 POLL_S = 0.1
@@ -128,7 +130,8 @@ def start_or_attach(
             if plan.changes or approval is not None:
                 consume(approval, plan, journal, plan.run)
                 seal(journal, store)
-            _write_run_directory(workspace.run(plan.run), plan, topology, target)
+            store_patches(plan, store)
+            _write_run_directory(workspace.run(plan.run), plan, without_patches(topology), target)
             update_stops(workspace.run(plan.run), plan, lambda _: stops)
             journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
         if override is not None:

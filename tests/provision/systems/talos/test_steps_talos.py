@@ -175,7 +175,7 @@ def test_config_drift_is_fixed_by_reapplying(tmp_path: Path, target: Target, con
         documents[0]["cluster"]["etcd"]["extraArgs"] = {"heartbeat-interval": "200"}
         await call(client.apply_configuration, Secret(yaml_text.dump_all(documents), name="changed"))
         probe = await wait_for_probe(step, context, Found, lambda result: result.differs)
-        assert (probe.differs[-1].path, probe.differs[-1].desired) == ("machine.sysctls", None)
+        assert (probe.differs[-1].path, probe.differs[-1].desired) == ("machine.sysctls.vm.swappiness", None)
         done = await call(create_operation(step).perform, context)
         assert "--reboot" in done["said"]
         assert (await wait_for_probe(step, context, Found)).differs == ()

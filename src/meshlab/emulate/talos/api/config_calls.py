@@ -18,6 +18,7 @@ from meshlab.emulate.talos.log import generate_actor_id
 from meshlab.emulate.talos.request import LifecycleRequest
 from meshlab.live import yaml_text
 from meshlab.live._generated import common_pb2, machine_pb2
+from meshlab.live.talos.apply_modes import IMMEDIATE_FEATURES, IMMEDIATE_MACHINE_KEYS
 from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.config_schema.validation import ConfigError
 from meshlab.live.talos.config_view import ConfigView
@@ -36,36 +37,6 @@ MODE_DETAILS = {
     "STAGED": "Staged configuration to be applied after the next reboot",
     "TRY": "Applied configuration without a reboot",
 }
-IMMEDIATE_MACHINE_KEYS = frozenset(
-    [
-        "ca",
-        "acceptedCAs",
-        "time",
-        "certSANs",
-        "install",
-        "network",
-        "sysfs",
-        "sysctls",
-        "logging",
-        "controlPlane",
-        "kubelet",
-        "kernel",
-        "registries",
-        "pods",
-        "seccompProfiles",
-        "nodeAnnotations",
-        "nodeLabels",
-        "nodeTaints",
-    ]
-)
-IMMEDIATE_FEATURES = frozenset(
-    ["kubernetesTalosAPIAccess", "kubePrism", "hostDNS", "imageCache", "nodeAddressSortAlgorithm"]
-)
-"""The keys of `machine` and `machine.features` that can change without a reboot.
-
-So can all of `cluster` and every separate document (v1.13.9
-internal/app/machined/pkg/runtime/v1alpha1/v1alpha1_runtime.go, CanApplyImmediate).
-"""
 
 
 def list_changes_needing_reboot(current: ConfigView | None, desired: ConfigView) -> list[str]:
@@ -123,8 +94,12 @@ class ConfigCalls:
         if in_maintenance:
             mode = "NO_REBOOT"
             reason = ""
-        else:
+        elif get_minor(machine.talos_version).reboots_to_apply:
             mode, reason = self._resolve_mode(mode, list_changes_needing_reboot(machine.config, view))
+        elif mode == "REBOOT":
+            raise TalosRpcError("UNIMPLEMENTED", "the REBOOT mode is not supported")
+        else:
+            mode, reason = self._resolve_mode(mode, [])
         reply = pb.ApplyConfiguration()
         if not legacy_api:
             reply.mode, reply.mode_details = MODES[mode], MODE_DETAILS[mode] + reason

@@ -9,6 +9,7 @@ from meshlab.provision.manifests import storage, vault
 from meshlab.provision.plan.builder import MIB, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
+from meshlab.provision.systems.talos.patches.resolution import installs_cni
 
 API_DURATION = StepDuration(120.0, 0.4, 3.0)
 NODES_READY_DURATION = StepDuration(60.0, 0.4, 3.0)
@@ -66,20 +67,21 @@ def add_kubernetes_steps(builder: PlanBuilder) -> None:
 
 
 def _add_pod_network_wait(builder: PlanBuilder) -> list[str]:
-    """Add a wait for the user to install the CNI plugin, unless it is flannel, which Talos includes."""
+    """Add a wait for the CNI plugin, which patches or the user install, unless it is flannel."""
     cni = builder.topology.versions.cni
     if cni == "flannel":
         return []
     plugin = cni if cni in ("cilium", "calico") else "a CNI plugin"
+    from_patches = installs_cni(builder)
     return [
         builder.add(
             "kubernetes/pod-network",
             "kubernetes.pod-network",
-            f"Wait for you to install {plugin}",
+            f"Wait for {plugin} to start" if from_patches else f"Wait for you to install {plugin}",
             "Talos includes only flannel. Without a CNI plugin, nodes stay NotReady and pods get no IP.",
-            MANUAL_INSTALL_DURATION,
+            NODES_READY_DURATION if from_patches else MANUAL_INSTALL_DURATION,
             API_READY_STEP,
-            settings={"plugin": plugin},
+            settings={"plugin": plugin} | ({"from_patches": True} if from_patches else {}),
         )
     ]
 

@@ -130,6 +130,9 @@ class PodNetworkReady(PodWatchingOperation, WaitOperation):
         nodes = read_kinds(context, self.step.title, "Node").get_records("Node")
         if any(node.health.state == "up" for node in nodes):
             return Found()
+        if self.settings.get("from_patches"):
+            hint = "`talosctl dmesg` on a control-plane node shows errors in the manifests"
+            return Absent(f"no node is Ready: {self.settings['plugin']} has not started", hint)
         return Absent(
             f"no node is Ready: install {self.settings['plugin']} now; get the kubeconfig with `meshlab credentials`"
         )

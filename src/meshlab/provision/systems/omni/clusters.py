@@ -13,7 +13,7 @@ from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation, WaitOperation, require_owned
-from meshlab.provision.systems.omni import registries
+from meshlab.provision.systems.omni import registries, user_patches
 from meshlab.provision.systems.omni.calls import (
     connect_to_omni,
     find_offline_machines,
@@ -37,6 +37,7 @@ from meshlab.provision.systems.omni.rendering import (
     get_machine_set_name,
     render_template,
 )
+from meshlab.provision.systems.omni.volume_encryption import with_volume_encryption
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 if TYPE_CHECKING:
@@ -113,9 +114,11 @@ class SyncOmniCluster(Operation):
         status = omni.find(types.CLUSTER_STATUS, context.cluster)
         initial_version = {"initial_talos_version": status.spec.initial_talos_version if status else ""}
         settings = {**self.settings, "cluster": {**self.settings["cluster"], **initial_version}}
+        settings = with_volume_encryption(context, omni, settings, machines)
         extra_resources = [
             *build_extra_resources(settings, machines),
             *build_machine_resources(context.cluster, settings, machines),
+            *user_patches.build_patches(context, settings, machines),
             *registries.build_patches(context, machines.values()),
         ]
         changes = clusters.diff_template(omni, render_template(settings, machines), extra_resources)

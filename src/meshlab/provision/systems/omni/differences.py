@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
-from meshlab.live import yaml_text
 from meshlab.live.omni import resources as types
 from meshlab.live.secret import Secret
+from meshlab.live.talos.apply_modes import needs_reboot
+from meshlab.live.talos.config_secrets import mask_secrets
+from meshlab.live.talos.patch import parse_documents
+from meshlab.model.parsing import PlainScalar
 from meshlab.provision.plan.field_diff import FieldDiff
 
 if TYPE_CHECKING:
@@ -31,19 +34,40 @@ def diff_resource(change: TemplateChange) -> list[FieldDiff]:
     current_settings = _extract_settings(change.existing)
     desired_settings = _extract_settings(change.desired)
     if change.existing is None:
-        return [FieldDiff(name, None, _format_settings(desired_settings), f"{name} is missing")]
+        return [
+            FieldDiff(
+                name,
+                None,
+                _format_settings(desired_settings),
+                f"{name} is missing",
+                reboots=_needs_reboot(change, desired_settings),
+            )
+        ]
     if change.desired is None:
-        return [FieldDiff(name, _format_settings(current_settings), None, f"{name} is not in the plan")]
+        return [
+            FieldDiff(
+                name,
+                _format_settings(current_settings),
+                None,
+                f"{name} is not in the plan",
+                reboots=_needs_reboot(change, current_settings),
+            )
+        ]
     edits = [
         FieldDiff(
             f"{name} {path}",
             _mask_if_secret(path, current_settings.get(path)),
             _mask_if_secret(path, desired_settings.get(path)),
+            reboots=_needs_reboot(change, [path]),
         )
         for path in sorted(current_settings.keys() | desired_settings.keys())
         if current_settings.get(path) != desired_settings.get(path)
     ]
     return edits or [FieldDiff(name, description=f"{name} differs")]
+
+
+def _needs_reboot(change: TemplateChange, paths: Iterable[str]) -> bool | None:
+    return any(map(needs_reboot, paths)) if change.kind is types.CONFIG_PATCH else None
 
 
 def _extract_settings(item: DesiredResource | Resource | None) -> dict[str, Any]:
@@ -58,10 +82,10 @@ def _extract_settings(item: DesiredResource | Resource | None) -> dict[str, Any]
         return settings | dict(_flatten(MessageToDict(item.spec), ""))
     if item.spec.compressed_data:
         return settings | {"content": "compressed"}
-    for document in filter(None, yaml_text.load_all(item.spec.data)):
+    for document in parse_documents(item.spec.data, f"config patch {item.id}"):
         if isinstance(document, Mapping):
             prefix = ".".join(str(document[key]) for key in ("kind", "name") if key in document)
-            settings.update(_flatten(document, prefix))
+            settings.update(_flatten(mask_secrets(document, str(document.get("kind", ""))), prefix))
         else:  # the keys of an RFC 6902 patch do not show which values are secret
             settings["content"] = str(document)
     return settings
@@ -74,11 +98,15 @@ def _flatten(value: Any, path: str) -> Iterator[tuple[str, Any]]:
     elif isinstance(value, list):
         for index, child in enumerate(value):
             yield from _flatten(child, f"{path}[{index}]")
+    elif isinstance(value, PlainScalar) and str(value.value).lower() == value:
+        yield path, value.value
     else:
-        yield path, value if isinstance(value, (bool, int, float)) else str(value)
+        yield path, value if isinstance(value, (bool, int, float, Secret)) else str(value)
 
 
 def _mask_if_secret(path: str, value: Any) -> Any:
+    if isinstance(value, Secret):
+        return value
     if value is not None and (_SECRET_PATH_PATTERN.search(path) or _SECRET_VALUE_PATTERN.search(str(value))):
         return Secret(str(value), name="a setting in Omni")
     return '""' if value == "" else value

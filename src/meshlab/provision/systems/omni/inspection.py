@@ -28,7 +28,7 @@ from meshlab.provision.systems.omni.joining import boots_with, is_valid, list_in
 from meshlab.provision.systems.omni.ownership import classify
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.calls import translate_talos_errors
-from meshlab.provision.systems.talos.disks import guard_data_disks, guard_disks
+from meshlab.provision.systems.talos.disks import guard_data_disks, guard_disks, select_install_settings
 from meshlab.review.compatibility import parse_version
 
 if TYPE_CHECKING:
@@ -250,7 +250,7 @@ def guard_installation(
                     "needs-you",
                 )
         elif uuid in machines:
-            disk_settings = {"hostname": name, "install_disk": disk}
+            disk_settings = select_install_settings(settings["nodes"][name])
             disk_description = inspect_machine(
                 context, omni, machines[uuid], disk_settings, settings["cluster"]["talos_version"]
             )
@@ -259,12 +259,12 @@ def guard_installation(
             raise StepFailed(f"{name} ({uuid}) is no longer in Omni: {BOOT_MEDIA_HINT}", "needs-you")
         node = settings["nodes"][name]
         pending = uuid not in allocated_uuids or any(_changes_volumes(change, uuid) for change in changes)
-        if pending and node["user_volumes"] and uuid in machines:
+        if pending and (node["user_volumes"] or node.get("patched_volumes")) and uuid in machines:
             guard_data_disks(node, read_machine_disks(context, omni, uuid, machines[uuid].spec.cluster))
 
 
 def _changes_volumes(change: TemplateChange, uuid: str) -> bool:
-    if change.desired is None or install_disks.get_patch_machine(change.desired) != uuid:
+    if change.desired is None or install_disks.get_patch_machine(change.desired) not in ("", uuid):
         return False
     existing_volumes = install_disks.get_user_volumes(change.existing) if change.existing else []
     return any(volume not in existing_volumes for volume in install_disks.get_user_volumes(change.desired))

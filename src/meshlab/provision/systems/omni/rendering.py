@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live import yaml_text
 from meshlab.live.omni import machine_labels
+from meshlab.live.talos.config_schema.documents import adapt_cluster_patches, adapt_patch
+from meshlab.live.talos.config_schema.images import set_images
 from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.machine_config import (
     build_etcd_config,
@@ -45,6 +47,10 @@ def render_template(settings: Mapping[str, Any], machines: Mapping[str, str]) ->
     def list_uuids(role: str) -> list[str]:
         return [machines[name] for name, node in nodes.items() if node.role == role]
 
+    initial_version = cluster.initial_talos_version or cluster.talos_version
+    cluster_patch, control_plane_patch = adapt_cluster_patches(
+        build_cluster_patch(cluster), build_control_plane_patch(cluster), initial_version
+    )
     features: Document = {"diskEncryption": True} if settings["disk_encryption"] else {}
     if "backup_every" in settings:
         features["backupConfiguration"] = {"interval": f"{settings['backup_every']}s"}
@@ -61,12 +67,12 @@ def render_template(settings: Mapping[str, Any], machines: Mapping[str, str]) ->
             "talos": {"version": cluster.talos_version},
             **({"features": features} if features else {}),
             **({"systemExtensions": list(settings["extensions"])} if "extensions" in settings else {}),
-            **_build_inline_patch(build_cluster_patch(cluster)),
+            **_build_inline_patch(cluster_patch),
         },
         {
             "kind": "ControlPlane",
             "machines": list_uuids("controlplane"),
-            **_build_inline_patch(build_control_plane_patch(cluster)),
+            **_build_inline_patch(control_plane_patch),
         },
         {"kind": "Workers", "machines": list_uuids("worker"), **strategies},
     ]
@@ -83,12 +89,14 @@ def render_template(settings: Mapping[str, Any], machines: Mapping[str, str]) ->
     for name, node in nodes.items():
         # Cloud images are preinstalled, so Omni finds the disk regardless of its name in the spec.
         install = {"install": {"disk": node.install_disk}} if node.install_disk else {}
+        extensions = settings.get("machine_extensions", {}).get(name)
         documents.append(
             {
                 "kind": "Machine",
                 "name": machines[name],
                 **install,
-                **_build_inline_patch(build_machine_patch(node)),
+                **({"systemExtensions": list(extensions)} if extensions is not None else {}),
+                **_build_inline_patch(adapt_patch(build_machine_patch(node), initial_version)),
             }
         )
     return yaml_text.dump_all(documents)
@@ -102,6 +110,7 @@ def get_machine_set_name(group: str) -> str:
 def build_extra_resources(settings: Mapping[str, Any], machines: Mapping[str, str]) -> list[DesiredResource]:
     """Return the machine classes, patches and labels that a template cannot express. See `render_template`."""
     cluster = settings["cluster"]["name"]
+    initial_version = settings["cluster"].get("initial_talos_version") or settings["cluster"]["talos_version"]
     classes = settings.get("classes", {})
     resources = [
         machine_labels.build_machine_class(cluster, f"{cluster}-{group}")
@@ -112,7 +121,8 @@ def build_extra_resources(settings: Mapping[str, Any], machines: Mapping[str, st
             node = parse_node_settings({"node": settings["nodes"][name]})
             documents = build_machine_patch(node)
             documents[0]["machine"] |= {"install": {"disk": node.install_disk}} if node.install_disk else {}
-            resources.append(machine_labels.build_patch(cluster, uuid, yaml_text.dump_all(documents)))
+            text = yaml_text.dump_all(adapt_patch(documents, initial_version))
+            resources.append(machine_labels.build_patch(cluster, uuid, text))
         resources.append(
             machine_labels.build_labels(
                 cluster, uuid, name, f"{cluster}-{classes[name]}" if name in classes else ""
@@ -156,7 +166,9 @@ def build_control_plane_patch(cluster: ClusterSettings) -> list[Document]:
         content["apiServer"] = {"certSANs": list(cluster.api_cert_sans)}
     if cluster.allow_scheduling_on_control_planes:
         content["allowSchedulingOnControlPlanes"] = True
-    return [{"cluster": content}] if content else []
+    main_document: Document = {"cluster": content} if content else {}
+    set_images(main_document, cluster.images, cluster.kubernetes_version, control_plane=True)
+    return [main_document] if main_document else []
 
 
 def build_machine_patch(node: NodeSettings) -> list[Document]:

@@ -11,7 +11,11 @@ from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.systems.omni.extensions import build_extension_settings, list_all_extensions
 from meshlab.provision.systems.talos.disks import build_disk_settings
-from meshlab.provision.systems.talos.settings import build_cluster_settings, build_node_settings
+from meshlab.provision.systems.talos.settings import (
+    build_cluster_settings,
+    build_node_settings,
+    uses_kubespan,
+)
 from meshlab.provision.systems.talos.steps import (
     BOOT_DURATION,
     ETCD_VOTERS_DURATION,
@@ -228,6 +232,8 @@ def _add_etcd_and_mesh_waits(builder: PlanBuilder, *prerequisites: str) -> None:
         settings={"control_plane": builder.control_plane, "reached_by": ["omni/talosconfig"]},
         effects=(Effect("etcd", after=State.UP),),
     )
+    if not uses_kubespan(builder):
+        return
     builder.add(
         "talos/mesh",
         "talos.mesh",

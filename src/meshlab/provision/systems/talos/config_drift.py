@@ -2,27 +2,31 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from difflib import SequenceMatcher
 from typing import Any
 
-from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
+from meshlab.live.talos.apply_modes import affects_network, needs_reboot
+from meshlab.live.talos.config_secrets import mask_secrets
+from meshlab.live.talos.patch import STRING_MAPS, get_document_name, parse_documents
+from meshlab.model.parsing import PlainScalar
 from meshlab.provision.plan.field_diff import FieldDiff
-
-_SECRET_KEYS = frozenset(
-    {"token", "secret", "key", "secretboxEncryptionSecret", "aescbcEncryptionSecret"}
-    | {"username", "password", "auth", "identityToken"}
-)
-"""Keys whose subtrees are masked; certificates are public. Live values that the plan does not set are masked too."""
 
 _IN_PLACE_PATH_PATTERN = re.compile(
     r"machine\.(?:sysctls|sysfs|nodeLabels|nodeAnnotations|nodeTaints|certSANs|time|install|logging)\b"
     r"|machine\.kubelet\.extraConfig\b|cluster\.(?:etcd\.extraArgs|allowSchedulingOnControlPlanes)\b"
+    r"|KubeNodeConfig:(?:labels|annotations|taints)\b|KubeletConfig:config\b|(?:document )?Sys(?:ctl|fs)Config\b"
     r"|(?:User)?VolumeConfig [^:]+:provisioning\b"
 )
-_TRUE_BY_DEFAULT_PATHS = ("VolumeConfig EPHEMERAL:provisioning.grow",)
-"""Settings that meshlab sets to false, and that are true when unset."""
+_UNSET_WHEN_EMPTY_PATTERN = re.compile(
+    r"debug|machine\.(?:network|install\.wipe|registries)|cluster\.allowSchedulingOnControlPlanes"
+    r"|cluster\.discovery\.registries\.service"
+)
+"""Settings that meshlab or talosctl writes as false or ``{}``, which means the same as omitting them."""
+_OCTAL_PATTERN = re.compile(r"0o?([0-7]+)")
 _VOLUME_DOCUMENTS = ("document UserVolumeConfig ", "document VolumeConfig ")
 
 
@@ -40,11 +44,16 @@ def applies_in_place(edits: Sequence[FieldDiff]) -> bool:
     )
 
 
+def changes_network(edit: FieldDiff) -> bool:
+    """Return whether a mistake in this difference could make the machine unreachable."""
+    return affects_network(edit.path.removeprefix("document "))
+
+
 def patch_applies_in_place(desired: str, live: str) -> bool:
     """Return whether replacing one config patch with another interrupts nothing. Either may be empty."""
-    if not all(isinstance(item or {}, Mapping) for item in yaml_text.load_all(live)):  # an RFC 6902 patch
+    if not all(isinstance(item, Mapping) for item in parse_documents(live)):  # an RFC 6902 patch
         return False
-    desired_documents, live_documents = (_parse_documents(_mask(text)) for text in (desired, live))
+    desired_documents, live_documents = (_parse_documents(Secret(text)) for text in (desired, live))
     for documents in (
         desired_documents,
         live_documents,
@@ -66,72 +75,98 @@ def _diff_documents(
 ) -> tuple[FieldDiff, ...]:
     diffs: list[FieldDiff] = []
     for name in sorted(desired_documents.keys() | live_documents.keys()):
-        if name not in live_documents:
-            description = f"config document {name} is missing"
-            diffs.append(
-                FieldDiff(f"document {name}", None, _mask_secret_fields(desired_documents[name]), description)
-            )
-        elif name not in desired_documents:
-            description = f"config document {name} is not in the plan"
-            diffs.append(FieldDiff(f"document {name}", _mask(live_documents[name]), None, description))
+        desired, live = desired_documents.get(name), live_documents.get(name)
+        kind = "" if name == "v1alpha1" else name.partition(" ")[0]
+        if desired is not None and live is not None:
+            diffs += _diff_values(desired, live, f"{name}:" if kind else "", kind)
         else:
-            diffs += _diff_values(
-                desired_documents[name], live_documents[name], "" if name == "v1alpha1" else f"{name}:"
-            )
+            description = f"config document {name} is {'missing' if live is None else 'not in the plan'}"
+            shown_live, shown_desired = _show(live, kind), _show(desired, kind)
+            diffs.append(FieldDiff(f"document {name}", shown_live, shown_desired, description, reboots=False))
     return tuple(diffs)
 
 
 def _parse_documents(text: Secret[str]) -> dict[str, Any]:
-    by_name = {}
-    for document in yaml_text.load_all(text.reveal()):
-        if document:
-            parts = (document.get("kind", "v1alpha1"), document.get("name", ""))
-            by_name[" ".join(part for part in parts if part)] = document
-    return by_name
+    return {get_document_name(document): document for document in parse_documents(text.reveal()) if document}
 
 
-def _diff_values(desired: Any, live: Any, path: str, secret: bool = False) -> Iterator[FieldDiff]:
-    if isinstance(desired, Mapping) and isinstance(live, Mapping):
+def _diff_values(desired: Any, live: Any, path: str, field: str) -> Iterator[FieldDiff]:
+    """Yield the smallest differences. `path` is displayed; `field` has the kind instead of a name, and no indexes."""
+    if _normalize(desired, field) == _normalize(live, field):
+        return
+    if _are_all(Mapping, desired, live) and desired != {} and live != {}:
+        desired, live = desired or {}, live or {}
         for key in sorted(desired.keys() | live.keys()):
             child_path = f"{path}{'' if not path or path.endswith(':') else '.'}{key}"
-            yield from _diff_values(
-                desired.get(key), live.get(key), child_path, secret or key in _SECRET_KEYS
-            )
-    elif path in _TRUE_BY_DEFAULT_PATHS:
-        if (desired is False) != (live is False):
-            yield FieldDiff(path, live, desired)
-    elif desired != live and not (_is_empty(desired) and _is_empty(live)):
-        if _is_empty(live):
-            shown_live = None
-        elif not secret and not _is_empty(desired) and _is_flat(live):
-            shown_live = live
-        else:
-            shown_live = _mask(live)
-        yield FieldDiff(
-            path, shown_live, None if _is_empty(desired) else _mask_secret_fields(desired, secret)
-        )
+            yield from _diff_values(desired.get(key), live.get(key), child_path, _join(field, key))
+    elif _are_all(list, desired, live) and any(
+        isinstance(item, Mapping) for item in (*(desired or ()), *(live or ()))
+    ):
+        yield from _diff_items(desired or [], live or [], path, field)
+    else:
+        yield FieldDiff(path, _show(live, field), _show(desired, field), reboots=needs_reboot(field))
 
 
-def _is_empty(value: Any) -> bool:
-    return value in (None, "", False, 0, [], {})
-
-
-def _is_flat(value: Any) -> bool:
-    """Return whether a value is a scalar or a list of scalars, and so cannot contain a secret key."""
-    return not any(
-        isinstance(item, (Mapping, list)) for item in (value if isinstance(value, list) else [value])
+def _diff_items(desired: list[Any], live: list[Any], path: str, field: str) -> Iterator[FieldDiff]:
+    """Yield the items that were added or removed, and the differences within those that were edited."""
+    old, new = (
+        [json.dumps(_normalize(item, field), sort_keys=True) for item in items] for items in (live, desired)
     )
+    for verb, old_start, old_end, new_start, new_end in SequenceMatcher(None, old, new, False).get_opcodes():
+        if verb == "equal":
+            continue
+        if old_end - old_start == new_end - new_start:
+            for index, item in enumerate(live[old_start:old_end], new_start):
+                yield from _diff_values(desired[index], item, f"{path}[{index}]", field)
+            continue
+        for index in range(old_start, old_end):
+            yield FieldDiff(f"{path}[{index}]", _show(live[index], field), None, reboots=needs_reboot(field))
+        for index in range(new_start, new_end):
+            yield FieldDiff(
+                f"{path}[{index}]", None, _show(desired[index], field), reboots=needs_reboot(field)
+            )
 
 
-def _mask_secret_fields(value: Any, secret: bool = False) -> Any:
+def _are_all(kind: type, *values: Any) -> bool:
+    return all(value is None or isinstance(value, kind) for value in values)
+
+
+def _join(field: str, key: str) -> str:
+    return f"{field}.{key}".removeprefix(".")
+
+
+def _is_in_string_map(field: str) -> bool:
+    return not STRING_MAPS.isdisjoint(field.split(".")[:-1])
+
+
+def _normalize(value: Any, field: str) -> Any:
+    """Return what Talos reads, whichever way it is written; None if that is the same as omitting it."""
     if isinstance(value, Mapping):
-        return {
-            key: _mask_secret_fields(child, secret or key in _SECRET_KEYS) for key, child in value.items()
-        }
-    if isinstance(value, list):
-        return [_mask_secret_fields(item, secret) for item in value]
-    return _mask(value) if secret else value
+        entries = {key: _normalize(child, _join(field, key)) for key, child in value.items()}
+        value = {key: child for key, child in entries.items() if child is not None}
+    elif isinstance(value, list):
+        value = [_normalize(item, field) for item in value]
+    elif _is_in_string_map(field):
+        return None if value is None else str(value)
+    elif isinstance(value, PlainScalar):
+        octal = _OCTAL_PATTERN.fullmatch(value)
+        value = int(octal[1], 8) if octal else value.value
+    if field == "VolumeConfig.provisioning.grow" and value is True:  # The default of EPHEMERAL
+        return None
+    is_empty = value in ("", []) or (not value and _UNSET_WHEN_EMPTY_PATTERN.fullmatch(field))
+    return None if is_empty else value
 
 
-def _mask(value: Any) -> Secret[str]:
-    return Secret(str(value), name="a part of a machine configuration")
+def _show(value: Any, field: str) -> Any:
+    """Return a value for display, with secrets masked. A number keeps its text if converting would change that."""
+
+    def convert(item: Any) -> Any:
+        if isinstance(item, Mapping):
+            return {key: convert(child) for key, child in item.items()}
+        if isinstance(item, list):
+            return [convert(child) for child in item]
+        if isinstance(item, PlainScalar):
+            return item.value if json.dumps(item.value) == item else str(item)
+        return item
+
+    return '""' if value == "" else convert(mask_secrets(value, field))

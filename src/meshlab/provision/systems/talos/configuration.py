@@ -6,6 +6,7 @@ is the message shown to the user.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import fields, replace
 from typing import Any
 
@@ -24,14 +25,22 @@ from meshlab.provision.systems.talos.calls import (
     translate_talos_errors,
 )
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
-from meshlab.provision.systems.talos.config_drift import applies_in_place, diff_machine_config
+from meshlab.provision.systems.talos.config_drift import (
+    applies_in_place,
+    changes_network,
+    diff_machine_config,
+)
 from meshlab.provision.systems.talos.disks import (
     guard_data_disks,
     guard_disks,
     read_maintenance_disks,
     read_member_disks,
+    select_install_settings,
 )
 from meshlab.provision.systems.talos.identity import resolve_fingerprint
+from meshlab.provision.systems.talos.installer import register_schematic
+from meshlab.provision.systems.talos.patches.references import read_patch_texts
+from meshlab.provision.systems.talos.reconfiguring import apply_and_reboot, try_network_changes
 from meshlab.provision.systems.talos.versions import describe_implicit_upgrades
 
 _INSTALL_HINT = "`talosctl dmesg` shows the output of the installer"
@@ -109,13 +118,15 @@ class ApplyConfiguration(Operation):
         )
         notice: Result = {}
         if not state["configured"]:
-            self._send_config(context, maintenance=True)
+            self._install(context)
         elif diffs := read_config_diffs(context, self.settings):
             address = str(self.settings["address"])
-            if any(edit.path == "machine.install.disk" for edit in diffs) and is_installing(context, address):
+            if any(edit.path.startswith("machine.install.disk") for edit in diffs) and is_installing(
+                context, address
+            ):
                 problem = f"{address} is installing Talos on another disk, and the new one was not inspected"
                 raise StepFailed(f"{problem}: let it finish, or reboot it into maintenance mode", "needs-you")
-            if self._send_config(context, maintenance=False):
+            if self._reconfigure(context, diffs):
                 name = self.settings["node"]["hostname"]
                 notice = {
                     "staged": True,
@@ -156,28 +167,42 @@ class ApplyConfiguration(Operation):
             )
         return Absent(f"the Talos API on {address} is unreachable (the node may be rebooting)")
 
-    def _send_config(self, context: OperationContext, *, maintenance: bool) -> bool:
-        """Send the configuration, and return whether it was only staged for the next boot."""
+    def _install(self, context: OperationContext) -> None:
+        """Send the first config to a machine in maintenance mode, after a last inspection of its disks."""
         address = str(self.settings["address"])
-        fingerprint = ""
-        if maintenance:
-            fingerprint = resolve_fingerprint(context, self.settings, self.step.title)
-            install = {key: self.settings["node"][key] for key in ("hostname", "install_disk")}
-            disks = read_maintenance_disks(context, address)
-            guard_disks(context, install, disks)
-            guard_data_disks(self.settings["node"], disks)
-        elif self.settings["node"]["user_volumes"]:
-            guard_data_disks(self.settings["node"], read_member_disks(context, address))
+        fingerprint = resolve_fingerprint(context, self.settings, self.step.title)
+        disks = read_maintenance_disks(context, address)
+        guard_disks(context, select_install_settings(self.settings["node"]), disks)
+        guard_data_disks(self.settings["node"], disks)
+        register_schematic(context, self.settings["node"].get("schematic_extensions", ()))
         with (
             translate_talos_errors(self.step.title, mutating=True),
-            context.connections.talos(address, maintenance=maintenance, fingerprint=fingerprint) as client,
+            context.connections.talos(address, maintenance=True, fingerprint=fingerprint) as client,
         ):
-            config = render_desired_config(context, self.settings)
-            if not maintenance and self.settings["node"]["role"] == "worker":
-                return _apply_or_stage(client, config)
-            in_place = self._in_place and not maintenance
-            client.apply_configuration(config, mode="no-reboot" if in_place else "auto")
-        return False
+            client.apply_configuration(render_desired_config(context, self.settings))
+
+    def _reconfigure(self, context: OperationContext, diffs: Sequence[FieldDiff]) -> bool:
+        """Change the config of a running machine, and return whether it was only staged for the next boot.
+
+        A worker is rebooted only in a rollout, which waits for its workloads. A reboot is never a surprise: if the
+        differences do not call for one, Talos is told to refuse the config instead.
+        """
+        address, node = str(self.settings["address"]), self.settings["node"]
+        if node["user_volumes"] or node.get("patched_volumes"):
+            guard_data_disks(node, read_member_disks(context, address))
+        config = render_desired_config(context, self.settings)
+        if any(changes_network(edit) for edit in diffs):
+            try_network_changes(context, self.step.title, address, config)
+        reboots = any(edit.reboots for edit in diffs) and not self._in_place
+        if reboots and (node["role"] != "worker" or self.settings.get("may_reboot")):
+            apply_and_reboot(context, self.step.title, address, config)
+            return False
+        with (
+            translate_talos_errors(self.step.title, mutating=True),
+            context.connections.talos(address) as client,
+        ):
+            client.apply_configuration(config, mode="staged" if reboots else "no-reboot")
+        return reboots
 
     def undo(self, context: OperationContext) -> Result:
         """Reset the machine: wipe STATE and EPHEMERAL, and wait until it is in maintenance mode."""
@@ -207,21 +232,6 @@ class ApplyConfiguration(Operation):
         return context.wait_until(reset_and_check, context.target.timeouts.machine_running, self.step.title)
 
 
-def _apply_or_stage(client: Any, config: Secret[str]) -> bool:
-    """Workers are configured in parallel, so a change that needs a reboot is staged. Return whether it was."""
-    from meshlab.live.talos.errors import TalosError
-
-    try:
-        client.apply_configuration(config, mode="no-reboot")
-    except TalosError as error:
-        if error.code != "INVALID_ARGUMENT":
-            raise
-    else:
-        return False
-    client.apply_configuration(config, mode="staged")  # an invalid config is rejected again
-    return True
-
-
 def is_installing(context: OperationContext, address: str) -> bool:
     """Return whether a machine that accepts the cluster's certificate holds its configuration only in memory."""
     with (
@@ -241,7 +251,10 @@ def render_desired_config(context: OperationContext, settings: Any) -> Secret[st
     from meshlab.live.talos.machine_config import generate_machine_config
 
     config = generate_machine_config(
-        context.connections.talos_secrets, parse_cluster_settings(settings), parse_node_settings(settings)
+        context.connections.talos_secrets,
+        parse_cluster_settings(settings),
+        parse_node_settings(settings),
+        read_patch_texts(settings["node"], context.secret_store),
     )
     return with_registry_auth(config, context.target.registry_auth_file)
 
@@ -260,7 +273,8 @@ def parse_cluster_settings(settings: Any) -> Any:
     from meshlab.live.talos.settings import ClusterSettings, KubeSpanSettings
 
     values = dict(settings["cluster"])
-    values["kubespan"] = KubeSpanSettings(**_to_dataclass_arguments(KubeSpanSettings, values["kubespan"]))
+    if values["kubespan"] is not None:
+        values["kubespan"] = KubeSpanSettings(**_to_dataclass_arguments(KubeSpanSettings, values["kubespan"]))
     return ClusterSettings(**_to_dataclass_arguments(ClusterSettings, values))
 
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from meshlab.live.checks import CheckResult
+from meshlab.live.talos.disk_selector import select_disks
 from meshlab.live.talos.disks import BlockDevice, read_disks
 from meshlab.live.talos.resources import VOLUME_STATUS
 from meshlab.provision.systems.context import OperationContext
@@ -63,7 +64,10 @@ def check_disks(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice]) 
             check_id, "pass", f"Talos is already installed on {system_disk}; no disk is wiped"
         )
         return [installed_result, *_check_volumes(disk_settings, disks)]
-    disk = next((disk for disk in disks if path in (disk.path, *disk.symlinks)), None)
+    candidates = _find_install_disks(disk_settings, disks)
+    if "disk_selector" in disk_settings and (failed := _check_selection(disk_settings, candidates, disks)):
+        return [failed]
+    disk = next(iter(candidates), None)
     min_size_bytes = layout.INSTALLED_SIZE + layout.MIN_EPHEMERAL
     if disk is None:
         problem = f"there is no disk {path}; found {', '.join(map(str, disks)) or 'none'}"
@@ -86,6 +90,38 @@ def check_disks(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice]) 
     ]
 
 
+def _find_install_disks(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[BlockDevice]:
+    """Return the disks that Talos could be installed on. A selector takes precedence over a device name."""
+    if selector := disk_settings.get("disk_selector"):
+        return select_disks(selector, disks)
+    return [disk for disk in disks if disk_settings["install_disk"] in (disk.path, *disk.symlinks)]
+
+
+def _check_selection(
+    disk_settings: Mapping[str, Any], matches: Sequence[BlockDevice], disks: Sequence[BlockDevice]
+) -> CheckResult | None:
+    """Fail unless the selector identifies one disk. Talos wipes the first match, and their order can change."""
+    machine = disk_settings["hostname"]
+    fix = "correct `machine.install.diskSelector` in its patches"
+    if not matches:
+        problem = f"the disk selector matches no disk; found {', '.join(map(str, disks)) or 'none'}"
+    elif len(matches) > 1:
+        problem = f"the disk selector matches several disks: {', '.join(map(str, matches))}"
+        fix = "add `serial` or `wwid` to `machine.install.diskSelector`"
+    elif disk_settings.get("selector_must_agree") and disk_settings["install_disk"] != matches[0].path:
+        problem = f"the disk selector matches {matches[0]}, but Omni would install on {disk_settings['install_disk']}"
+        fix = f"make {matches[0].name} the `system: true` disk of {machine} in the spec"
+    else:
+        return None
+    return CheckResult(f"disk.install/{machine}", "fail", problem, fix)
+
+
+def select_install_settings(node: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings that `guard_disks` needs to check only the install disk."""
+    keys = ("hostname", "install_disk", "disk_selector", "selector_must_agree")
+    return {key: node[key] for key in keys if key in node}
+
+
 def _check_contents(machine: str, disk: BlockDevice) -> CheckResult:
     check_id = f"disk.contents/{machine}"
     if disk.signature is not None and not disk.contents:
@@ -100,19 +136,23 @@ def _check_contents(machine: str, disk: BlockDevice) -> CheckResult:
 def _check_overwrite(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice]) -> CheckResult | None:
     """Fail if a volume that does not exist yet could be created over unrecognized partitions."""
     if not any(disk.system for disk in disks):
-        disks = [disk for disk in disks if disk_settings["install_disk"] not in (disk.path, *disk.symlinks)]
+        install_disks = _find_install_disks(disk_settings, disks)
+        disks = [disk for disk in disks if disk not in install_disks]
     # A `SELECTORS` entry is (description, predicate). Talos labels a user volume's partition "u-NAME".
     disk_predicates = [
         layout.SELECTORS[volume["disk_match"]][1]
         for volume in disk_settings.get("user_volumes", ())
         if not any(f"u-{volume['name']}" in disk.contents for disk in disks)
     ]
+    # The selector of a patch's volume is not evaluated, so it is taken to match every disk.
+    labels = {label for disk in disks for label in disk.contents}
+    has_new_patched_volume = not labels.issuperset(disk_settings.get("patched_volumes", ()))
     problems = [
         f"{disk} has partitions ({', '.join(disk.contents)}) but no partition table that Talos recognizes"
         for disk in disks
         if disk.partitions
         and not (disk.signature or disk.readonly or disk.system)
-        and any(matches(disk) for matches in disk_predicates)
+        and (has_new_patched_volume or any(matches(disk) for matches in disk_predicates))
     ]
     if not problems:
         return None
@@ -158,6 +198,11 @@ def _check_volumes(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice
         elif existing := next(
             (partition for partition in disk.partitions if partition.label == f"u-{name}"), None
         ):
+            if existing.signature == "luks" and disk_settings.get("encrypt_volumes"):
+                problem = (
+                    f"{name} on {disk} is encrypted with the key of an earlier cluster, and cannot be opened"
+                )
+                return [CheckResult(check_id, "fail", problem, "destroy its data with `talosctl wipe disk`")]
             details.append(f"{name} reuses its {existing.size / GIB:,.0f} GiB partition and data on {disk}")
             undersized |= existing.size < size
         else:
@@ -204,9 +249,8 @@ def guard_disks(
     ]
     if failed:
         # The API is up before Talos has probed the disks.
-        not_probed = not disks or any(
-            device.signature is None and device.path == disk_settings["install_disk"] for device in disks
-        )
+        install_disks = _find_install_disks(disk_settings, disks)
+        not_probed = not disks or any(device.signature is None for device in install_disks)
         raise StepFailed(
             f"{disk_settings['hostname']}: {'. '.join(failed)}",
             "retry" if not_probed or _is_still_probing(disks) else "needs-you",

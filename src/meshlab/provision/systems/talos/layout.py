@@ -16,6 +16,7 @@ from meshlab.live.checks import CheckResult
 from meshlab.live.talos.disks import BlockDevice, Partition
 from meshlab.model import Disk, Machine, units
 from meshlab.provision.plan.builder import MIB, PlanBuilder
+from meshlab.provision.systems.talos.patches.resolution import resolve_patches
 
 GIB = 2**30
 BOOT_RESERVE = 5 * GIB
@@ -56,7 +57,26 @@ SELECTORS: Mapping[str, tuple[str, Callable[[BlockDevice], bool]]] = {
 
 
 def build_disk_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any]:
-    """Return the node settings that concern disks: the install disk, the user volumes and the EPHEMERAL cap."""
+    """Return the node settings that concern disks: the install disk, the user volumes and the EPHEMERAL cap.
+
+    If patches select the install disk or add volumes, the result has what the disk inspection needs to know of them.
+    """
+    disk_layout = build_disk_layout(builder, machine)
+    patches = resolve_patches(builder, machine, disk_layout)
+    omni = builder.topology.orchestrator if builder.mode == "omni" else None
+    optional_settings = {
+        "install_disk": patches.install_disk,
+        "disk_selector": dict(patches.disk_selector),
+        # Omni is always told the disk by name, so a selector can only confirm that choice.
+        "selector_must_agree": bool(patches.disk_selector) and builder.mode == "omni",
+        "patched_volumes": list(patches.data_volumes),
+        "encrypt_volumes": bool(omni and omni.disk_encryption and disk_layout["user_volumes"]),
+    }
+    return disk_layout | {key: value for key, value in optional_settings.items() if value}
+
+
+def build_disk_layout(builder: PlanBuilder, machine: Machine) -> dict[str, Any]:
+    """Return the part of `build_disk_settings` that does not depend on patches."""
     system_disk = next((disk for disk in machine.disks if disk.system), None)
     hosted_workloads = [
         workload
@@ -206,7 +226,7 @@ def allocate(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice]) -> 
 
 def check_volume_sizes(builder: PlanBuilder, machine: Machine) -> CheckResult | None:
     """Check that a machine's user volumes fit on the disks in the spec; None if it has no user volumes."""
-    disk_settings = build_disk_settings(builder, machine)
+    disk_settings = build_disk_layout(builder, machine)
     data_disks = _build_data_disks(builder, machine)
     if not disk_settings["user_volumes"]:
         return None

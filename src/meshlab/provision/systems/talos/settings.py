@@ -9,11 +9,20 @@ from meshlab.live.registry_auth import read_logins
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.components import Versions
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
-from meshlab.provision.systems.talos.layout import build_disk_settings
+from meshlab.provision.systems.talos.configuration import parse_cluster_settings, parse_node_settings
+from meshlab.provision.systems.talos.installer import list_schematic_extensions, spec_installer_image
+from meshlab.provision.systems.talos.layout import build_disk_layout, build_disk_settings
 from meshlab.provision.systems.talos.node_metadata import select_labels, select_taints
+from meshlab.provision.systems.talos.patches.resolution import (
+    disables_kubespan,
+    resolve_patches,
+    sets_time_servers,
+)
+from meshlab.provision.systems.talos.versions import select_config_images
 
 KUBESPAN_PORT = 51820
 """Talos 1.13, pkg/machinery/constants."""
+MESH_STEP = "talos/mesh"
 
 
 def build_cluster_settings(builder: PlanBuilder) -> dict[str, Any]:
@@ -34,8 +43,9 @@ def build_cluster_settings(builder: PlanBuilder) -> dict[str, Any]:
         "allow_scheduling_on_control_planes": topology.settings.allow_scheduling,
         "etcd_advertised_subnets": list(topology.settings.advertised_subnets),
         "etcd_extra_args": _build_etcd_flags(topology),
-        "time_servers": list(topology.networks.time_servers),
+        "time_servers": [] if sets_time_servers(builder) else list(topology.networks.time_servers),
         "registry_logins": list(read_logins(builder.target.registry_auth_file)),
+        "images": select_config_images(builder),
         "flannel_policies": _validate_flannel_policies(topology.versions),
     }
     return {
@@ -54,8 +64,17 @@ def build_cluster_settings(builder: PlanBuilder) -> dict[str, Any]:
             "allow_down_peer_bypass": bool(overlay and overlay.allow_down_peer_bypass),
             "advertise_kubernetes_networks": bool(overlay and overlay.advertise_kubernetes_networks),
             **({"endpoint_filters": list(filters)} if filters else {}),
-        },
+        }
+        if uses_kubespan(builder)
+        else None,
     } | {setting: value for setting, value in optional_settings.items() if value}
+
+
+def uses_kubespan(builder: PlanBuilder) -> bool:
+    """Return whether the spec has an overlay, or the cluster already runs KubeSpan and no patch turns it off."""
+    if builder.topology.overlay:
+        return True
+    return MESH_STEP in builder.completed_steps and not disables_kubespan(builder)
 
 
 def _validate_flannel_policies(versions: Versions) -> bool:
@@ -89,7 +108,13 @@ def _build_etcd_flags(topology: Topology) -> dict[str, str]:
 
 
 def build_node_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any]:
-    """Return one machine's settings: role, certificate SANs, labels, taints, sysctls and disks."""
+    """Return one machine's settings: role, certificate SANs, labels, taints, sysctls, disks and patches.
+
+    Raises
+    ------
+    InputError
+        A patch cannot be read, contradicts the spec or would be rejected by Talos.
+    """
     sans = list(dict.fromkeys([machine.address, builder.target.dial(machine.address)]))
     site = next(candidate for candidate in builder.topology.sites if candidate.name == machine.site)
     labels = {
@@ -110,7 +135,7 @@ def build_node_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any
             "fs.nr_open": "1000000",
         }
     sysctls |= dict(assignment.split("=", 1) for assignment in machine.sysctls)
-    return {
+    node = {
         "role": "controlplane" if machine.role == "control-plane" else "worker",
         "cert_sans": sans,
         "labels": labels | select_labels(machine),
@@ -118,6 +143,21 @@ def build_node_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any
         **build_disk_settings(builder, machine),
         **({"taints": taints} if taints else {}),
     }
+    installer = {
+        "install_image": spec_installer_image(builder.topology, machine),
+        "schematic_extensions": list_schematic_extensions(builder.topology, machine),
+    }
+    node |= {key: value for key, value in installer.items() if value and builder.mode == "direct"}
+    patches = resolve_patches(builder, machine, build_disk_layout(builder, machine))
+    if not patches.references:
+        return node
+    if ("validated patches", machine) not in builder.cache:
+        from meshlab.provision.systems.talos.patches.validation import validate_patches
+
+        cluster = parse_cluster_settings({"cluster": build_cluster_settings(builder)})
+        validate_patches(patches.patches, cluster, parse_node_settings({"node": node}))
+        builder.cache["validated patches", machine] = True
+    return node | {"patches": list(patches.references)}
 
 
 def get_volume_name(workload: Workload) -> str:

@@ -8,7 +8,12 @@ from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.systems.talos.layout import build_disk_settings, check_volume_sizes
-from meshlab.provision.systems.talos.settings import build_cluster_settings, build_node_settings
+from meshlab.provision.systems.talos.settings import (
+    MESH_STEP,
+    build_cluster_settings,
+    build_node_settings,
+    uses_kubespan,
+)
 from meshlab.provision.systems.talos.sizes import require_volume_sizes
 
 BOOT_DURATION = StepDuration(70.0, 0.3, 2.0)
@@ -97,8 +102,10 @@ def add_talos_steps(builder: PlanBuilder) -> None:
         bootstrap,
         settings={"node": bootstrap_node.address},
     )
+    if not uses_kubespan(builder):
+        return _add_volume_waits(builder)
     builder.add(
-        "talos/mesh",
+        MESH_STEP,
         "talos.mesh",
         "Wait for the full KubeSpan mesh",
         f"Each node needs a WireGuard tunnel to every other node ({len(topology.machines) - 1} per node).",

@@ -13,11 +13,14 @@ from meshlab.provision.systems.talos import (
     verification,
 )
 from meshlab.provision.systems.talos.maintenance import etcd_recovery, etcd_space, node_health
+from meshlab.provision.systems.talos.settings import uses_kubespan
 from meshlab.provision.systems.talos.steps import add_talos_removal, add_talos_steps
 
 
-def _build_expectations(builder: PlanBuilder) -> dict[str, str]:
-    return {"version": builder.topology.versions.talos}
+def _build_expectations(builder: PlanBuilder) -> dict[str, object]:
+    return {"version": builder.topology.versions.talos} | (
+        {} if uses_kubespan(builder) else {"kubespan": False}
+    )
 
 
 SYSTEM = System(

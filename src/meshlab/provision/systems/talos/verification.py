@@ -112,6 +112,8 @@ def _read_unready_reason(context: OperationContext, address: str) -> str:
 
 def check_mesh(context: OperationContext, subject: VerificationSubject) -> Iterator[VerificationResult]:
     """The KubeSpan mesh is full."""
+    if not subject.expectations["talos"].get("kubespan", True):
+        return
     expected_peers = len(subject.machines) - 1
     peer_counts = {
         machine["name"]: read_kubespan_status(context, machine["address"])[0] for machine in subject.machines

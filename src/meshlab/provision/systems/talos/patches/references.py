@@ -1,0 +1,91 @@
+"""Pass patches from a plan to its run without writing them into the plan, because they can contain secrets.
+
+A step names each patch by a digest, which binds the approval to its content. The text travels in memory, and then in
+the encrypted secret store.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import zlib
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Self
+
+from meshlab.live.secret import Secret
+from meshlab.live.talos.patch import Document, parse_documents
+from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.step import Step
+from meshlab.provision.state.secret_store import SecretStore
+from meshlab.provision.systems.outcome import StepFailed
+
+_STORE_ENTRY = ".talos-patches"
+_MISSING_MESSAGE = "{} is not stored with this plan, because it can contain secrets: plan again from the spec"
+
+
+class PatchDigest(str):
+    """The digest of a patch. It carries the `text` until the plan is serialized."""
+
+    text: Secret[str]
+
+    @classmethod
+    def compute(cls, text: str, cluster: str) -> Self:
+        """Derive the digest with scrypt, so that guessing a password from a saved plan is slow."""
+        key = hashlib.scrypt(text.encode(), salt=cluster.encode(), n=2**12, r=8, p=1, dklen=16)
+        digest = cls(key.hex())
+        digest.text = Secret(text, name="config patch")
+        return digest
+
+
+def iter_references(steps: Iterable[Step]) -> Iterator[Mapping[str, Any]]:
+    """Yield the ``{source, digest}`` of each patch that the steps apply."""
+    for step in steps:
+        if step.operation in ("talos.config", "omni.cluster"):
+            settings = step.settings
+            for node in [settings["node"]] if "node" in settings else settings.get("nodes", {}).values():
+                yield from node.get("patches", ())
+
+
+def list_planned_documents(steps: Iterable[Step]) -> list[Document]:
+    """Return the documents of the steps' patches, with their secrets. A plan that was loaded from a file has none."""
+    digests = dict.fromkeys(reference["digest"] for reference in iter_references(steps))
+    texts = (digest.text.reveal() for digest in digests if isinstance(digest, PatchDigest))
+    return [document for text in texts for document in parse_documents(text)]
+
+
+def store_patches(steps: Iterable[Step], store: SecretStore) -> None:
+    """Store the patches of a run that is starting, in place of those of the previous run.
+
+    Raises
+    ------
+    CannotPlan
+        The plan was loaded from a file, and so lacks the text of a patch.
+    """
+    stored = _read_stored_texts(store)
+    texts = {}
+    for reference in iter_references(steps):
+        digest = reference["digest"]
+        if not isinstance(digest, PatchDigest) and digest not in stored:
+            raise CannotPlan(_MISSING_MESSAGE.format(reference["source"]))
+        texts[str(digest)] = digest.text.reveal() if isinstance(digest, PatchDigest) else stored[digest]
+    if texts != stored:
+        store.update({_STORE_ENTRY: Secret(zlib.compress(json.dumps(texts).encode())) if texts else None})
+
+
+def read_patch_texts(node: Mapping[str, Any], store: SecretStore | None = None) -> list[str]:
+    """Return the patches in a node's settings, in order and with their secrets."""
+    references = node.get("patches", ())
+    in_memory = all(isinstance(reference["digest"], PatchDigest) for reference in references)
+    stored = {} if in_memory or store is None else _read_stored_texts(store)
+    texts = []
+    for reference in references:
+        digest = reference["digest"]
+        if not isinstance(digest, PatchDigest) and digest not in stored:
+            raise StepFailed(_MISSING_MESSAGE.format(reference["source"]), "needs-you")
+        texts.append(digest.text.reveal() if isinstance(digest, PatchDigest) else stored[digest])
+    return texts
+
+
+def _read_stored_texts(store: SecretStore) -> dict[str, str]:
+    entry = store.get(_STORE_ENTRY)
+    return json.loads(zlib.decompress(entry.reveal())) if entry else {}

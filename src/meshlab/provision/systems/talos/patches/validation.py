@@ -1,0 +1,84 @@
+"""Apply a machine's patches to its generated config when the plan is made, so that errors cite a file and line."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from functools import cache
+
+from meshlab.live.secret import Secret
+from meshlab.live.talos.config_schema.validation import ConfigError, is_known_kind
+from meshlab.live.talos.machine_config import build_patch_base, validate_known_documents
+from meshlab.live.talos.patch import Document, KeyPath, PatchError, apply_patch_document
+from meshlab.live.talos.pki import create_ca
+from meshlab.live.talos.secrets_bundle import SecretsBundle
+from meshlab.live.talos.settings import ClusterSettings, NodeSettings
+from meshlab.provision.systems.talos.patches.reading import Patch
+
+_PATH_PATTERN = re.compile(r"\b(?:machine|cluster|[A-Z]\w+Config)((?:\.[\w-]+|\[\d+\])*)")
+
+
+@cache
+def _build_placeholder_bundle() -> SecretsBundle:
+    """Return keys that only pass validation. A real bundle takes a second to generate, and may not exist yet."""
+    authority = create_ca("ed25519", organization="placeholder")
+    key = Secret("A" * 43 + "=")
+    token = Secret("aaaaaa." + "a" * 16)
+    return SecretsBundle(
+        key.reveal(), key, token, token, key, authority, authority, authority, authority, authority.key
+    )
+
+
+def validate_patches(patches: Sequence[Patch], cluster: ClusterSettings, node: NodeSettings) -> None:
+    """Raise `InputError` if Talos would reject a patch, or the config that results."""
+    steps = [
+        (patch, index, document)
+        for patch in patches
+        for index, document in enumerate(patch.documents)
+        if document
+    ]
+    documents = build_patch_base(_build_placeholder_bundle(), cluster, node, [step[2] for step in steps])
+    versions = [documents]
+    for patch, index, document in steps:
+        try:
+            versions.append(apply_patch_document(versions[-1], document))
+        except PatchError as error:
+            path = error.path[1:] if error.path[:1] == (document.get("kind"),) else error.path
+            raise patch.make_error(index, path, f"{node.hostname}: {error}") from None
+    problems = _find_problems(versions[-1], cluster)
+    if not problems:
+        return
+    # A later patch may complete an earlier one, so blame the patch since which the problem has existed.
+    for (patch, index, _), before in zip(reversed(steps), reversed(versions[:-1]), strict=True):
+        if problems[0] not in _find_problems(before, cluster):
+            message = f"the config of {node.hostname} would be invalid: {'; '.join(problems)}"
+            raise patch.make_error(index, _parse_path(problems[0]), message)
+    raise ConfigError(problems)
+
+
+def list_unknown_kinds(documents: Sequence[Document]) -> list[str]:
+    """Return the kinds of those documents that meshlab passes to Talos unchecked."""
+    return sorted(
+        {
+            str(document["kind"])
+            for document in documents
+            if "kind" in document and not is_known_kind(document["kind"])
+        }
+    )
+
+
+def _find_problems(documents: Sequence[Document], cluster: ClusterSettings) -> list[str]:
+    try:
+        validate_known_documents(documents, cluster.talos_version)
+    except ConfigError as error:
+        return error.problems
+    return []
+
+
+def _parse_path(problem: str) -> KeyPath:
+    """Return the path within its document of the first setting that a validation message names."""
+    match = _PATH_PATTERN.search(problem)
+    if match is None:
+        return ()
+    keys = re.findall(r"[\w-]+", match[1] if match[0][0].isupper() else match[0])
+    return tuple(int(key) if key.isdecimal() else key for key in keys)
