@@ -42,7 +42,8 @@ def test_machines_are_matched_across_sources(cluster: Topology) -> None:
     """The template has UUIDs and counts, Terraform has instance ids, and Kubernetes has both."""
     assert [m.name for m in cluster.machines] == ["master-1", "master-2", "master-3", "hall-1", "hall-2"]
     assert {g.name: g.machines for g in cluster.get_components(c.MachineGroup)} == {
-        "big-iron": ("hall-1", "hall-2")
+        "big-iron": ("hall-1", "hall-2"),
+        "chains-nodes": ("hall-1", "hall-2"),
     }
     assert cluster.raft_group("vault").voters == ("master-1", "master-2", "master-3")
 
@@ -60,7 +61,10 @@ def test_merged_spec_round_trips_and_is_reviewable(cluster: Topology) -> None:
     assert "omni-kms-reboot" in {finding.rule for finding in review(cluster)}
 
 
-def test_the_design_can_be_planned(cluster: Topology, tmp_path: Path) -> None:
+def test_the_design_can_be_planned(
+    cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TALOS_PASSWORD", "from the environment")
     plan = plan_bringup(cluster, Target("rack", tmp_path), "direct", compare_live=False)
     assert {"aws/master-1", "talos/hall-2-config", "chains/geth"} <= {step.id for step in plan.steps}
 

@@ -206,6 +206,7 @@ def import_(
     from meshlab.importers import import_design
     from meshlab.importers.summary import summarize_import
     from meshlab.model.spec import dump
+    from meshlab.model.spec.talos_options import with_relative_patch_paths
 
     ensure_writable(output)
     if not designs and live is None:
@@ -221,7 +222,7 @@ def import_(
         from meshlab.provision.adopt import store_credentials
 
         store_credentials(live_cluster, imported.topology, live_target)
-    text = dump(imported.topology)
+    text = dump(with_relative_patch_paths(imported.topology, output.parent if output else Path()))
     if output:
         write_output(output, text)
         print_notice(f"wrote {output}")

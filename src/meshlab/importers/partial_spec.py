@@ -101,6 +101,8 @@ class PartialSpec:
     """Whether a source has Talos machine configs, so that an omitted setting has its Talos default."""
     running: bool = False
     """Whether a source is a snapshot of a running cluster."""
+    patches: tuple[str, ...] = ()
+    """The Talos patches for all machines."""
 
     def find_all(self, kind: type[Component]) -> tuple[PartialComponent, ...]:
         """Return the components of one type, in document order."""
@@ -160,6 +162,7 @@ def merge(documents: Iterable[PartialSpec]) -> PartialSpec:
             previous.is_sketch or document.is_sketch,
             previous.machine_configs or document.machine_configs,
             previous.running or document.running,
+            previous.patches or document.patches,
         )
     present_kinds = {component.kind for component in merged.components}
     return replace(merged, absent=merged.absent - present_kinds)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from itertools import product
 from typing import Any
 
@@ -17,10 +18,17 @@ from meshlab.importers.configs.normalize import normalize_name, normalize_versio
 from meshlab.importers.configs.talos.documents import TalosSettings
 from meshlab.importers.configs.talos.nodes import ConfiguredNode, build_partial_spec
 from meshlab.importers.configs.talos.patches import TalosPatchLoader
+from meshlab.importers.configs.talos.retained_patches import (
+    CLUSTER,
+    MACHINE,
+    PatchRetainer,
+    RetainedPatch,
+    attach_patches,
+)
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Discovery, MachineGroup, Orchestrator
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import YAML_LIMITS, read_text
+from meshlab.model.parsing import YAML_LIMITS, parse_yaml_documents, read_text
 from meshlab.model.units import parse_go_duration
 
 _TEMPLATE_KIND_PATTERN = re.compile(
@@ -30,6 +38,7 @@ _API_VERSION_PATTERN = re.compile(r"^apiVersion:", re.MULTILINE)
 
 _IGNORED_PATHS = (r"\w+\.(kind|labels|annotations|name)",)
 CLASSES_FILE = "omni-classes.yaml"
+_INSTALL_DISK_PATH = ("", "machine", "install", "disk")
 _MAX_CLASS_SIZE = 10_000
 
 
@@ -53,14 +62,23 @@ class OmniTemplate:
         InputError
             It has no set of machines.
         """
-        return _OmniTemplateReader(parse_documents(text, file), file).build_spec()
+        return _OmniTemplateReader(text, file).build_spec()
+
+
+def _get_set_name(machine_set: Document) -> str:
+    default_name = "control-plane" if machine_set.kind == "ControlPlane" else "workers"
+    return normalize_name(machine_set.text("name")) or default_name
 
 
 class _OmniTemplateReader:
-    def __init__(self, entries: list[Document], file: str) -> None:
+    def __init__(self, text: str, file: str) -> None:
+        entries = parse_documents(text, file)
+        verbatim = (item for item in parse_yaml_documents(text, file, verbatim=True) if item is not None)
+        self.verbatim = dict(zip(entries, verbatim, strict=True))
+        self.retainer = PatchRetainer()
         self.file = file
         self.entries = entries
-        self.patches = TalosPatchLoader(file)
+        self.patches = TalosPatchLoader(file, retained=True)
         self.machines = {entry.text("name").lower(): entry for entry in entries if entry.kind == "Machine"}
         self.components: list[PartialComponent] = []
 
@@ -70,7 +88,12 @@ class _OmniTemplateReader:
             if entry.kind == "Cluster":
                 cluster_settings = self._read_cluster(cluster_settings, entry)
         machine_sets = [entry for entry in self.entries if entry.kind in ("ControlPlane", "Workers")]
-        nodes = [node for entry in machine_sets for node in self._read_machine_set(cluster_settings, entry)]
+        members = [
+            (entry, node)
+            for entry in machine_sets
+            for node in self._read_machine_set(cluster_settings, entry)
+        ]
+        nodes = [self._with_extensions(node, entry) for entry, node in members]
         if not nodes:
             hint = "add `machines` or `machineClass` to the `kind: ControlPlane` document"
             raise InputError.single(self.file, "no machines found in the template", hint, 1)
@@ -80,7 +103,47 @@ class _OmniTemplateReader:
         if self.patches.missing:
             for config in (cluster_settings, *(node.config for node in nodes)):
                 config.whole = False
-        return build_partial_spec(cluster_settings, nodes, self.components)
+        nodes, groups, patches = attach_patches(nodes, [self._collect_patches(*member) for member in members])
+        cluster_settings.left_out += self.retainer.notes
+        return replace(
+            build_partial_spec(cluster_settings, nodes, [*self.components, *groups]), patches=patches
+        )
+
+    def _find_overrides(self, node: ConfiguredNode) -> Document | None:
+        return self.machines.get(node.ids.get("uuid", "").lower()) if node.ids else None
+
+    def _with_extensions(self, node: ConfiguredNode, machine_set: Document) -> ConfiguredNode:
+        """Add the extensions of a machine or its set. A spec adds them to the cluster's, unlike Omni."""
+        overrides = self._find_overrides(node)
+        names = machine_set.texts("systemExtensions")
+        names = (overrides.texts("systemExtensions") if overrides else ()) or names
+        return replace(node, extra_fields={"extensions": tuple(dict.fromkeys(names))}) if names else node
+
+    def _collect_patches(self, machine_set: Document, node: ConfiguredNode) -> list[RetainedPatch]:
+        """Return a machine's patches in Omni's order."""
+        scopes = [(entry, CLUSTER) for entry in self.entries if entry.kind == "Cluster"]
+        scopes.append((machine_set, f"{_get_set_name(machine_set)}-nodes"))
+        if overrides := self._find_overrides(node):
+            scopes.append((overrides, MACHINE))
+        patches = []
+        for document, scope in scopes:
+            for i in range(document.count("patches")):
+                if file := document.text("patches", i, "file"):
+                    patches += self.retainer.retain_file(self.patches.resolve_path(file), scope)
+                # `meshlab export` generates this patch from the fields of a spec.
+                elif (
+                    document.has("patches", i, "inline") and document.text("patches", i, "name") != "meshlab"
+                ):
+                    value = self.verbatim[document]["patches"][i]["inline"]
+                    patches += self.retainer.retain_inline(
+                        value, scope, document.locate("patches", i, "inline")
+                    )
+        disk, where = node.config.disk
+        if disk.startswith("/dev/") and not any(_INSTALL_DISK_PATH in patch.settings for patch in patches):
+            patches += self.retainer.retain_documents(
+                [{"machine": {"install": {"disk": disk}}}], MACHINE, where
+            )
+        return patches
 
     def _read_cluster(self, config: TalosSettings, document: Document) -> TalosSettings:
         config.name = document.text("name")
@@ -128,7 +191,7 @@ class _OmniTemplateReader:
     def _read_machine_set(self, cluster_settings: TalosSettings, document: Document) -> list[ConfiguredNode]:
         """Return the machines of a set, whether listed or requested from a class."""
         role = "control-plane" if document.kind == "ControlPlane" else "worker"
-        name = normalize_name(document.text("name")) or {"worker": "workers"}.get(role, role)
+        name = _get_set_name(document)
         config = self._apply_patches(cluster_settings.copy(), document)
         config.role = role
         nodes = [

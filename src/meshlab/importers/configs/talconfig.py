@@ -1,14 +1,18 @@
 """Import talhelper's `talconfig.yaml`.
 
 The keys follow budimanjojo/talhelper 39b6979 (2026-08-21, for Talos v1.13.9), `pkg/config/config.go`. Node
-settings override those of the group (`controlPlane`, `worker`). Patches apply in the order global, group, node.
+settings override those of the group (`controlPlane`, `worker`). Patches apply in the order group, node, global
+(`pkg/generate/config.go`).
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 from meshlab.importers.configs.document import Document, parse_documents
 from meshlab.importers.configs.normalize import (
@@ -28,21 +32,34 @@ from meshlab.importers.configs.talos.documents import (
 )
 from meshlab.importers.configs.talos.nodes import ConfiguredNode, build_partial_spec
 from meshlab.importers.configs.talos.patches import TalosPatchLoader
+from meshlab.importers.configs.talos.retained_patches import (
+    CLUSTER,
+    MACHINE,
+    PatchRetainer,
+    RetainedPatch,
+    attach_patches,
+)
+from meshlab.importers.configs.talos.talhelper_fields import (
+    CLUSTER_KEYS,
+    NODE_KEYS,
+    convert_cluster_fields,
+    convert_node_fields,
+    substitute_variables,
+)
 from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model.errors import InputError
-from meshlab.model.parsing import YAML_LIMITS, read_text
+from meshlab.model.parsing import YAML_LIMITS, PlainScalar, parse_yaml_documents, read_text
 
 _REQUIRED_KEY_PATTERNS = tuple(
     re.compile(rf"^{key}:", re.MULTILINE) for key in ("clusterName", "nodes", r"\s*(?:-\s+)?\{?hostname")
 )
 _LEGACY_PATCH_KEYS = ("configPatches", "inlinePatch")
 """Where older versions of talhelper had patches: a list of RFC 6902 operations, and a map."""
+_GROUP_NAMES = {"controlPlane": "control-plane-nodes", "worker": "worker-nodes"}
 _IGNORED_PATHS = (
-    r"domain|imageFactory(\..*)?|additionalMachineCertSans|inlineManifests(\..*)?",
-    r"((nodes|controlPlane|worker)\.)?(nodeAnnotations|nameservers|disableSearchDomain|certSANs|talosImageURL"
-    r"|noSchematicValidate|filenameTmpl|machineSpec|ignoreHostname|override\w+|machineFiles|imageSchematic)(\..*)?",
-    r"((nodes|controlPlane|worker)\.)?networkInterfaces\.(vlans\.)?"
-    r"(interface|deviceSelector|vlanId|routes|dhcp\w*|mtu|bond|bridge)(\..*)?",
+    r"imageFactory(\..*)?",
+    r"((nodes|controlPlane|worker)\.)?(noSchematicValidate|filenameTmpl|machineSpec|ignoreHostname|override\w+"
+    r"|imageSchematic)(\..*)?",
 )
 
 
@@ -65,9 +82,10 @@ class Talconfig:
         """
         document = parse_documents(text, file)[0]
         document.variables = _read_environment(file)
-        patches = TalosPatchLoader(file)
-        cluster_settings = _apply_patches(_read_shared_config(document), document, patches)
-        nodes = [_read_node(cluster_settings, document, patches, i) for i in range(document.count("nodes"))]
+        patches = TalosPatchLoader(file, retained=True)
+        shared_config = _read_shared_config(document)
+        cluster_settings = _apply_patches(shared_config, document, patches)
+        nodes = [_read_node(shared_config, document, patches, i) for i in range(document.count("nodes"))]
         if not nodes:
             raise InputError.single(
                 file, "no machines found in `nodes`", "each node needs a `hostname`", document.line("nodes")
@@ -75,8 +93,86 @@ class Talconfig:
         if patches.missing:
             for node in nodes:
                 node.config.whole = False
-        cluster_settings.left_out += document.describe_unread(_IGNORED_PATHS)
-        return build_partial_spec(cluster_settings, nodes)
+        collector = _PatchCollector(text, document, patches)
+        for index, node in enumerate(nodes):
+            node.config.labels |= collector.respell_labels(index, node.config.labels)
+        nodes, groups, cluster_patches = attach_patches(
+            nodes, [collector.collect(i) for i in range(len(nodes))]
+        )
+        cluster_settings.left_out += [*collector.retainer.notes, *document.describe_unread(_IGNORED_PATHS)]
+        return replace(build_partial_spec(cluster_settings, nodes, groups), patches=cluster_patches)
+
+
+class _PatchCollector:
+    """Lists the patches that reproduce each node's config, including those for fields that the spec lacks."""
+
+    def __init__(self, text: str, document: Document, loader: TalosPatchLoader) -> None:
+        self.document = document
+        self.loader = loader
+        self.retainer = PatchRetainer(partial(substitute_variables, variables=document.variables))
+        self.config = next(filter(None, parse_yaml_documents(text, document.file, verbatim=True)))
+        for key in CLUSTER_KEYS:
+            document.value(key)  # Mark it as read.
+        fields = convert_cluster_fields(self.config, loader.folder)
+        self.cluster_fields = self.retainer.retain_documents(fields, CLUSTER, document.locate("clusterName"))
+
+    def collect(self, index: int) -> list[RetainedPatch]:
+        """Return a node's patches in talhelper's order."""
+        document, keys = self.document, ("nodes", index)
+        node = _as_mapping(self.config["nodes"][index])
+        group_key = "controlPlane" if document.flag(*keys, "controlPlane") else "worker"
+        group = _as_mapping(self.config.get(group_key))
+        overrides = document.flag(*keys, "overridePatches")
+        patches = [
+            *(() if overrides else self._collect_listed(group, _GROUP_NAMES[group_key], group_key)),
+            *self._collect_listed(node, MACHINE, *keys),
+            *self._collect_listed(self.config, CLUSTER),
+        ]
+        fields = {key: node.get(key) or group.get(key) for key in NODE_KEYS}
+        if not document.flag(*keys, "overrideMachineCertSANs"):
+            fields["certSANs"] = [*_as_list(node.get("certSANs")), *_as_list(group.get("certSANs"))]
+        for key in NODE_KEYS:
+            document.value(*keys, key)  # Mark it as read.
+            document.value(group_key, key)
+        has_resolver = any(
+            item.get("kind") == "ResolverConfig" for patch in patches for item in patch.documents
+        )
+        converted = convert_node_fields(fields, self.loader.folder, resolver_document=has_resolver)
+        own_fields = self.retainer.retain_documents(converted, MACHINE, document.locate(*keys))
+        return [*self.cluster_fields, *own_fields, *patches]
+
+    def respell_labels(self, index: int, labels: Mapping[str, str]) -> dict[str, str]:
+        """Return the text of those `nodeLabels` that were read as numbers, such as ``1.10``."""
+        group_key = "controlPlane" if self.document.flag("nodes", index, "controlPlane") else "worker"
+        owners = (self.config["nodes"][index], self.config.get(group_key))
+        written = next(filter(None, (_as_mapping(owner).get("nodeLabels") for owner in owners)), None)
+        return {
+            key: str(text)
+            for key, text in _as_mapping(written).items()
+            if isinstance(text, PlainScalar) and labels.get(key) == str(text.value)
+        }
+
+    def _collect_listed(
+        self, owner: Mapping[str, Any], scope: str, *keys: str | int
+    ) -> Iterator[RetainedPatch]:
+        for i, value in enumerate(_as_list(owner.get("patches"))):
+            if isinstance(value, str) and value.startswith("@"):
+                yield from self.retainer.retain_file(self.loader.resolve_path(value[1:]), scope)
+            else:
+                yield from self.retainer.retain_inline(
+                    value, scope, self.document.locate(*keys, "patches", i)
+                )
+        for key in _LEGACY_PATCH_KEYS:
+            if key in owner:
+                yield from self.retainer.retain_inline(owner[key], scope, self.document.locate(*keys, key))
+
+
+def _as_mapping(value: Any) -> Mapping[str, Any]:
+    return value if isinstance(value, dict) else {}
+
+
+def _as_list(value: Any) -> list[Any]:
+    return value if isinstance(value, list) else []
 
 
 def _read_environment(file: str) -> dict[str, str]:
@@ -106,9 +202,6 @@ def _read_shared_config(document: Document) -> TalosSettings:
         if ranges:
             config.networks[field_name] = ranges[0]
             config.record_location(document, key, **{field_name: ranges})
-            config.left_out += [
-                f"{document.locate(key)}: {field_name}: the second range, {text}" for text in ranges[1:]
-            ]
     read_cni(config, document, "cniConfig")
     for key in ("allowSchedulingOnMasters", "allowSchedulingOnControlPlanes"):
         if document.flag(key):
@@ -157,10 +250,37 @@ def _read_node(
     if not document.flag(*keys, "overridePatches"):
         config = _apply_patches(config, document, patches, group)
     config = _apply_patches(config, document, patches, *keys)
+    notes = list(config.left_out)
+    config = _apply_patches(config, document, patches)
+    config.left_out = notes  # The cluster's settings have those of the global patches.
     reason = "the file does not set a hostname"
     return ConfiguredNode(
-        config, document.locate(*keys), document.text(*keys, "hostname"), f"node-{node_index + 1}", reason
+        config,
+        document.locate(*keys),
+        document.text(*keys, "hostname"),
+        f"node-{node_index + 1}",
+        reason,
+        extra_fields=_read_image(document, keys, group, config.left_out),
     )
+
+
+def _read_image(
+    document: Document, node: tuple[str | int, ...], group: str, notes: list[str]
+) -> dict[str, Any]:
+    """Return the installer image or, without one, the extensions. The rest of a schematic is reported as skipped."""
+    image_path, schematic = (
+        (*node, key) if document.has(*node, key) else (group, key) for key in ("talosImageURL", "schematic")
+    )
+    if re.fullmatch(r"[A-Za-z0-9][\w./:-]*", image := document.text(*image_path)):
+        document.value(*schematic)  # talhelper ignores it.
+        return {"installer_image": image}
+    spec = (*node, "machineSpec") if document.has(*node, "machineSpec") else (group, "machineSpec")
+    if document.flag(*spec, "secureboot"):
+        notes.append(
+            f"{document.locate(*spec)}: machineSpec.secureboot; set `installer-image` to a Secure Boot installer"
+        )
+    names = document.texts(*schematic, "customization", "systemExtensions", "officialExtensions")
+    return {"extensions": tuple(dict.fromkeys(names))} if names else {}
 
 
 def _apply_node_settings(

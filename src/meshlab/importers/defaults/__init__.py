@@ -78,6 +78,7 @@ def complete(partial_spec: PartialSpec, name: str, origin: str) -> Topology:
         settings=replace(model.ControlPlane(), **partial_spec.settings),
         left_out=(*partial_spec.left_out, *layout.left_out),
         origin=origin,
+        patches=partial_spec.patches,
     )
 
 

@@ -15,15 +15,18 @@ from meshlab.model.parsing import YAML_LIMITS, YamlList, YamlMap, read_text
 
 _ENABLES_KUBESPAN = re.compile(r"^(?!.*(?:disabl|\boff\b|\bno[-_])).*kubespan", re.IGNORECASE)
 """File names which suggest that an unreadable patch enables KubeSpan."""
+_UNUSABLE_VALUE_PATTERN = re.compile(r" (?:is (?:filled in|encrypted|not a list)|has an unsupported format)")
 
 
 class TalosPatchLoader:
     """Loads and caches the patches of one template.
 
     `missing` becomes true once a patch is unreadable, because omitted settings may then be in that patch.
+    With `retained`, the spec keeps the patches, so settings that it has no field for are not listed as skipped.
     """
 
-    def __init__(self, file: str) -> None:
+    def __init__(self, file: str, *, retained: bool = False) -> None:
+        self._retained = retained
         self.folder = Path(file).parent
         self.file = Path(file).name
         self.missing = False
@@ -46,13 +49,13 @@ class TalosPatchLoader:
                     config, f"{self.file}:{patch_line}", "a patch in an unsupported format"
                 )
             documents.append(Document(_as_map(patch), self.file))
-        return config.with_documents(documents)
+        return self._apply(config, documents)
 
     def apply_file(self, config: TalosSettings, name: str, where: str) -> TalosSettings:
         """Apply a patch file, named relative to the template's folder."""
         if name not in self._documents_by_file:
             try:
-                text = read_text(self._resolve_path(name), YAML_LIMITS)
+                text = read_text(self.resolve_path(name), YAML_LIMITS)
             except (InputError, OSError):  # the name may exceed the file system's limit
                 config = self.record_unreadable(config, where, f"the patch {name}, which cannot be read")
                 if config.kubespan is None and _ENABLES_KUBESPAN.search(name):
@@ -61,9 +64,9 @@ class TalosPatchLoader:
                     config.left_out[-1] += "; its name suggests that it enables KubeSpan"
                 return config
             return self.apply_text(config, text, name, 0)
-        return config.with_documents(self._documents_by_file[name])
+        return self._apply(config, self._documents_by_file[name])
 
-    def _resolve_path(self, name: str) -> Path:
+    def resolve_path(self, name: str) -> Path:
         """Find a patch file, dropping leading folders in case the path was written for another machine."""
         parts = Path(name).parts
         paths = [self.folder / name, *(self.folder.joinpath(*parts[i:]) for i in range(1, len(parts)))]
@@ -92,7 +95,14 @@ class TalosPatchLoader:
         self._documents_by_text[file, line_offset, text] = documents
         if not line_offset:  # The text is a whole file, not an inline patch.
             self._documents_by_file[file] = documents
-        return config.with_documents(documents)
+        return self._apply(config, documents)
+
+    def _apply(self, config: TalosSettings, documents: list[Document]) -> TalosSettings:
+        patched = config.with_documents(documents)
+        if self._retained:
+            notes = patched.left_out[len(config.left_out) :]
+            patched.left_out = [*config.left_out, *filter(_UNUSABLE_VALUE_PATTERN.search, notes)]
+        return patched
 
     def record_unreadable(self, config: TalosSettings, where: str, description: str) -> TalosSettings:
         """Return a copy of the config that lists a patch as skipped."""
