@@ -28,7 +28,7 @@ from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.config_drift import changes_network, diff_machine_config
 from meshlab.provision.systems.talos.configuration import render_desired_config
 from meshlab.provision.systems.talos.disks import OccupiedDisk, check_disks
-from meshlab.provision.systems.talos.patches.references import store_patches
+from meshlab.provision.systems.talos.patches.references import hide_patch_secrets, store_patches
 from meshlab.provision.systems.talos.settings import uses_kubespan
 
 SPEC = """\
@@ -178,6 +178,14 @@ def test_saved_plan_gets_its_patches_from_the_secret_store(tmp_path: Path, targe
             store_patches(saved, context.secret_store)
         store_patches(plan, context.secret_store)
     assert render(saved, target, "wk") == render(plan, target, "wk")
+
+
+def test_secrets_are_masked_in_errors_from_talos(tmp_path: Path, target: Target) -> None:
+    error = "/var/a: unknown keys:\n  anything: hunter2\ncannot unmarshal !!str `hunte...` into int"
+    with open_context(target, "lab") as context:
+        store_patches(preview(write_spec(tmp_path, SECRETS), target), context.secret_store)
+        shown = hide_patch_secrets(error, context.secret_store)
+    assert "hunte" not in shown and "/var/a" in shown
 
 
 def test_omni_gets_cluster_patches_once(tmp_path: Path, target: Target) -> None:

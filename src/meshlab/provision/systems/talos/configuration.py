@@ -39,7 +39,7 @@ from meshlab.provision.systems.talos.disks import (
 )
 from meshlab.provision.systems.talos.identity import resolve_fingerprint
 from meshlab.provision.systems.talos.installer import register_schematic
-from meshlab.provision.systems.talos.patches.references import read_patch_texts
+from meshlab.provision.systems.talos.patches.references import hide_patch_secrets, read_patch_texts
 from meshlab.provision.systems.talos.reconfiguring import apply_and_reboot, try_network_changes
 from meshlab.provision.systems.talos.versions import describe_implicit_upgrades
 
@@ -112,6 +112,13 @@ class ApplyConfiguration(Operation):
 
     def perform(self, context: OperationContext) -> Result:
         """Wait for the Talos API, send the config if it is missing or differs, and wait until it is active."""
+        try:
+            return self._configure(context)
+        except StepFailed as error:
+            error.args = (hide_patch_secrets(str(error), context.secret_store),)
+            raise error from None
+
+    def _configure(self, context: OperationContext) -> Result:
         timeouts = context.target.timeouts
         state = context.wait_until(
             lambda: self._check_reachable(context), timeouts.machine_running, self.step.title

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 import zlib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Self
 
-from meshlab.live.secret import Secret
+from meshlab.live.secret import MASK, Secret
+from meshlab.live.talos.config_secrets import mask_secrets
 from meshlab.live.talos.patch import Document, parse_documents
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.step import Step
@@ -20,6 +22,9 @@ from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.systems.outcome import StepFailed
 
 _STORE_ENTRY = ".talos-patches"
+_MIN_SECRET_CHARS = 4
+_TRUNCATED_VALUE_PATTERN = re.compile(r"`[^`]*\.\.\.`")
+"""Go's YAML decoder quotes the first characters of a value that has the wrong type."""
 _MISSING_MESSAGE = "{} is not stored with this plan, because it can contain secrets: plan again from the spec"
 
 
@@ -84,6 +89,18 @@ def read_patch_texts(node: Mapping[str, Any], store: SecretStore | None = None) 
             raise StepFailed(_MISSING_MESSAGE.format(reference["source"]), "needs-you")
         texts.append(digest.text.reveal() if isinstance(digest, PatchDigest) else stored[digest])
     return texts
+
+
+def hide_patch_secrets(message: str, store: SecretStore) -> str:
+    """Mask the secrets of the latest run's patches in an error from Talos or Omni, which can quote a config."""
+    values: set[str] = set()
+    for text in _read_stored_texts(store).values():
+        for document in parse_documents(text):
+            mask_secrets(document, str(document.get("kind", "")), lambda path, value: values.add(str(value)))
+    lines = {line.strip() for value in values for line in value.splitlines()}
+    for line in sorted((line for line in lines if len(line) >= _MIN_SECRET_CHARS), key=len, reverse=True):
+        message = message.replace(line, MASK)
+    return _TRUNCATED_VALUE_PATTERN.sub(MASK, message) if values else message
 
 
 def _read_stored_texts(store: SecretStore) -> dict[str, str]:
