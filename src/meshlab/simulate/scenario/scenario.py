@@ -110,7 +110,7 @@ class Fault:
             "loss": _to_number("loss", self.loss, "share"),
             "targets": _to_names(self.targets),
             "groups": tuple(map(_to_names, self.groups)),
-            "machine": _to_name(self.machine),
+            "machine": _to_name(self.machine or ""),
         }
         for name, value in values.items():
             object.__setattr__(self, name, value)
