@@ -21,12 +21,17 @@
 # - `SPEC`: the cluster that wrote your logs. Without it, the cluster is derived from the logs.
 # - `AT`: a time in the episode to analyse, such as `"2026-03-10 03:15"` (UTC). `None` selects the ongoing or most
 #   severe one.
+# - `CAUSE`, `EVIDENCE`, `REJECT`, `ACTIONS`: your conclusion, once you have read the evidence. See *Confirm the cause*.
 # - `DRILL`: set it to `True` to run the second half, which injects a fault into an emulated cluster.
 
 # %% tags=["parameters"]
 LOGS = None
 SPEC = None
 AT = None
+CAUSE = None
+EVIDENCE = None
+REJECT = []
+ACTIONS = []
 OUT = "../out"
 DRILL = False
 
@@ -38,6 +43,7 @@ DRILL = False
 
 # %%
 import pandas as pd
+from IPython.display import HTML
 
 import meshlab
 
@@ -45,8 +51,10 @@ pd.set_option("display.max_colwidth", 200)
 
 
 def table(frame):
-    """Show a DataFrame with a single header row."""
-    return frame.rename_axis(index=None, columns=frame.index.name or "row")
+    """Show a DataFrame with a single header row and left-aligned text."""
+    frame = frame.rename_axis(index=None, columns=frame.index.name or "row")
+    html = frame.to_html(border=0, na_rep="", classes="left")
+    return HTML(f"<style>table.left :is(th, td) {{ text-align: left !important }}</style>{html}")
 
 
 # %%
@@ -94,10 +102,11 @@ table(findings.loc[selected, ["start", "duration_s", "component", "description"]
 table(incident.causes()[["cause", "role", "confidence", "confidence_evidence"]].head(3).fillna(""))
 
 # %% [markdown]
-# Check the first cause against the log records that it cites. The `text` column has each record as it was written.
+# Check the first cause against its log records and those of its symptoms. The `text` column has each record as it
+# was written.
 
 # %%
-table(incident.logs(cause=1)[["time", "message", "file", "line"]])
+table(incident.logs(cause=1)[["time", "message", "file", "line"]].head(30))
 
 # %% [markdown]
 # ## Explore the logs
@@ -117,30 +126,57 @@ table(counts.nlargest(10).reset_index(name="records"))
 incident.widget("logs")
 
 # %% [markdown]
+# ## Confirm the cause
+#
+# The ranking is a proposal; the report should state your conclusion. Set these parameters and run the notebook again:
+#
+# - `CAUSE`: a rank to confirm, a fault of the catalog such as `"machine-lost=cp-2"`, or your own words.
+# - `EVIDENCE`: the lines that show it, such as `["etcd.log:43-49"]`, or rows of `incident.logs()`.
+# - `REJECT`: the ranks that you have ruled out. `CAUSE` counts the ranks that remain.
+# - `ACTIONS`: your own follow-up actions.
+#
+# For the example, the cell writes a cause. `fault=1` links the words to the first ranked cause, for its advice and
+# its simulation.
+
+# %%
+final = incident.without_cause(*REJECT) if REJECT else incident
+if CAUSE:
+    final = final.with_cause(CAUSE, evidence=EVIDENCE)
+elif not LOGS:
+    slow_writes = incident.logs(contains="slow fdatasync").head(3)
+    final = final.with_cause("A backup job saturated the disk of cp-1", fault=1, evidence=slow_writes)
+    final = final.with_actions("Move the backup job off the control plane")
+if ACTIONS:
+    final = final.with_actions(*ACTIONS)
+table(final.causes()[["cause", "confidence", "evidence"]].head(2).fillna(""))
+
+# %% [markdown]
 # ## Impact and next steps
 #
-# The leading cause is simulated on this cluster. Without `SPEC`, whatever the logs do not state is assumed; the report
-# lists those assumptions.
+# The first cause is simulated on this cluster, and a note says if that does not reproduce the symptoms.
+# Without `SPEC`, whatever the logs do not state is assumed; the report lists those assumptions.
 
 # %%
 meshlab.load(incident.topology) if incident.topology else "The logs do not list the nodes; set SPEC."
 
 # %%
-incident.outages()
+final.outages()
 
 # %%
-incident.counterfactuals()
+final.counterfactuals()
 
 # %%
-incident.actions()
+final.actions()
 
 # %% [markdown]
 # ## Write the report
 #
-# The report is one self-contained page that quotes its evidence. A name ending in `.md` writes Markdown.
+# The report is one self-contained file. Its first page has the summary, impact, timeline, cause and actions. A name
+# ending in `.md` writes Markdown. `final.save(folder)` keeps the masked logs and your edits for the command line, and
+# `meshlab.to_csv(incident.logs(), "logs.csv")` exports the records.
 
 # %%
-incident.report(f"{OUT}/post-mortem.html")
+final.report(f"{OUT}/post-mortem.html")
 
 # %% [markdown]
 # ## Optional: run a failure drill

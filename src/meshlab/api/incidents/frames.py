@@ -72,6 +72,15 @@ def tabulate_state(summary: Mapping[str, Any]) -> pd.DataFrame:
     )
 
 
+def tabulate_failing(summary: Mapping[str, Any]) -> pd.DataFrame:
+    """Return one row per object that was failing at capture. Stores of earlier releases have none."""
+    rows = [
+        _get_fields_and_evidence(failure, "object", "explanation", "caused_by")
+        for failure in summary.get("failing", ())
+    ]
+    return _build_frame(rows, **dict.fromkeys(("object", "explanation", "caused_by", "evidence"), TEXT_DTYPE))
+
+
 def tabulate_episodes(summary: Mapping[str, Any]) -> pd.DataFrame:
     """Return one row per episode, in time order."""
     rows = [
@@ -153,6 +162,7 @@ def tabulate_causes(ranking: Mapping[str, Any]) -> pd.DataFrame:
             *(cause.get("role"), cause.get("confidence"), "; ".join(cause.get("confidence_evidence", ()))),
             next((quote.text for quote in quotes(cause)), None),
             cause.get("resolved"),
+            cause.get("object"),
         )
         for cause in sort_causes(ranking)
     ]
@@ -169,6 +179,7 @@ def tabulate_causes(ranking: Mapping[str, Any]) -> pd.DataFrame:
         "confidence_evidence": TEXT_DTYPE,
         "quote": TEXT_DTYPE,
         "resolved": "boolean",
+        "object": TEXT_DTYPE,
     }
     return _number_rows(_build_frame(rows, cause=TEXT_DTYPE, probability=FLOAT_DTYPE, **columns), "rank")
 

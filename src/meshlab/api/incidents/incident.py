@@ -136,6 +136,14 @@ class Incident(Corrections, Result):
         """
         return frames.tabulate_state(self._summary)
 
+    def failing(self) -> pd.DataFrame:
+        """Return the objects that were failing at capture.
+
+        The columns are ``object``, its own ``explanation``, ``caused_by`` (the name of its root cause;
+        missing if it is one) and ``evidence``.
+        """
+        return frames.tabulate_failing(self._summary)
+
     def episodes(self) -> pd.DataFrame:
         """Return the episodes in time order, numbered from 1.
 
@@ -261,7 +269,8 @@ class Incident(Corrections, Result):
             Indexed by rank from 1: ``cause``, ``probability``, ``kind``, ``components``, ``time``, ``evidence``
             (``file:line``) and ``tied_with``. The rows of kind ``unknown`` and ``no-fault`` complete the
             probabilities to 1. These are relative weights, not measured accuracy. Causes in saved logs also have
-            ``role``, ``confidence``, ``confidence_evidence``, ``quote`` (the original line) and ``resolved``.
+            ``role``, ``confidence``, ``confidence_evidence``, ``quote`` (the original line), ``resolved`` and
+            ``object`` (the lowest failing object). The operator's cause has the confidence ``confirmed``.
         """
         causes = frames.tabulate_causes(self._ranking)
         return causes if self._anything_parsed else causes.head(0)

@@ -277,7 +277,7 @@ class _IncidentFindings:
 
     def weight(self, finding: IncidentFinding) -> float:
         """Return how much more likely a finding makes its fault."""
-        return 1 + _get_definition(finding).prior / ranking.BY_ITSELF
+        return 1 + _get_definition(finding).prior / ranking.COINCIDENCE_PROBABILITY
 
     def get_prior_factor(self, fault: SimulatorFault, fault_id: str) -> float:
         """Return how much more likely the logs make a fault."""

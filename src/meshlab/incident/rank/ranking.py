@@ -1,7 +1,7 @@
-"""Rank the findings of a watched incident, each as its own hypothesis, for `joined` to combine with simulations.
+"""Rank the findings of a recording, each as its own hypothesis, for `combined` to merge with the simulations.
 
-A symptom that follows from the cause is expected. One that does not is a coincidence, and the longer it lasted, the
-less likely that is. The priors are estimates. Saved logs are ranked per episode by `hypotheses`.
+A symptom that follows from the cause is expected. One that does not is a coincidence, and the longer it lasted,
+the less likely that is. The priors are estimates. Saved logs are ranked per episode by `hypotheses`.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding, get_fault_definition
 from meshlab.incident.episodes.consequences import Consequences
 
-HARMLESS = ("probe", "false-alarm")
-"""Kinds of findings that say that something only looks like a fault."""
-SHOWS = 0.8
-"""How often a fault shows each of its consequences, where the evidence has a finding of that kind at all."""
-BY_ITSELF = 0.1
-"""How often a sign of half a minute stands in an incident that it has nothing to do with."""
+HARMLESS_KINDS = ("probe", "false-alarm")
+"""The kinds of findings which show that an apparent fault is harmless."""
+CONSEQUENCE_PROBABILITY = 0.8
+"""The probability that a fault has each of its consequences, if the evidence has such a finding at all."""
+COINCIDENCE_PROBABILITY = 0.1
+"""The probability that a symptom of half a minute occurs in an unrelated incident."""
 SHORT_S = 30.0
 OTHER, QUIET = 0.05, 0.01
-"""Before any evidence: that the cause is a fault that no line names, and that nothing failed."""
-EXPLAINED = 0.8
-"""That nothing failed, where all that looks bad is known to be harmless; that something did, where none of it is."""
+"""The priors of a fault that no line reports, and of no fault."""
+CONSISTENT_PROBABILITY = 0.8
+"""The probability of no fault if all errors are known to be harmless, and of a fault if none is."""
 MOST_PROOF = 4
 SURE = 0.9
-"""A cause with less is held against the next one."""
+"""A less probable cause is compared with the next one."""
 
 
 @dataclass(frozen=True)
@@ -38,9 +38,9 @@ class Cause:
     Parameters
     ----------
     probability
-        Of all causes, "none of these" and "nothing failed" together, which add up to one.
+        Together with those of the other causes, of an unknown cause and of no fault, it sums to one.
     explains, leaves
-        Findings that follow from it, and signs that do not.
+        The findings that follow from it, and the symptoms that do not.
     """
 
     finding: IncidentFinding
@@ -52,7 +52,7 @@ class Cause:
 
 @dataclass(frozen=True)
 class Ranking:
-    """Causes, the likeliest first, and what else it may have been."""
+    """The causes, most likely first, and the probabilities of an unknown cause and of no fault."""
 
     causes: tuple[Cause, ...]
     none_of_these: float
@@ -60,25 +60,27 @@ class Ranking:
     quiet: bool
 
 
-def rank(found: Sequence[IncidentFinding], evidence: Evidence, *, complaints: bool = False) -> Ranking:
-    """Ranks the faults that findings tell of; `complaints` says whether there are errors on which no finding rests."""
-    signs = [
-        one
-        for one in found
-        if one.component != CHANGES_COMPONENT and (one.state or get_fault_definition(one))
+def rank(findings: Sequence[IncidentFinding], evidence: Evidence, *, complaints: bool = False) -> Ranking:
+    """Rank the faults among the findings. `complaints` is whether there are errors that belong to no finding."""
+    symptoms = [
+        item
+        for item in findings
+        if item.component != CHANGES_COMPONENT and (item.state or get_fault_definition(item))
     ]
-    if not signs:
-        nothing = nothing_failed(found, complaints)
+    if not symptoms:
+        nothing = nothing_failed(findings, complaints)
         return Ranking((), 1 - nothing, nothing, quiet=True)
-    follows = list(map(Consequences(signs, evidence).reached, range(len(signs))))
-    alone = [math.log(_by_itself(one)) for one in signs]  # the product of hundreds is no number any more
+    follows = list(map(Consequences(symptoms, evidence).reached, range(len(symptoms))))
+    alone = [
+        math.log(_estimate_coincidence(item)) for item in symptoms
+    ]  # A product of hundreds would underflow.
     by_chance = sum(alone)
     scores = {
         number: math.log(fault.prior)
         + (by_chance - alone[number])
-        + sum(math.log(SHOWS) - alone[other] for other in follows[number])
-        for number, one in enumerate(signs)
-        if (fault := get_fault_definition(one))
+        + sum(math.log(CONSEQUENCE_PROBABILITY) - alone[other] for other in follows[number])
+        for number, item in enumerate(symptoms)
+        if (fault := get_fault_definition(item))
     }
     nothing = math.log(QUIET) + by_chance
     other = math.log(OTHER) + by_chance - min(alone)
@@ -86,43 +88,50 @@ def rank(found: Sequence[IncidentFinding], evidence: Evidence, *, complaints: bo
     total = sum(math.exp(score - best) for score in (*scores.values(), nothing, other))
     causes = [
         Cause(
-            signs[number],
+            symptoms[number],
             fault,
             math.exp(score - best) / total,
-            tuple(signs[other] for other in sorted(follows[number])),
-            tuple(one for other, one in enumerate(signs) if other != number and other not in follows[number]),
+            tuple(symptoms[other] for other in sorted(follows[number])),
+            tuple(
+                item
+                for other, item in enumerate(symptoms)
+                if other != number and other not in follows[number]
+            ),
         )
         for number, score in scores.items()
-        if (fault := get_fault_definition(signs[number]))
+        if (fault := get_fault_definition(symptoms[number]))
     ]
-    causes.sort(key=lambda one: (-one.probability, one.finding.start, one.finding.component))
+    causes.sort(key=lambda item: (-item.probability, item.finding.start, item.finding.component))
     return Ranking(
         tuple(causes), math.exp(other - best) / total, math.exp(nothing - best) / total, quiet=False
     )
 
 
-def nothing_failed(found: Sequence[IncidentFinding], complaints: bool, healthy: bool = False) -> float:
+def nothing_failed(findings: Sequence[IncidentFinding], complaints: bool, healthy: bool = False) -> float:
     """Return the probability that nothing failed, given that no finding shows a fault.
 
     Unexplained errors (`complaints`) lower it. Passing status checks or findings of harmless noise raise it.
     """
     if complaints:
-        return 1 - EXPLAINED
-    return EXPLAINED if healthy or any(one.kind in HARMLESS for one in found) else 0.5
+        return 1 - CONSISTENT_PROBABILITY
+    return (
+        CONSISTENT_PROBABILITY
+        if healthy or any(finding.kind in HARMLESS_KINDS for finding in findings)
+        else 0.5
+    )
 
 
-def _by_itself(sign: IncidentFinding) -> float:
-    """Gives how often a sign comes without the cause: what lasts, or is not over, seldom does.
+def _estimate_coincidence(symptom: IncidentFinding) -> float:
+    """Return the probability of a symptom without the cause, which is lower if it is long or ongoing.
 
-    A fault of its own may last as long as it likes: two faults in one night explain each its own signs. So may
-    a time of which nothing is known.
+    The duration does not count if it is unknown, or for a fault of its own, which is a separate incident.
     """
-    fault = get_fault_definition(sign)
+    fault = get_fault_definition(symptom)
     if (
-        sign.start == UNKNOWN_TIME
-        or sign.kind == "observation-gap"
+        symptom.start == UNKNOWN_TIME
+        or symptom.kind == "observation-gap"
         or (fault and fault.prior > SYMPTOM_PRIOR)
     ):
-        return BY_ITSELF
-    lasted = sum(sign.end) / 2 - sum(sign.start) / 2 if sign.end else math.inf
-    return BY_ITSELF / (1 + min(max(lasted, 0.0) / SHORT_S, 3.0))
+        return COINCIDENCE_PROBABILITY
+    duration_s = sum(symptom.end) / 2 - sum(symptom.start) / 2 if symptom.end else math.inf
+    return COINCIDENCE_PROBABILITY / (1 + min(max(duration_s, 0.0) / SHORT_S, 3.0))

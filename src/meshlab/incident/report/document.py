@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from textwrap import shorten
 from typing import Any
 
 from meshlab.incident.collect.files.store import SOURCES
-from meshlab.incident.detect.formatting import shorten_text
 from meshlab.incident.rank.simulation.replay import Outage
 from meshlab.incident.report import sections
 from meshlab.incident.report.actions import Action
@@ -82,8 +82,9 @@ def build_report(facts: ReportFacts, *, author: str = "") -> Report:
         *facts.details,
         *sections.list_log_sections(facts),
     )
+    cause_name = shorten(get_cause_name(facts), MAX_TITLE_CAUSE_LENGTH, placeholder=" …")
     report = Report(
-        f"Post-mortem of {facts.name}: {shorten_text(get_cause_name(facts), MAX_TITLE_CAUSE_LENGTH)}",
+        f"Post-mortem of {facts.name}: {cause_name}",
         " · ".join(filter(None, (facts.subtitle, author))),
         tuple(section for section in all_sections if section.blocks),
         facts,

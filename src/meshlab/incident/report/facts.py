@@ -1,4 +1,4 @@
-"""What a report is built from, in the same form for imported logs and for a recording."""
+"""The input of the report builder, in the same form for imported logs and for a recording."""
 
 from __future__ import annotations
 
@@ -81,6 +81,8 @@ class ReportFacts:
         The classified log records of the period.
     simulations
         The description of each simulation, by its citation.
+    is_resolved
+        Whether the advice applies only if the fault recurs.
     replay, lanes, worst_states
         The data of the figures.
     """
@@ -105,6 +107,7 @@ class ReportFacts:
     details: tuple[Section, ...]
     log_rows: tuple[EvidenceRow, ...]
     simulations: Mapping[str, str]
+    is_resolved: bool = False
     replay: Replay | None = None
     lanes: tuple[Lane, ...] = ()
     worst_states: Mapping[str, State] = field(default_factory=dict)

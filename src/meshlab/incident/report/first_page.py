@@ -21,7 +21,7 @@ MAX_COMMANDS = 2
 MAX_QUOTES, MAX_CHOSEN_QUOTES = 2, 4
 MAX_QUOTE_LENGTH = 360
 ACTION_LABELS = {
-    "now": "Do",
+    "now": "Now",
     "never": "Avoid",
     "wake": "Page",
     "tell apart": "Check",
@@ -109,7 +109,7 @@ def _explain_cause(facts: ReportFacts) -> Iterator[Block]:
 
 
 def _show_evidence(cause: Mapping[str, Any]) -> Iterator[Block]:
-    """Yield the reasons for a cause's confidence, its lines, and the objects that failed as a result."""
+    """Yield a cause's lines, and the failing object that it concerns."""
     if cause.get("evidence_chosen"):
         quotes = [content.Quote(content.citation(line), line["raw"]) for line in cause["for"]]
         shown = quotes[:MAX_CHOSEN_QUOTES]
@@ -122,21 +122,21 @@ def _show_evidence(cause: Mapping[str, Any]) -> Iterator[Block]:
         yield Statement(f"No longer in the logs, and quoted as saved: {format_count(missing, 'line')}.")
     if "evidence_chosen" in cause and not cause["for"]:
         yield Statement("No evidence was cited.")
-    if cause.get("object"):
-        consequences = cause.get("consequences")
-        effects = f" As a result: {summarize_names(consequences)}." if consequences else ""
-        yield Statement(f"Failing object: {cause['object']}.{effects}")
+    if cause.get("objects"):
+        yield Statement(f"Lowest failing object: {summarize_names(cause['objects'], 3)}.")
 
 
 def _list_actions(facts: ReportFacts) -> Iterator[Block]:
     shown, rest = split_actions(facts.actions)
-    is_resolved = any(cause.get("resolved") for cause in facts.ranking["causes"][:1])
-    labels = ACTION_LABELS | ({"now": "If it recurs"} if is_resolved else {})
+    labels = ACTION_LABELS | ({"now": "If it recurs"} if facts.is_resolved else {})
     for action in shown:
-        text = action.text.removeprefix("do not ") if action.kind == "never" else action.text
-        label = "Do not" if text != action.text else labels[action.kind]
-        reason = f" ({action.why})" if action.why else ""
-        yield Statement(f"{label}: {text}{reason}", action.evidence[:1])
+        is_prohibition = action.text.startswith(("do not ", "never "))
+        text = (
+            f"{action.text[0].upper()}{action.text[1:]}"
+            if is_prohibition
+            else f"{labels[action.kind]}: {action.text}"
+        )
+        yield Statement(text + f" ({action.why})" * bool(action.why), action.evidence[:1])
         yield from map(Code, action.commands[:MAX_COMMANDS])
     if rest:
         yield Statement(f"{len(rest)} more under All actions.")

@@ -15,6 +15,7 @@ from meshlab.incident.report.from_logs.content import citation
 from meshlab.incident.report.from_logs.summary import CONTEXT_S, list_confirmed, seconds
 
 MAX_MILESTONES = 8
+MAX_EARLIER_CHANGES = 2
 MAX_TEXT_LENGTH = 130
 
 
@@ -29,6 +30,13 @@ def select_milestones(facts: ReportFacts) -> tuple[list[Milestone], int]:
             *_list_changes(facts.incident, facts.onset),
             *_find_detection(facts.incident, facts.onset),
         ]
+    # A line that the operator chose is not listed again as a finding.
+    chosen = {milestone.evidence[0] for milestone in milestones if milestone.label == "Evidence"}
+    milestones = [
+        milestone
+        for milestone in milestones
+        if milestone.label != "Finding" or chosen.isdisjoint(milestone.evidence[:1])
+    ]
     by_label = group_by(milestones, lambda milestone: milestone.label).values()
     shown = list(filter(None, chain.from_iterable(zip_longest(*by_label))))[:MAX_MILESTONES]
     shown = [milestone._replace(text=shorten_text(milestone.text, MAX_TEXT_LENGTH)) for milestone in shown]
@@ -51,13 +59,15 @@ def _list_chosen_evidence(facts: ReportFacts) -> Iterator[Milestone]:
                 yield Milestone(seconds(line["at"]), "Evidence", line["text"], (citation(line),))
 
 
-def _list_changes(incident: Incident, onset: float) -> Iterator[Milestone]:
-    """Yield the changes around the first symptom, the nearest first. Those certainly after it are responses."""
+def _list_changes(incident: Incident, onset: float) -> list[Milestone]:
+    """Return the last changes before the first symptom, and the first ones after it, which count as responses."""
+    earlier, later = [], []
     for time, change in sorted(list_dated_changes(incident.findings), key=lambda pair: abs(pair[0] - onset)):
-        if time >= onset - CONTEXT_S:
-            yield Milestone(
-                time, "Response" if change.start[0] > onset else "Change", change.text, change.proof[:1]
-            )
+        if change.start[0] > onset:
+            later.append(Milestone(time, "Response", change.text, change.proof[:1]))
+        elif time >= onset - CONTEXT_S:
+            earlier.append(Milestone(time, "Change", change.text, change.proof[:1]))
+    return [*earlier[:MAX_EARLIER_CHANGES], *later]
 
 
 def _find_detection(incident: Incident, onset: float) -> list[Milestone]:

@@ -17,6 +17,12 @@ from meshlab.views.panels.components.panel import Panel
 if TYPE_CHECKING:
     import ipywidgets as widgets
 
+_THEME_CSS = (
+    ".meshlab-lines-panel iframe { color-scheme: light; }"
+    ' :is(body[data-jp-theme-light="false"], body.vscode-dark) .meshlab-lines-panel iframe { color-scheme: dark; }'
+)
+"""A frame's ``prefers-color-scheme`` follows its element, so this makes it follow the notebook's theme."""
+
 
 class LinesPanel(Panel):
     """Search and zoom through an incident's logs, in a sandboxed frame.
@@ -52,6 +58,7 @@ class LinesPanel(Panel):
         style = 'style="width:100%;height:900px;border:0"'
         return [
             widgets.HTML(
+                f"<style>{_THEME_CSS}</style>"
                 f'<iframe title="log explorer" sandbox="allow-scripts" {style} srcdoc="{document}"></iframe>'
             )
         ]

@@ -1,1 +1,1 @@
-"""What imported logs contribute to the report and the terminal: the diagnosis, the proven impact and a replay."""
+"""Report and terminal content from imported logs: the diagnosis, the proven impact and a replay."""

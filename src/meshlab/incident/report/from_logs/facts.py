@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Sequence
 
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
@@ -13,7 +14,6 @@ from meshlab.incident.report.actions import Action, list_advice_actions
 from meshlab.incident.report.counterfactuals import list_preventive_actions
 from meshlab.incident.report.facts import Milestone, ReportFacts
 from meshlab.incident.report.formatting import UNKNOWN_CAUSE
-from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.details import list_detail_sections
 from meshlab.incident.report.from_logs.impact import Impact, assess_episode_impact, limit_to_episode
 from meshlab.incident.report.from_logs.lanes import build_lanes
@@ -40,6 +40,7 @@ from meshlab.model.units import humanize_duration
 from meshlab.reporting.blocks import Statement
 
 MAX_CONSEQUENCES = 3
+MAX_OBJECTS = 6
 LOG_MARGIN_S = 60.0
 
 
@@ -86,6 +87,7 @@ def collect_log_facts(
             if row.dated and start <= row.time <= end and row.kind not in ("command", "sample")
         ),
         simulations=simulation.descriptions if isinstance(simulation, CauseSimulation) else {},
+        is_resolved=bool(selected(summary).get("resolved")),
         lanes=lanes,
         worst_states=find_worst_states(episode),
     )
@@ -137,7 +139,7 @@ def _describe_period(summary: Summary) -> str:
     earlier = (
         f", or earlier ({summarize_names(episode['truncated'], 1)} wrapped)" if episode["truncated"] else ""
     )
-    duration = f", and was logged for {humanize_duration(duration_s)}" if duration_s else ""
+    duration = f", and lasted at least {humanize_duration(duration_s)}" if duration_s else ""
     return f"It began at {Times(summary)(episode['from'])} UTC{earlier}{duration}."
 
 
@@ -147,32 +149,62 @@ def _describe_impact(summary: Summary, impacts: Sequence[Impact]) -> Iterator[St
         share = f"; {impact.share} of a month's error budget" if impact.at_least_s else ""
         scope = " for those clients" * (bool(share) and impact.client_failures_s > impact.outage_s)
         yield Statement(f"{impact.service}: {impact.text}{share}{scope}.", impact.proof[:1])
-    if not selected(summary).get("resolved"):
-        for entry in content.limited(content.state(summary)[1:], 2, "State at capture"):
-            yield Statement(
-                f"Failing at capture: {entry.text}" if entry.evidence else entry.text, entry.evidence
-            )
+    failing = [] if selected(summary).get("resolved") else list(_describe_failing_objects(summary))
+    yield from failing
     if not any(impact.periods or impact.client_failures for impact in known):
-        yield Statement("No outage or sustained client failure was logged, so the downtime is unknown.")
+        if failing:
+            yield Statement("The logs do not show for how long clients were affected.")
+        else:
+            yield Statement("No outage or sustained client failure was logged, so the downtime is unknown.")
     elif unknown := [impact.service for impact in impacts if not impact.is_known]:
         yield Statement(f"Availability unknown: {join_names(unknown)}.")
 
 
+def _describe_failing_objects(summary: Summary) -> Iterator[Statement]:
+    """Yield what was failing at capture, whatever its cause, and the workloads whose connections failed."""
+    episode = selected(summary).get("automatic") or selected(summary)
+    if selected(summary).get("failing") and (failing := summary["failing"]):
+        labels = [failure["object"] for failure in failing]
+        yield Statement(f"Failing at capture: {summarize_names(labels, MAX_OBJECTS)}.")
+    elif checks := [check for check in summary["capture"]["checks"] if check["healthy"] is False]:
+        labels = [f"{check['kind']} {check['name']}" for check in checks]
+        yield Statement(
+            f"Failing at capture: {summarize_names(labels, MAX_OBJECTS)}.", tuple(checks[0]["proof"][:1])
+        )
+    if clients := dict.fromkeys(
+        name for cause in episode.get("causes", ()) for name in cause.get("clients", ())
+    ):
+        yield Statement(f"Connections fail from: {summarize_names(list(clients), MAX_OBJECTS)}.")
+
+
 def _list_symptoms(incident: Incident, summary: Summary) -> Iterator[Milestone]:
-    """Yield the first cause's finding, then the first finding of each other kind in the episode, unless rejected."""
+    """Yield the first cause's finding, then the first finding of each other fault in the episode, unless rejected."""
+    episode = selected(summary)
     causes = summary["ranking"]["causes"][:1]
-    own = [index for cause in causes if cause["role"] != "symptom" for index in cause["findings"][:1]]
-    rejected = {index for cause in selected(summary).get("rejected", ()) for index in cause["findings"]}
-    seen = set()
-    for index in dict.fromkeys((*own, *selected(summary).get("findings", ()))):
-        if index in rejected:
-            continue
+    cause_indexes = [
+        index for cause in causes if cause["role"] != "symptom" for index in cause["findings"][:1]
+    ]
+    rejected = {index for cause in episode.get("rejected", ()) for index in cause["findings"]}
+    line_times = {row.evidence: row.time for row in incident.rows if row.dated}
+    listed: set[str] = set()
+    for index in (*cause_indexes, *episode.get("findings", ())):
         finding = incident.findings[index]
-        key = finding.fault or finding.kind
-        if finding.start != UNKNOWN_TIME and finding.component != CHANGES_COMPONENT and key not in seen:
-            seen.add(key)
-            label = "Cause" if index in own else "Finding"
-            yield Milestone(sum(finding.start) / 2, label, brief(finding.text), finding.proof)
+        keys = {finding.fault or finding.kind, *finding.proof[:1]}
+        if (
+            index in rejected
+            or finding.start == UNKNOWN_TIME
+            or finding.component == CHANGES_COMPONENT
+            or keys & listed
+        ):
+            continue
+        listed |= keys
+        # A failing object without a start time is dated at the capture, but its own line may be older.
+        time = min(
+            sum(finding.start) / 2, *(line_times.get(line, math.inf) for line in finding.proof[:1]), math.inf
+        )
+        yield Milestone(
+            time, "Cause" if index in cause_indexes else "Finding", brief(finding.text), finding.proof
+        )
 
 
 def _list_outage_milestones(impacts: Sequence[Impact]) -> Iterator[Milestone]:
@@ -195,12 +227,12 @@ def _find_end(summary: Summary) -> list[Milestone]:
         return []
     text = {
         True: "the last symptom",
-        False: "still failing",
+        False: "the incident was still ongoing",
         None: "the last symptom; no recovery was logged",
     }
     return [
         Milestone(
-            seconds(episode["to"]), "End" if episode["resolved"] else "Latest", text[episode["resolved"]]
+            seconds(episode["to"]), "End" if episode["resolved"] else "Status", text[episode["resolved"]]
         )
     ]
 
@@ -220,7 +252,11 @@ def _describe_cause(summary: Summary, consequences: Sequence[IncidentFinding]) -
     for cause in summary["ranking"]["causes"][:1]:
         if cause["confidence_evidence"] and not list_confirmed(summary["ranking"]):
             yield Statement(f"Basis: {'; '.join(cause['confidence_evidence'])}.")
-        if consequences and not cause.get("consequences"):
+        if cause.get("consequences"):
+            yield Statement(
+                f"Failing as a result: {summarize_names(cause['consequences'], MAX_CONSEQUENCES)}."
+            )
+        elif consequences:
             shown = consequences[:MAX_CONSEQUENCES]
             rest = f"; and {len(consequences) - len(shown)} more" if len(consequences) > len(shown) else ""
             yield Statement(f"It led to: {'; '.join(brief(finding.text) for finding in shown)}{rest}.")

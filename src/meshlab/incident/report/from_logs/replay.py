@@ -7,7 +7,7 @@ from typing import Any
 
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
-from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding
+from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding, get_fault_definition
 from meshlab.incident.detect.timeline import build_observed_timeline
 from meshlab.incident.rank.scenario import (
     BEFORE_S,
@@ -67,7 +67,7 @@ class CauseSimulation:
 
     @property
     def leaders(self) -> str:
-        """Who led each Raft group before the fault, and how that is known."""
+        """The leader of each Raft group before the fault, and whether it was logged or assumed."""
         parts = [
             f"{name} leads {group} ({'logged' if group in self.setup.logged else 'assumed: the worst case'})"
             for group, name in sorted(self.setup.scenario.initial.items())
@@ -78,7 +78,7 @@ class CauseSimulation:
 
     @property
     def notes(self) -> list[str]:
-        """What was simulated, and on which topology."""
+        """The simulated faults, any mismatch with the logs, and the origin of the topology."""
         derived = (
             f"The topology is derived from the evidence, with {self.assumed_value_count} assumed values."
         )
@@ -222,6 +222,8 @@ def simulate_cause(incident: Incident, summary: Summary, seed: int = 0) -> Cause
     first = find_trigger(incident, summary)
     if first is None and list_confirmed(summary["ranking"]):
         return NotSimulated("the confirmed cause names no fault of the catalogue")
+    if first and (fault := get_fault_definition(first)) and not (fault.scenario or fault.pod_scenario):
+        return NotSimulated(f"the simulator has no scenario for the fault {fault.id}")
     if not has_topology(incident):
         return NotSimulated(NO_DESIGN)
     if first is None:

@@ -1,1 +1,1 @@
-"""What a recording contributes to the report: measured downtime, simulated causes and the final state."""
+"""Report content from a recording: measured downtime, simulated causes and the final state."""
