@@ -22,7 +22,7 @@ from meshlab.incident.advise.condition import (
 from meshlab.incident.collect.observe.samples import WatchSamples
 from meshlab.incident.rank.simulation.explain import explain
 from meshlab.incident.record import Incident, build_incident_from_samples
-from meshlab.incident.report.from_recording.actions import recommend_actions
+from meshlab.incident.report.recording.actions import recommend_actions
 from meshlab.model import Topology
 
 END = 20.0

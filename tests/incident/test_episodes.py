@@ -15,7 +15,7 @@ from meshlab.incident.episodes.selection import select
 from meshlab.incident.loading import open_incident
 from meshlab.incident.pipeline import SUMMARY_FILE, analyse_files, load_summary
 from meshlab.incident.record import Incident
-from meshlab.incident.report.from_logs.replay import simulate_cause
+from meshlab.incident.report.episode.replay import simulate_cause
 from meshlab.model import InputError
 from meshlab.model.spec import reference
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from meshlab.incident.record import Incident
 from meshlab.incident.report.document import Report, build_report
-from meshlab.incident.report.from_logs.facts import collect_log_facts
+from meshlab.incident.report.episode.facts import collect_log_facts
 from meshlab.incident.report.from_logs.summary import Summary
 from meshlab.reporting.blocks import Block
 

@@ -20,7 +20,7 @@ from meshlab.incident.rank.simulation.hypotheses import Progress
 from meshlab.incident.rank.simulation.replay import Replay, replay
 from meshlab.incident.record import Incident
 from meshlab.incident.report.document import Report, build_report
-from meshlab.incident.report.from_recording.facts import collect_recording_facts
+from meshlab.incident.report.recording.facts import collect_recording_facts
 from meshlab.model import InputError
 from meshlab.parameters import Parameters
 

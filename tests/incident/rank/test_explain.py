@@ -23,7 +23,7 @@ from meshlab.incident.rank.simulation.explain import explain
 from meshlab.incident.rank.simulation.replay import replay
 from meshlab.incident.rank.simulation.window import without_stalls
 from meshlab.incident.report.formatting import UNKNOWN_CAUSE, answer_line
-from meshlab.incident.report.from_recording import details
+from meshlab.incident.report.recording import details
 from meshlab.model import Interval, State, Timeline
 from meshlab.parameters import Parameters
 from meshlab.reporting.blocks import Table

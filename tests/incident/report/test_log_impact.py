@@ -19,9 +19,9 @@ from meshlab.incident.rank.scenario import NoScenarioError, build_finding_scenar
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import COUNTERFACTUALS, REPLAY
 from meshlab.incident.report.counterfactuals import select_worthwhile
-from meshlab.incident.report.from_logs.facts import list_log_actions
-from meshlab.incident.report.from_logs.impact import Impact, assess_impact
-from meshlab.incident.report.from_logs.replay import simulate_cause
+from meshlab.incident.report.episode.facts import list_log_actions
+from meshlab.incident.report.episode.impact import Impact, assess_impact
+from meshlab.incident.report.episode.replay import simulate_cause
 from meshlab.incident.report.html import html
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.report.timeline import select_milestones

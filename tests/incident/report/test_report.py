@@ -33,11 +33,11 @@ from meshlab.incident.report.formatting import (
     format_uncertainty,
     percent,
 )
-from meshlab.incident.report.from_recording import details
-from meshlab.incident.report.from_recording.actions import recommend_actions
-from meshlab.incident.report.from_recording.facts import describe_final_state
 from meshlab.incident.report.logs import fold_bursts
 from meshlab.incident.report.markdown import markdown
+from meshlab.incident.report.recording import details
+from meshlab.incident.report.recording.actions import recommend_actions
+from meshlab.incident.report.recording.facts import describe_final_state
 from meshlab.incident.report.timeline import select_milestones
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import Estimate, Interval, State, Timeline

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from meshlab.incident.rank.simulation.replay import Outage
     from meshlab.incident.report.actions import Action
     from meshlab.incident.report.counterfactuals import Counterfactual
-    from meshlab.incident.report.from_logs.impact import Impact
+    from meshlab.incident.report.episode.impact import Impact
 
 TIME_DTYPE = "datetime64[us, UTC]"
 TEXT_DTYPE = "string"

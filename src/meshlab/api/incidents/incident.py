@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from meshlab.incident.post_mortem import PostMortem
     from meshlab.incident.rank.simulation.explain import Explanation
     from meshlab.incident.report.document import Report
-    from meshlab.incident.report.from_logs.replay import CauseSimulation, NotSimulated
+    from meshlab.incident.report.episode.replay import CauseSimulation, NotSimulated
     from meshlab.views.panels.components.panel import Panel
     from meshlab.views.panels.incident import IncidentPanel
 
@@ -296,7 +296,7 @@ class Incident(Corrections, Result):
         ``predicted_p05_s``, ``predicted_p50_s`` and ``predicted_p95_s`` need a cluster and a cause that can be
         simulated.
         """
-        from meshlab.incident.report.from_logs.impact import assess_episode_impact
+        from meshlab.incident.report.episode.impact import assess_episode_impact
 
         if self.recorded:
             result = self._post_mortem
@@ -343,7 +343,7 @@ class Incident(Corrections, Result):
         """Return the actions to take and to avoid, most urgent first: ``kind``, ``action``, ``reason``,
         ``commands``.
         """
-        from meshlab.incident.report.from_logs.facts import list_log_actions
+        from meshlab.incident.report.episode.facts import list_log_actions
 
         title = "Recommended actions"
         if self.recorded:
@@ -501,7 +501,7 @@ class Incident(Corrections, Result):
 
     @property
     def _simulation(self) -> CauseSimulation | NotSimulated:
-        from meshlab.incident.report.from_logs.replay import simulate_cause
+        from meshlab.incident.report.episode.replay import simulate_cause
 
         summary = self._summary
         if summary["episode"] not in self._simulations:
@@ -542,7 +542,7 @@ class Incident(Corrections, Result):
         )
 
     def _build_replay_panel(self) -> IncidentPanel:
-        from meshlab.incident.report.from_logs.replay import build_replay_timelines
+        from meshlab.incident.report.episode.replay import build_replay_timelines
         from meshlab.views.panels.incident import IncidentPanel
 
         if not self.recorded:
@@ -558,7 +558,7 @@ class Incident(Corrections, Result):
 
     def _build_report(self) -> Report:
         from meshlab.incident.report.document import build_report
-        from meshlab.incident.report.from_logs.facts import collect_log_facts
+        from meshlab.incident.report.episode.facts import collect_log_facts
 
         if self.recorded:
             return self._post_mortem.report

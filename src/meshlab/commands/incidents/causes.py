@@ -117,8 +117,8 @@ def _explain_logs(
     With `links`, the report links to the evidence files, which must then stay on disk.
     """
     from meshlab.commands.incidents.screen import print_triage
-    from meshlab.incident.report.from_logs.impact import assess_episode_impact
-    from meshlab.incident.report.from_logs.replay import simulate_cause
+    from meshlab.incident.report.episode.impact import assess_episode_impact
+    from meshlab.incident.report.episode.replay import simulate_cause
 
     extra_keys: dict[str, Any] = {}
     if report or as_json:

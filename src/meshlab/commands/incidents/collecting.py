@@ -47,7 +47,7 @@ def collect(
     ] = "",
     headers: Headers = None,
     selector: Selector = "",
-    given: Annotated[
+    local_files: Annotated[
         list[Path] | None,
         typer.Option("--add", metavar="FILE", help="also include this file, such as a Vault audit log"),
     ] = None,
@@ -74,7 +74,7 @@ def collect(
     ensure_writable(output, folder=True)
     with (
         open_live_sources(
-            topology, live_target, start, prometheus=client or "", local_files=tuple(given or ())
+            topology, live_target, start, prometheus=client or "", local_files=tuple(local_files or ())
         ) as sources,
         show_activity("collecting"),
     ):
@@ -82,7 +82,7 @@ def collect(
     if not evidence.files:
         raise LiveError(f"nothing could be collected; see {output / MANIFEST} for the reasons")
     print_result(
-        json.loads((output / MANIFEST).read_text()),
+        json.loads((output / MANIFEST).read_text(encoding="utf-8")),
         as_json,
         "" if as_json else _summarize_collection(evidence, spec),
     )

@@ -11,7 +11,7 @@ import typer
 from meshlab.commands import ctrl_c
 from meshlab.commands.output import ensure_writable, print_notice
 from meshlab.model import InputError
-from meshlab.model.extras import require_modules
+from meshlab.model.extras import require_modules, require_posix
 
 if TYPE_CHECKING:
     from meshlab.emulate.saved_cluster import SavedCluster
@@ -28,6 +28,7 @@ def serve(
     from meshlab.incident.pipeline import read_incident
     from meshlab.incident.store.events import require_unchanged_sources
 
+    require_posix("meshlab incident serve")
     if output.exists() or output.is_symlink():
         raise InputError.single(output, "already exists and would be deleted on exit", "name a new file")
     ensure_writable(output)

@@ -18,7 +18,8 @@ from meshlab.incident.edits.model import NO_FAULT, Edits, EpisodeEdits, StatedCa
 from meshlab.incident.edits.storage import load_edits
 from meshlab.incident.episodes.selection import RANKING_KEYS, select
 from meshlab.incident.record import TOPOLOGY_FILE
-from meshlab.incident.report.from_logs.summary import CONFIRMED, OPERATOR, Summary, seconds
+from meshlab.incident.report.actions import OPERATOR
+from meshlab.incident.report.from_logs.summary import CONFIRMED, Summary, seconds
 from meshlab.model import Topology
 from meshlab.model.spec import load
 

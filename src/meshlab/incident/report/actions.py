@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from meshlab.incident.report.from_logs.summary import OPERATOR
-
+OPERATOR = "operator"
+"""The ``author`` of advice that the operator wrote."""
 Kind = Literal["now", "never", "wake", "prevent", "detect", "tell apart", "model", "follow-up"]
 """``follow-up`` marks an action that the operator wrote."""
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from meshlab.incident.record import Incident
 from meshlab.incident.report.document import build_report
-from meshlab.incident.report.from_logs.facts import collect_log_facts
-from meshlab.incident.report.from_logs.replay import CauseSimulation, NotSimulated
+from meshlab.incident.report.episode.facts import collect_log_facts
+from meshlab.incident.report.episode.replay import CauseSimulation, NotSimulated
 from meshlab.incident.report.from_logs.summary import Summary
 from meshlab.views.plots.report_figures import render_report
 

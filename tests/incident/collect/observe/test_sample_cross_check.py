@@ -27,7 +27,7 @@ from meshlab.incident.current_state import infer_state_from_samples
 from meshlab.incident.rank.combined import explain_incident
 from meshlab.incident.record import SAMPLES_FILE, build_incident_from_samples
 from meshlab.incident.report.formatting import answer_line, describe_unprobed_time
-from meshlab.incident.report.from_recording.actions import BYPASS_OMNI, recommend_actions
+from meshlab.incident.report.recording.actions import BYPASS_OMNI, recommend_actions
 from meshlab.model import State, Topology
 
 pytestmark = pytest.mark.usefixtures("shared_simulations")

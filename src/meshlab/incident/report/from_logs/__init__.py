@@ -1,1 +1,1 @@
-"""Report and terminal content from imported logs: the diagnosis, the proven impact and a replay."""
+"""Read the diagnosis of imported logs (`PipelineResult.to_dict`), for the terminal, the notebook and the report."""

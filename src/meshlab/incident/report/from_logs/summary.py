@@ -30,8 +30,6 @@ STATUS = {True: "resolved", False: "ongoing", None: "outcome unknown"}
 """By the value of ``resolved``."""
 CONFIRMED = "confirmed"
 """The ``confidence`` of a cause that the operator confirmed or wrote."""
-OPERATOR = "operator"
-"""The ``author`` of advice that the operator wrote."""
 _MIN_OFFSET_S = 1.5
 _ZONE_STEP_S = 1800.0
 _IMPRECISE_S = 30.0

@@ -18,9 +18,9 @@ from meshlab.incident.report.blocks import COUNTERFACTUALS, RANKING, REPLAY
 from meshlab.incident.report.facts import Milestone, ReplayCheck, ReportFacts
 from meshlab.incident.report.formatting import percent
 from meshlab.incident.report.from_logs.summary import list_confirmed
-from meshlab.incident.report.from_recording import details
-from meshlab.incident.report.from_recording.actions import cite_last_failures, recommend_actions
-from meshlab.incident.report.from_recording.details import cite_first_samples, to_sentence
+from meshlab.incident.report.recording import details
+from meshlab.incident.report.recording.actions import cite_last_failures, recommend_actions
+from meshlab.incident.report.recording.details import cite_first_samples, to_sentence
 from meshlab.incident.report.timeline import list_dated_changes
 from meshlab.model import Interval, State, Timeline
 from meshlab.model.units import humanize_duration

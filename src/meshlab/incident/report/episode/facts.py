@@ -12,17 +12,17 @@ from meshlab.incident.rank.scenario import has_topology
 from meshlab.incident.record import Incident
 from meshlab.incident.report.actions import Action, list_advice_actions
 from meshlab.incident.report.counterfactuals import list_preventive_actions
-from meshlab.incident.report.facts import Milestone, ReportFacts
-from meshlab.incident.report.formatting import UNKNOWN_CAUSE
-from meshlab.incident.report.from_logs.details import list_detail_sections
-from meshlab.incident.report.from_logs.impact import Impact, assess_episode_impact, limit_to_episode
-from meshlab.incident.report.from_logs.lanes import build_lanes
-from meshlab.incident.report.from_logs.replay import (
+from meshlab.incident.report.episode.details import list_detail_sections
+from meshlab.incident.report.episode.impact import Impact, assess_episode_impact, limit_to_episode
+from meshlab.incident.report.episode.replay import (
     CauseSimulation,
     NotSimulated,
     find_worst_states,
     simulate_cause,
 )
+from meshlab.incident.report.facts import Milestone, ReportFacts
+from meshlab.incident.report.formatting import UNKNOWN_CAUSE
+from meshlab.incident.report.from_logs.lanes import build_lanes
 from meshlab.incident.report.from_logs.summary import (
     Summary,
     Times,

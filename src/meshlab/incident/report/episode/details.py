@@ -10,12 +10,12 @@ from meshlab.incident.detect.formatting import format_count, join_names, summari
 from meshlab.incident.rank.scenario import has_spec, has_topology
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import MAX_ROWS, REPLAY, build_table
+from meshlab.incident.report.episode.impact import Impact
+from meshlab.incident.report.episode.replay import CauseSimulation, NotSimulated
 from meshlab.incident.report.formatting import BUDGET, format_range
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.content import Entry, limited
-from meshlab.incident.report.from_logs.impact import Impact
 from meshlab.incident.report.from_logs.lanes import Lane
-from meshlab.incident.report.from_logs.replay import CauseSimulation, NotSimulated
 from meshlab.incident.report.from_logs.summary import (
     Summary,
     Times,

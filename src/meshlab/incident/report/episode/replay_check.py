@@ -11,9 +11,9 @@ from meshlab.incident.detect.formatting import join_names
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import REPLAY
 from meshlab.incident.report.counterfactuals import MIN_EFFECT_S
+from meshlab.incident.report.episode.impact import Impact
 from meshlab.incident.report.facts import ReplayCheck
 from meshlab.incident.report.formatting import format_range
-from meshlab.incident.report.from_logs.impact import Impact
 from meshlab.model import State
 from meshlab.model.units import humanize_duration
 from meshlab.reporting.blocks import Statement

@@ -22,10 +22,10 @@ from meshlab.incident.rank.scenario import (
 from meshlab.incident.record import Incident
 from meshlab.incident.report import counterfactuals
 from meshlab.incident.report.blocks import COUNTERFACTUALS, REPLAY
+from meshlab.incident.report.episode.impact import assess_episode_impact, limit_to_episode
+from meshlab.incident.report.episode.replay_check import check_replay
 from meshlab.incident.report.facts import ReplayCheck
 from meshlab.incident.report.from_logs.content import citation
-from meshlab.incident.report.from_logs.impact import assess_episode_impact, limit_to_episode
-from meshlab.incident.report.from_logs.replay_check import check_replay
 from meshlab.incident.report.from_logs.summary import (
     CONFIRMED,
     Summary,

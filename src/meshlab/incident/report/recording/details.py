@@ -26,7 +26,7 @@ from meshlab.incident.report.formatting import (
     percent,
     unknown_share,
 )
-from meshlab.incident.report.from_recording.actions import cite_last_failures
+from meshlab.incident.report.recording.actions import cite_last_failures
 from meshlab.incident.report.sections import AUTOMATIC
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import Interval
