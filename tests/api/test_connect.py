@@ -184,3 +184,37 @@ def test_analyses_use_the_current_node_conditions(api_server):
     finally:
         set_ready("True")
     assert broken.fail("node-1").to_frame().state["etcd"] == "degraded"
+
+
+def test_triage_asks_only_for_the_log_of_the_failing_pod(api_server):
+    def triage_json():
+        return json.loads(run("triage", "--from-cluster", "--kubeconfig", api_server.reader, "--json"))
+
+    def list_log_requests():
+        events = (json.loads(line) for line in api_server.audit_log.read_text().split("\n")[:-1])
+        objects = (event.get("objectRef", {}) for event in events)
+        return {item["name"] for item in objects if item.get("subresource") == "log"}
+
+    assert (triage_json()["failing"], list_log_requests()) == ([], set())
+    pod = api_server.call("GET", "namespaces/shop/pods")["items"][0]
+    path = f"namespaces/shop/pods/{pod['metadata']['name']}/status"
+    container = {
+        **pod["status"]["containerStatuses"][0],
+        "ready": False,
+        "started": False,
+        "restartCount": 5,
+        "state": {"waiting": {"reason": "CrashLoopBackOff"}},
+        "lastState": {"terminated": {"reason": "OOMKilled", "exitCode": 137}},
+    }
+    api_server.call("PATCH", path, {"status": {"containerStatuses": [container]}})
+    try:
+        document = triage_json()
+        incident = meshlab.connect(api_server.reader).triage()
+    finally:
+        api_server.call("PATCH", path, {"status": {"containerStatuses": pod["status"]["containerStatuses"]}})
+    (cause,) = document["causes"]
+    assert (cause["object"], cause["fault"]) == (f"Pod shop/{pod['metadata']['name']}", "container-oom")
+    assert (incident.ongoing, incident.causes().loc[1, "kind"]) == (True, "oom-kill")
+    assert list_log_requests() == {pod["metadata"]["name"]}
+    # The printed role cannot read logs.
+    assert any(pod["metadata"]["name"] in text for text in document["capture"]["coverage"]["not_covered"])
