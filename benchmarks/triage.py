@@ -5,7 +5,11 @@ Budget: 10 CPU seconds and 500 MiB for 364,000 lines, and at most twelve times a
 One node has the proportions of a real bundle of 364,000 lines: 34,000 log lines, 24,000 lines of status objects, and
 306,000 lines of manifests and file contents, which triage skips. The second case has ten such nodes, and the third
 has 364,000 lines of logs alone. Each has one etcd disk stall, which triage must find. CPU time includes start-up and
-worker processes; memory is that of the largest process. `--small` runs one case at a hundredth of the size.
+worker processes; memory is that of the largest process.
+
+Two further cases are kubectl dumps of 1,000 and 10,000 pods, with a Deployment and a Service for every five. One node
+is down, which triage must find, and every tenth Deployment is in a crash loop and has a log. Budget: twelve times as
+long for ten times the pods. `--small` runs one case of each kind at a reduced size.
 """
 
 from __future__ import annotations
@@ -20,6 +24,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from common import Document, Row, parse_options, print_results
+from kube_scheduler import running
 
 START = datetime(2026, 3, 2, tzinfo=UTC)
 DURATION_S = 2 * 86_400
@@ -104,6 +109,40 @@ def write_bundle(folder: Path, nodes: int, logs: float, resources: float) -> int
     return total
 
 
+def write_dump(folder: Path, pod_count: int) -> None:
+    """Write the objects and logs of a cluster with 25 pods on each worker."""
+    workers = [f"node-{number}" for number in range(3, 4 + pod_count // 25)]
+    objects = list(running.nodes(3 + len(workers)))
+    objects[3]["status"]["conditions"][0].update(
+        status="Unknown", message="Kubelet stopped posting node status."
+    )
+    folder.mkdir()
+    for number in range(pod_count // 5):
+        name = f"app-{number}"
+        namespace = f"team-{number // 20}"
+        hosts = [workers[(5 * number + replica) % len(workers)] for replica in range(5)]
+        deployment, replica_set, *pods = running.deployment(namespace, name, hosts)
+        spec = {"selector": {"app": name}, "clusterIP": f"10.96.{number // 250}.{number % 250}"}
+        metadata = {"name": name, "namespace": namespace, "uid": name}
+        service = {
+            "kind": "Service",
+            "metadata": metadata,
+            "spec": {**spec, "ports": [{"port": 80, "targetPort": 8080}]},
+        }
+        objects += (deployment, replica_set, service, *pods)
+        if number % 10 == 1:
+            deployment["status"]["readyReplicas"] = 0
+            for pod in pods:
+                waiting = {"waiting": {"reason": "CrashLoopBackOff"}}
+                pod["status"]["containerStatuses"][0].update(ready=False, restartCount=9, state=waiting)
+                log = f"2026-01-05T10:00:00Z FATAL the setting {name} is invalid\n"
+                (folder / f"{pod['metadata']['name']}.log").write_text(log, encoding="utf-8")
+    for item in objects:
+        item["apiVersion"] = "apps/v1" if item["kind"] in ("Deployment", "ReplicaSet") else "v1"
+    document = {"apiVersion": "v1", "items": objects, "kind": "List"}
+    (folder / "objects.json").write_text(json.dumps(document, indent=4), encoding="utf-8")
+
+
 def run(command: list[str], folder: Path) -> tuple[float, float, bytes]:
     """Return the CPU seconds, the peak memory in MiB and the output of a command."""
     with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE) as process:
@@ -134,6 +173,19 @@ def measure(small: bool) -> list[Document]:
         memory[name] = round(peak)
         note = f"grep -riE 'error|fail|warn', which prints {len(matches.splitlines()):,} lines"
         rows.append(Row(f"triage of {lines:,} lines, {name}", triage_s, grep_s, "s", note=note))
+    for pod_count in (100,) if small else (1_000, 10_000):
+        with tempfile.TemporaryDirectory() as directory:
+            folder = Path(directory)
+            write_dump(folder / "dump", pod_count)
+            triage_s, peak, output = run(
+                [sys.executable, "-m", "meshlab", "triage", "dump", "--json"], folder
+            )
+            if json.loads(output)["causes"][0].get("object") != "Node node-3":
+                raise SystemExit(f"{pod_count} pods: triage did not name the failed node first")
+            grep_s, _, matches = run(["grep", "-riE", "error|fail|warn|fatal|backoff", "dump"], folder)
+        memory[f"{pod_count} pods"] = round(peak)
+        note = f"grep for error words, which prints {len(matches.splitlines()):,} lines"
+        rows.append(Row(f"triage of {pod_count:,} pods", triage_s, grep_s, "s", note=note))
     return [{"benchmark": "triage", "peak_memory_mib": memory, "rows": rows}]
 
 
