@@ -186,7 +186,7 @@ def test_analyses_use_the_current_node_conditions(api_server):
     assert broken.fail("node-1").to_frame().state["etcd"] == "degraded"
 
 
-def test_triage_asks_only_for_the_log_of_the_failing_pod(api_server):
+def test_triage_asks_only_for_the_log_of_the_failing_pod(api_server, monkeypatch):
     def triage_json():
         return json.loads(run("triage", "--from-cluster", "--kubeconfig", api_server.reader, "--json"))
 
@@ -194,6 +194,10 @@ def test_triage_asks_only_for_the_log_of_the_failing_pod(api_server):
         events = (json.loads(line) for line in api_server.audit_log.read_text().split("\n")[:-1])
         objects = (event.get("objectRef", {}) for event in events)
         return {item["name"] for item in objects if item.get("subresource") == "log"}
+
+    def serve_log(api, method, path, request=BoundKubernetesApi.text, **options):
+        is_previous_log = path.endswith("/log") and options["query"]["previous"]
+        return "FATAL no such table\n" if is_previous_log else request(api, method, path, **options)
 
     assert (triage_json()["failing"], list_log_requests()) == ([], set())
     pod = api_server.call("GET", "namespaces/shop/pods")["items"][0]
@@ -204,17 +208,19 @@ def test_triage_asks_only_for_the_log_of_the_failing_pod(api_server):
         "started": False,
         "restartCount": 5,
         "state": {"waiting": {"reason": "CrashLoopBackOff"}},
-        "lastState": {"terminated": {"reason": "OOMKilled", "exitCode": 137}},
+        "lastState": {"terminated": {"reason": "Error", "exitCode": 1}},
     }
     api_server.call("PATCH", path, {"status": {"containerStatuses": [container]}})
     try:
         document = triage_json()
+        # No kubelet runs here to serve the log.
+        monkeypatch.setattr(BoundKubernetesApi, "text", serve_log)
         incident = meshlab.connect(api_server.reader).triage()
     finally:
         api_server.call("PATCH", path, {"status": {"containerStatuses": pod["status"]["containerStatuses"]}})
     (cause,) = document["causes"]
-    assert (cause["object"], cause["fault"]) == (f"Pod shop/{pod['metadata']['name']}", "container-oom")
-    assert (incident.ongoing, incident.causes().loc[1, "kind"]) == (True, "oom-kill")
+    assert (cause["object"], cause["fault"]) == (f"Pod shop/{pod['metadata']['name']}", "ends-again")
+    assert incident.ongoing and "FATAL no such table" in set(incident.logs(cause=1).text)
     assert list_log_requests() == {pod["metadata"]["name"]}
     # The printed role cannot read logs.
     assert any(pod["metadata"]["name"] in text for text in document["capture"]["coverage"]["not_covered"])

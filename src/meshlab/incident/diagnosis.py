@@ -254,15 +254,19 @@ class _DiagnosisWriter:
         is_ambiguous = len(hypotheses) > 1 and top_hypothesis.probability < SURE and not top_hypothesis.root
         command = build_check_command(top_hypothesis.lead.finding, self._evidence) if is_ambiguous else ""
         cautious = bool(top_hypothesis.lead.resolved) or top_hypothesis.confidence == "low"
+        advice = build_advice(
+            top_hypothesis.lead.finding, self._evidence, resolved=cautious, capture=self._capture
+        )
+        root = top_hypothesis.root
+        if root and root.explanation.fault.id == "api-server-exits":
+            # kubectl may not work without this API server.
+            commands = [command for command in advice["commands"] if not command.startswith("kubectl ")]
+            advice["commands"] = commands or [build_check_command(root.finding, self._evidence)]
         return {
             "decide_by": [{"between": list(map(_describe_cause, hypotheses[:2])), "command": command}]
             if command
             else [],
-            "advice": [
-                build_advice(
-                    top_hypothesis.lead.finding, self._evidence, resolved=cautious, capture=self._capture
-                )
-            ],
+            "advice": [advice],
         }
 
     def _serialize_cause(self, cause: Hypothesis, ranked: Sequence[Hypothesis]) -> Json:

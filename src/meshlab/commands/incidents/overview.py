@@ -87,7 +87,7 @@ def _shorten(entry: Entry, quote_length: int = QUOTE_LENGTH) -> Entry:
 
 
 def _list_state(summary: Summary) -> Iterator[_Item]:
-    yield _Item("state", _shorten(content.state(summary)[0]))
+    yield _Item("state", content.state(summary)[0])
     if summary.get("cut"):
         yield _Item("state", Entry(f"logs: {covered(summary)}"))
     scope = summary["capture"].get("coverage") or {}

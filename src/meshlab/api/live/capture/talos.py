@@ -80,7 +80,9 @@ class MachineReader:
                 result = "?"
             else:
                 result = "OK" if check.healthy else "Fail"
-            yield service_record(name, service.state, result, SOURCE, node=self.machine.name)
+            last_event = service.events.events[-1].msg if service.events.events else ""
+            message = check.last_message if service.state == "Running" else last_event
+            yield service_record(name, service.state, result, SOURCE, node=self.machine.name, message=message)
 
     def _read_peers(self, client: Any) -> Iterator[Record]:
         from meshlab.live.talos.resources import KUBESPAN_PEER_STATUS

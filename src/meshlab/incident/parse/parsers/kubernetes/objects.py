@@ -31,7 +31,9 @@ from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 _POSITIVE_CONDITIONS = frozenset(
     ("Ready", "Available", "Healthy", "Initialized", "Established", "Progressing", "Synced", "Reconciled")
 )
-_IGNORED_POD_CONDITIONS = frozenset(("PodScheduled", "ContainersReady", "PodReadyToStartContainers"))
+_IGNORED_CONDITIONS = frozenset(
+    ("PodScheduled", "ContainersReady", "PodReadyToStartContainers", "DisruptionAllowed")
+)
 
 
 _TIMESTAMP = r"[A-Z][a-z]{2}, \d\d [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d [+-]\d{4}"
@@ -305,7 +307,7 @@ def _convert_conditions(kind: str, name: str, status: Item) -> Iterator[LogRecor
         is_normal = (condition_type in _POSITIVE_CONDITIONS) == (state == "True") and state != "Unknown"
         if (
             timestamp is None
-            or condition_type in _IGNORED_POD_CONDITIONS
+            or condition_type in _IGNORED_CONDITIONS
             or (is_normal and condition_type != "Ready")
             or entry.get("reason") == "PodCompleted"  # a pod that succeeded stops being Ready
         ):
