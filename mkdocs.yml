@@ -54,6 +54,7 @@ nav:
       - existing-vpc.md
       - talos-versions.md
       - bind.md
+      - triage.md
       - post-mortem.md
       - operations.md
   - Reference:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from shop_cluster import Shop
+from small_shop import Shop
 
 import meshlab
 

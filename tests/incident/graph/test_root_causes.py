@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from shop_cluster import NOW, PORT, Shop, ago, condition
+from small_shop import NOW, PORT, Shop, ago, condition
 
 from meshlab.commands.incidents.overview import render_overview
 from meshlab.incident.graph.needed_logs import ContainerLog, MachineLog, list_needed_logs
