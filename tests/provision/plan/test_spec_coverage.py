@@ -29,8 +29,8 @@ from meshlab.provision.systems.talos.configuration import render_desired_config
 from meshlab.provision.unapplied import describe_unapplied_settings
 
 DESCRIPTIVE_FIELDS = {
-    "site": "provider vpc_id",
-    "zone": "site subnet_id",
+    "site": "provider",
+    "zone": "site",
     # on-premises hardware is discovered, not provisioned
     "machine": "other_addresses memory network_rate boot disks host monthly_cost ephemeral_storage extended_resources"
     " not_ready observed",
@@ -41,11 +41,11 @@ DESCRIPTIVE_FIELDS = {
     "orchestrator": "endpoint hosted disk_encryption backup_every workers_at_once monthly_cost",
     "raft-group": "engine database_size",
     "service": "role members needs",
-    "workload": "group unscheduled max_replicas needs min_ready startup software leader part_of consensus_image",
+    "workload": "group unscheduled max_replicas needs min_ready startup software leader part_of",
     "group": "technology machines",
     "firewall": "machines rules",
     "networks": "operators pod_mtu",
-    "versions": "etcd omni images",  # Talos bundles etcd, and meshlab does not install Omni
+    "versions": "etcd omni",  # Talos bundles etcd, and meshlab does not install Omni
 }
 """The fields that only describe a component, by kind. Every other field must affect the plan."""
 
@@ -80,6 +80,8 @@ def find_ignored_fields(component: Any, name: str, before: str, plan: Any) -> se
         value = mutate_value(getattr(component, field.name))
         if field.name == "labels":
             value = (("more", "1"),)
+        if field.name == "images":
+            value = (("etcd", "mirror.lab/etcd:v3.6.12"),)
         if field.name == "egress":
             value = tuple(c.EgressRule(protocol, (1, 65535), ("0.0.0.0/0",)) for protocol in ("tcp", "udp"))
         if field.name in ("reserved_cores", "reserved_memory", "disruption_budget"):

@@ -6,7 +6,6 @@ import json
 import re
 from collections.abc import Callable
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -16,7 +15,7 @@ from meshlab.emulate.aws.existing_network import create_existing_networks
 from meshlab.live.checks import CheckResult
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.model.spec import load
+from meshlab.model.spec import data_file, load
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.export.aws import build_terraform_config
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
@@ -27,14 +26,13 @@ from meshlab.provision.systems.outcome import StepFailed
 from support.provision.aws_account import EmulatedAccount, instant
 
 __all__ = ["instant"]
-EXAMPLE = Path(__file__).parents[4] / "docs/examples/existing-vpc.yaml"
 Ec2 = Callable[..., dict[str, Any]]
 
 
 @pytest.fixture
 def example() -> Topology:
     # `EmulatedAccount` plans for a cluster of this name.
-    return replace(load(EXAMPLE), name="hybrid")
+    return replace(load(data_file("examples/existing-vpc.yaml")), name="hybrid")
 
 
 @pytest.fixture

@@ -19,12 +19,12 @@ from meshlab.live.talos.config_schema.minors import (
     get_default_installer,
 )
 from meshlab.live.target import Target
-from meshlab.model import Machine, Topology
+from meshlab.model import Machine
 from meshlab.model.errors import InputError
-from meshlab.model.spec.talos_options import resolve_talos_options
 from meshlab.provision.manifests import chains, probe
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.talos.installer import spec_installer_image
 from meshlab.review.compatibility import format_version, parse_version
 from meshlab.review.upgrade.bundled_etcd import find_bundled_etcd
 
@@ -63,7 +63,7 @@ def list_required_images(builder: PlanBuilder) -> dict[str, list[Machine]]:
             add(image, map(topology.machine, workload.machines))
     for machine in topology.machines:
         if builder.mode == "direct" and machine not in builder.cloud_machines:
-            add(_get_installer(topology, machine), [machine])
+            add(spec_installer_image(topology, machine) or get_default_installer(versions.talos), [machine])
     for name in KUBERNETES_IMAGES:
         machines = topology.machines if name in ("kubelet", "kube-proxy") else topology.control_plane
         add(get_kubernetes_image(name, versions.kubernetes, overrides), machines)
@@ -84,14 +84,6 @@ def list_required_images(builder: PlanBuilder) -> dict[str, list[Machine]]:
     if builder.target.real:
         add(probe.get_image(versions), topology.machines)
     return machines_by_image
-
-
-def _get_installer(topology: Topology, machine: Machine) -> str:
-    image = resolve_talos_options(topology, machine).installer_image
-    if not image:
-        return get_default_installer(topology.versions.talos)
-    is_pinned = ":" in image.rpartition("/")[2]
-    return image if is_pinned else f"{image}:{topology.versions.talos}"
 
 
 def check_images(context: OperationContext, builder: PlanBuilder) -> list[CheckResult]:
