@@ -23,6 +23,7 @@ OUT = "../out"
 TARGET = None  # None: the embedded cluster. For real infrastructure, the path of a target file.
 OPERATION = "reboot"  # or "upgrade", "snapshot", "defragment"
 MACHINE = None  # the machine to reboot; None: the last control plane node
+DRAIN = False  # evict its pods before the reboot
 TALOS = None  # the version to upgrade to; None: the version in the spec
 
 # %%
@@ -87,12 +88,13 @@ status
 # If this operation has an unfinished run, for example after a kernel restart, you get its plan back. Once it has
 # finished, running this cell again makes a new plan that needs a new approval.
 #
-# For an upgrade, set `TALOS` to a 1.12 or 1.13 release. The plan is empty if every machine already runs it. To
-# rehearse an upgrade, bring the embedded cluster up with an older version in the spec.
+# The plan predicts how long each application is interrupted. For an upgrade, set `TALOS`: the plan is empty if every
+# machine already runs that version, and refused if meshlab or Omni does not support it. To rehearse an upgrade, bring
+# the embedded cluster up with an older version in the spec.
 
 # %% tags=["varies"]
 operations = {
-    "reboot": {"reboot": MACHINE or control_plane[-1]},
+    "reboot": {"reboot": MACHINE or control_plane[-1], "drain": DRAIN},
     "upgrade": {"upgrade": "talos"},
     "snapshot": {"snapshot": "etcd"},
     "defragment": {"defragment": True},
@@ -105,22 +107,27 @@ plan
 # ## Approve and run
 #
 # Type the approval phrase, then use **Next step**, **Run to here**, **Run all** and **Pause**. While the run is
-# paused, the panel warns about a node that is still cordoned or a Vault pod that may still be sealed.
+# paused, the panel warns about a node that is still cordoned or a Vault pod that may still be sealed. Before each
+# node, the run waits until its applications and storage replicas can spare it.
 
 # %% tags=["varies"]
-panel = plan.widget()
+panel = None if plan.empty else plan.widget()
 panel
 
 # %% [markdown]
 # ## Check the result
 #
-# The notebook stops here until the panel shows *Done*. The step times are saved to `OUT`.
+# The notebook stops here until the panel shows *Done*. The step times are saved to `OUT`. The second table has each
+# application's predicted and observed interruption.
 
 # %% tags=["varies"]
-panel.result()
-Path(OUT).mkdir(parents=True, exist_ok=True)
-plan.run.to_frame().to_csv(Path(OUT) / f"{OPERATION}.csv")
-plan.run.checks()
+if panel is None:
+    print("There is nothing to change.")
+else:
+    panel.result()
+    Path(OUT).mkdir(parents=True, exist_ok=True)
+    plan.run.to_frame().to_csv(Path(OUT) / f"{OPERATION}.csv")
+    display(plan.run.checks(), plan.run.interruptions())
 
 # %% [markdown]
 # ## Other operations

@@ -73,6 +73,7 @@ def plan_with(cluster, target, monkeypatch):
         names = [machine.name for machine in cluster.machines]
         versions = RunningVersions(dict.fromkeys(names, running), dict.fromkeys(names, "v1.36.3"))
         monkeypatch.setattr(upgrade, "read_running_versions", lambda *_: versions)
+        monkeypatch.setattr(upgrade, "refuse_unavailable_releases", lambda *_: None)
         monkeypatch.setattr(Connections, "talos", lambda *_, **__: nullcontext(client))
         return upgrade.plan_upgrade(
             replace(cluster, **spec), replace(target, mode=mode), "talos", installer_images=images

@@ -348,7 +348,9 @@ def test_an_omni_plan_names_the_replicas_that_it_cannot_protect(cluster, target)
 def test_time_without_samples_is_unobserved(fake, monkeypatch):
     fake.deploy("w0", storage="local-path")
     fake.deploy("w1", "ReplicaSet/web")
-    plan = plan_reboot(RACK, fake.target, ["w0"])
+    fake.deploy("w2", "ReplicaSet/client")
+    topology = make_rack(make_app("client", "w2", needs=("db",)), make_app("db", "w0"))
+    plan = plan_reboot(topology, fake.target, ["w0"])
     clock = SimpleNamespace(time=lambda: 0.0)
     monkeypatch.setattr(observation, "time", clock)
     monkeypatch.setattr(Observer, "_sample_until_stopped", lambda self: None)
@@ -358,15 +360,16 @@ def test_time_without_samples_is_unobserved(fake, monkeypatch):
             clock.time = lambda at=at: at
             observer._sample()
 
-    with Observer(plan, RACK, fake.context, fake.folder, lambda: None) as observer:
+    with Observer(plan, topology, fake.context, fake.folder, lambda: None) as observer:
         step = plan["talos/reboot-w0"]
-        with ApplicationGate(plan, RACK, observer).admit(step, fake.context, nullcontext):
+        with ApplicationGate(plan, topology, observer).admit(step, fake.context, nullcontext):
             sample(observer, 1.0, 2.0, 3.0)  # the API still shows the pod as Ready
     with (fake.folder / observation.FILE_NAME).open("a") as file:
         file.write("\n" + json.dumps({"at": 4.0, "ready": {"db": 1}})[:-3])
-    with Observer(plan, RACK, fake.context, fake.folder, lambda: None) as resumed:
+    with Observer(plan, topology, fake.context, fake.folder, lambda: None) as resumed:
         sample(resumed, 63.0, 64.0)
-    (db,) = read_interruptions(fake.folder)
+    client, db = read_interruptions(fake.folder)
+    assert (client.observed_s, client.fewest_ready) == (2.0, 1)
     assert (db.application, db.observed_s, db.unobserved_s, db.fewest_ready) == ("db", 2.0, 60.0, 0)
     assert (
         db.predicted_s

@@ -60,10 +60,9 @@ def upload_schematic(extensions: Sequence[str], timeout_s: float) -> str:
 
     try:
         response = requests.post(SCHEMATICS_URL, data=format_schematic(extensions), timeout=timeout_s)
-        response.raise_for_status()
+        if not response.ok:
+            return f"Image Factory answered with HTTP {response.status_code}"
         reply = response.json()
-    except requests.HTTPError as error:
-        return f"Image Factory answered with HTTP {error.response.status_code}"
     except requests.RequestException as error:
         return f"no valid answer from Image Factory ({type(error).__name__})"
     matches = isinstance(reply, dict) and reply.get("id") == compute_schematic_id(extensions)

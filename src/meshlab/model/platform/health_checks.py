@@ -48,20 +48,22 @@ class HealthCheck:
         >>> check.holds_for({"status": {"readyReplicas": 1}})
         False
         """
-        import celpy
+        from celpy import celtypes
+        from celpy.adapter import json_to_cel
+        from celpy.evaluation import CELEvalError
 
         program = compile_expression(self.expr)
         try:
-            root: Any = celpy.json_to_cel(dict(item))
-            variables = {name: root.get(name, celpy.celtypes.MapType()) for name in _TOP_LEVEL_FIELDS}
-            transition = celpy.celtypes.TimestampType(datetime.fromtimestamp(last_node_transition, UTC))
+            root: Any = json_to_cel(dict(item))
+            variables = {name: root.get(name, celtypes.MapType()) for name in _TOP_LEVEL_FIELDS}
+            transition = celtypes.TimestampType(datetime.fromtimestamp(last_node_transition, UTC))
             result = program.evaluate({"object": root, "lastNodeTransition": transition, **variables})
-        except (celpy.CELEvalError, ValueError, TypeError, RecursionError) as error:
+        except (CELEvalError, ValueError, TypeError, RecursionError) as error:
             # The library's messages can quote the whole object.
             named = _NAMED_ERROR_PATTERN.search(str(error.args[0]) if error.args else "")
             reason = named[0].replace("no such member in mapping:", "no field") if named else ""
             raise ExpressionError(reason or "a value has the wrong type") from None
-        if not isinstance(result, (bool, celpy.celtypes.BoolType)):
+        if not isinstance(result, (bool, celtypes.BoolType)):
             raise ExpressionError("the result is not true or false")
         return bool(result)
 
@@ -69,12 +71,13 @@ class HealthCheck:
 @lru_cache(maxsize=256)
 def compile_expression(text: str) -> Any:
     """Return the program for a CEL expression, or raise `ExpressionError`."""
-    import celpy
+    from celpy import Environment
+    from celpy.celparser import CELParseError
 
-    environment = celpy.Environment()
+    environment = Environment()
     try:
         return environment.program(environment.compile(text))
-    except celpy.CELParseError as error:
+    except CELParseError as error:
         raise ExpressionError(f"invalid CEL expression near column {error.column}") from None
     except RecursionError:
         raise ExpressionError("the CEL expression is nested too deeply") from None

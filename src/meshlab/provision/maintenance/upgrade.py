@@ -41,6 +41,8 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
 from meshlab.provision.systems.kubernetes.upgrading import IMAGE_CONFIG_PATHS
+from meshlab.provision.systems.omni.checks import refuse_unavailable_releases
+from meshlab.provision.systems.omni.extensions import list_all_extensions
 from meshlab.provision.systems.talos.images import INSTALLER_IMAGE_PATH
 from meshlab.provision.systems.talos.installer import spec_installer_image
 from meshlab.provision.systems.talos.steps import REBOOT_DURATION
@@ -80,7 +82,7 @@ def plan_upgrade(
     Raises
     ------
     CannotPlan
-        The path is unsupported, `apply` cannot manage the version, or a machine would lose system extensions.
+        The path is unsupported, `apply` or Omni cannot manage the version, or a machine would lose system extensions.
     LiveError
         A machine is unreachable.
     """
@@ -104,6 +106,8 @@ def plan_upgrade(
         )
         running = versions.talos if software == "talos" else versions.kubernetes
         outdated = [machine for machine in machines if running.get(machine.name) != target_version]
+        if builder.mode == "omni" and compare_live and (outdated or list_all_extensions(topology)):
+            refuse_unavailable_releases(observed.context, topology)
         if software == "kubernetes":
             add_upgrade = add_omni_kubernetes_upgrade if builder.mode == "omni" else _add_kubernetes_upgrade
             add_upgrade(builder, outdated, target_version)

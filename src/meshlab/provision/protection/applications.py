@@ -13,6 +13,7 @@ from meshlab.importers.extend import extend_and_map_names
 from meshlab.model import Topology, Workload
 from meshlab.model.components import Application
 from meshlab.model.platform.platform import ServingGroup
+from meshlab.model.serving import list_dependency_edges
 from meshlab.model.snapshot import Record, Snapshot
 
 
@@ -94,6 +95,13 @@ def list_services(topology: Topology) -> list[ServingGroup]:
 
 def _is_service(workload: Workload) -> bool:
     return workload.controller in ("deployment", "statefulset")
+
+
+def list_needed_groups(topology: Topology, name: str) -> list[str]:
+    """Return the groups that a workload needs directly, such as cluster DNS."""
+    workloads = {workload.name for workload in topology.all_workloads}
+    needed = (dependency for _, dependency in list_dependency_edges(topology, topology.workload(name)))
+    return sorted({topology.platform.get_group(other).name for other in needed if other in workloads})
 
 
 def count_required_pods(topology: Topology, group: ServingGroup) -> int:

@@ -26,6 +26,7 @@ from meshlab.provision.protection.applications import (
     count_required_pods,
     is_ready,
     iter_controller_pods,
+    list_needed_groups,
     list_services,
 )
 from meshlab.provision.protection.prediction import PredictedInterruption, predict_interruptions
@@ -47,7 +48,7 @@ class ObservedInterruption:
     Attributes
     ----------
     observed_s
-        The time with fewer than `required` Ready pods.
+        The time in which it had fewer than `required` Ready pods, or a workload that it needs had too few.
     fewest_ready
         The lowest number of Ready pods in any sample.
     unobserved_s
@@ -145,6 +146,9 @@ class Observer:
         return {
             "interval_s": self._interval_s,
             "controllers": controllers,
+            "needs": {
+                name: list_needed_groups(topology, name) for name in dict.fromkeys(controllers.values())
+            },
             "affected": [prediction.application for prediction in affected],
             "predictions": [asdict(predictions[name]) for name in dict.fromkeys(controllers.values())],
         }
@@ -196,17 +200,22 @@ def read_interruptions(folder: Path) -> list[ObservedInterruption]:
     spans = [later["at"] - earlier["at"] for earlier, later in pairwise(samples)] + [0.0]
     max_gap_s = MAX_GAP_INTERVALS * header["interval_s"]
     unobserved_s = round(sum(span for span in spans if span > max_gap_s), 1)
+    predictions = {prediction["application"]: prediction for prediction in header["predictions"]}
+    counts_by_name = {name: list(_iter_counts(samples, name)) for name in predictions}
+    outage_samples = {
+        name: {index for index, count in enumerate(counts) if count < predictions[name]["required"]}
+        for name, counts in counts_by_name.items()
+    }
     results = []
-    for prediction in header["predictions"]:
-        name = prediction["application"]
-        counts = list(_iter_counts(samples, name))
-        if not counts or (name not in header["affected"] and min(counts) >= counts[0]):
-            continue
-        observed_s = sum(
-            span
-            for count, span in zip(counts, spans[-len(counts) :], strict=True)
-            if count < prediction["required"] and span <= max_gap_s
+    for name, prediction in predictions.items():
+        counts = counts_by_name[name]
+        down = outage_samples[name].union(
+            *(outage_samples.get(needed, ()) for needed in header["needs"][name])
         )
+        # An application that was down from the start, and has no pod on the machines, was not affected by the run.
+        if name not in header["affected"] and min(counts) >= counts[0] and (not down or 0 in down):
+            continue
+        observed_s = sum(spans[index] for index in sorted(down) if spans[index] <= max_gap_s)
         results.append(
             ObservedInterruption(
                 name,
@@ -222,11 +231,11 @@ def read_interruptions(folder: Path) -> list[ObservedInterruption]:
 
 
 def _iter_counts(samples: list[dict[str, Any]], application: str) -> Iterator[int]:
-    count = None
+    """Yield an application's Ready pods at each sample. A runner's first sample has every count."""
+    count = 0
     for sample in samples:
         count = sample["ready"].get(application, count)
-        if count is not None:
-            yield count
+        yield count
 
 
 def _read_lines(path: Path) -> list[dict[str, Any]]:
@@ -236,7 +245,13 @@ def _read_lines(path: Path) -> list[dict[str, Any]]:
         for line in path.read_text(errors="replace").splitlines():
             with suppress(ValueError):
                 match json.loads(line):
-                    case {"interval_s": _, "controllers": _, "affected": _, "predictions": _} as header:
+                    case {
+                        "interval_s": _,
+                        "controllers": _,
+                        "needs": _,
+                        "affected": _,
+                        "predictions": _,
+                    } as header:
                         entries = [header]
                     case {"at": int() | float(), "ready": dict()} as sample if entries:
                         entries.append(sample)

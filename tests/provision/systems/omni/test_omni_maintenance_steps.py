@@ -22,8 +22,10 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.maintenance.rotation.ca import get_rotated_component, plan_rotation
 from meshlab.provision.maintenance.upgrade import plan_upgrade
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.omni.checks import refuse_unavailable_releases
 from meshlab.provision.systems.omni.ownership import find_template_resources
 from meshlab.provision.systems.omni.upgrading import UpgradeTracker
 from meshlab.provision.systems.operations import create_operation
@@ -121,6 +123,15 @@ def test_an_upgrade_sets_the_extensions_of_each_machine(
             assert isinstance(await call(run_in_context, site, target, request.probe), Found)
             assert site.master.disk.extensions.names == ("iscsi-tools",)
             assert site.worker.disk.extensions.names == ("iscsi-tools", "zfs")
+
+            unknown = replace(spec, versions=replace(spec.versions, talos="v1.13.99"))
+            with pytest.raises(CannotPlan, match=r"v1\.13\.99"):
+                await call(
+                    run_in_context,
+                    site,
+                    target,
+                    lambda context: refuse_unavailable_releases(context, unknown),
+                )
 
     asyncio.run(scenario())
 

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 from meshlab.live.checks import CheckResult, check_version
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.roles import check_role
-from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.model import Topology
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.state.connections import JOIN_TOKEN
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
@@ -101,6 +102,17 @@ def _check_machine(
 
 def _read_omni_version(omni: OmniClient) -> str:
     return str(omni.get(types.SYS_VERSION, "current").spec.backend_version)
+
+
+def refuse_unavailable_releases(context: OperationContext, topology: Topology) -> None:
+    """Raise `CannotPlan` unless Omni offers the spec's versions and extensions."""
+    versions = topology.versions
+    with connect_to_omni(context, "reading the versions that Omni offers") as omni:
+        results = [_check_releases(omni, context.cluster, versions.talos, versions.kubernetes)]
+        if extensions := list_all_extensions(topology):
+            results.append(_check_extensions(omni, versions.talos, extensions))
+        if failed := [str(result) for result in results if result.status == "fail"]:
+            raise CannotPlan(f"Omni {_read_omni_version(omni)}: {'; '.join(failed)}")
 
 
 def _check_releases(omni: OmniClient, cluster: str, talos: str, kubernetes: str) -> CheckResult:
