@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from meshlab.model import Topology
     from meshlab.model.scheduling.scheduler import Pod, Scheduler
     from meshlab.provision.plan.plan import Plan
+    from meshlab.provision.plan.step import Step
 
 DrainAction = Literal["reboot", "drain", "remove"]
 EvictionOutcome = Literal["blocked", "pending", "waits", "moves"]
@@ -143,6 +144,11 @@ def _warn_missing_waits(plan: Plan) -> list[str]:
     return []
 
 
+def is_reboot(step: Step) -> bool:
+    """Return whether a step reboots a running machine: on request, or to apply a config change."""
+    return step.operation == "talos.reboot" or bool(step.settings.get("may_reboot"))
+
+
 def iter_batches(
     plan: Plan, topology: Topology
 ) -> Iterator[tuple[tuple[str, ...], tuple[str, ...], DrainAction]]:
@@ -150,13 +156,13 @@ def iter_batches(
     uncordoned_nodes = {step.settings["node"] for step in plan if step.operation == "kubernetes.uncordon"}
     machine_names = {machine.name for machine in topology.machines}
     reboots: dict[tuple[str, ...], dict[str, str]] = {}
-    for step in plan.changes:
+    for step in map(plan.resolve_effects, plan.changes):
         for machine in (effect.component for effect in step.effects if effect.component in machine_names):
             if step.operation == "kubernetes.drain":
                 yield (step.id,), (machine,), "drain" if machine in uncordoned_nodes else "remove"
             elif step.operation == "omni.version" and step.settings["software"] == "talos":
                 yield (step.id,), (machine,), "drain"
-            elif step.operation == "talos.reboot" and machine not in uncordoned_nodes:
+            elif is_reboot(step) and machine not in uncordoned_nodes:
                 # Reboots with the same dependencies run together.
                 reboots.setdefault(tuple(step.needs), {})[step.id] = machine
     for batch in reboots.values():

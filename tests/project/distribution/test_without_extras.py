@@ -242,6 +242,7 @@ def test_imported_packages_are_declared() -> None:
     }
     distribution_names = {
         "IPython": "ipython",
+        "celpy": "cel_python",
         "google": "protobuf",
         "grpc": "grpcio",
         "markdown_it": "markdown_it_py",

@@ -47,8 +47,8 @@ class HealthCheckSpec(SpecModel):
     optional: bool = Field(False, description="It passes if the cluster has no such object.")
 
 
-def _build_health_check(spec: HealthCheckSpec) -> HealthCheck:
-    return HealthCheck(**dict(spec))
+def _build_health_checks(specs: tuple[HealthCheckSpec, ...]) -> tuple[HealthCheck, ...]:
+    return tuple(HealthCheck(**dict(spec)) for spec in specs)
 
 
 class ProfileSpec(SpecModel):
@@ -87,7 +87,7 @@ class ProfileSpec(SpecModel):
     raw_devices: bool = Field(False, description="It cannot use the system disk.")
     usable_share: Share = Field(1.0, description="Share of a disk that it fills by default, such as 70%.")
     needs: tuple[Name, ...] = Field((), description="Profiles of the workloads that its volumes depend on.")
-    health_checks: tuple[Annotated[HealthCheckSpec, AfterValidator(_build_health_check)], ...] = Field(
+    health_checks: Annotated[tuple[HealthCheckSpec, ...], AfterValidator(_build_health_checks)] = Field(
         (), description="Conditions that must hold before maintenance takes a node down."
     )
     note: str = Field("", description="An assumption, shown with results that rely on the profile.")

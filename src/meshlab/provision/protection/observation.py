@@ -19,6 +19,7 @@ from typing import Any
 from meshlab.live import permission
 from meshlab.model import MeshlabError, Topology
 from meshlab.model.snapshot import Snapshot
+from meshlab.provision.drain_preview import is_reboot
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.protection.applications import (
@@ -38,7 +39,6 @@ FILE_NAME = "interruptions.jsonl"
 MIN_INTERVAL_S = 1.0
 MAX_GAP_INTERVALS = 4
 """A longer time between two samples counts as unobserved."""
-_REBOOT_OPERATIONS = ("talos.reboot", "talos.upgrade")
 
 
 @dataclass(frozen=True)
@@ -117,7 +117,7 @@ class Observer:
     def track(self, step: Step) -> Iterator[None]:
         """Count the pods of a node as down from the moment that a step reboots it."""
         containers = set()
-        for effect in step.effects if step.operation in _REBOOT_OPERATIONS else ():
+        for effect in step.effects if is_reboot(step) or step.operation == "talos.upgrade" else ():
             node = find_node(self._snapshot, effect.component, str(step.settings["address"]))
             pods = self._snapshot.get_records("Pod")
             containers |= {hash_containers(pod) for pod in pods if node and pod.node == node.name}

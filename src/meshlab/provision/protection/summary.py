@@ -67,8 +67,8 @@ def format_observed_interruptions(results: Sequence[ObservedInterruption]) -> li
     """Return a line for each of the most affected applications, with the prediction beside the observation."""
     lines = [
         f"{result.application}: {_format_downtime(result.observed_s)} observed,"
-        f" {_format_downtime(result.predicted_s)} predicted; at least {result.fewest_ready} of {result.replicas}"
-        " pods Ready"
+        f" {_format_downtime(result.predicted_s)} predicted; fewest Ready pods seen: {result.fewest_ready} of"
+        f" {result.replicas}"
         for result in results[:_MAX_APPLICATIONS]
     ]
     if len(results) > _MAX_APPLICATIONS:
@@ -83,4 +83,4 @@ def format_observed_interruptions(results: Sequence[ObservedInterruption]) -> li
 
 
 def _format_downtime(seconds: float) -> str:
-    return f"{format_seconds(seconds)} down" if seconds else "no interruption"
+    return f"{format_seconds(seconds)} of downtime" if seconds else "no downtime"

@@ -39,6 +39,7 @@ from meshlab.provision.systems.omni.rendering import (
 )
 from meshlab.provision.systems.omni.volume_encryption import with_volume_encryption
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.talos.patches.references import hide_patch_secrets
 
 if TYPE_CHECKING:
     from meshlab.live.omni.authors import Author
@@ -152,6 +153,13 @@ class SyncOmniCluster(Operation):
         return probe.differs if isinstance(probe, Found) else ()
 
     def perform(self, context: OperationContext) -> Result:
+        try:
+            return self._sync(context)
+        except StepFailed as error:  # Omni's errors can quote a patch
+            error.args = (hide_patch_secrets(str(error), context.secret_store),)
+            raise error from None
+
+    def _sync(self, context: OperationContext) -> Result:
         from meshlab.live.omni import clusters
 
         context.require_present(*self.settings["joined_by"].values())
@@ -408,7 +416,8 @@ class OmniClusterReady(WaitOperation):
         if status is not None and status.spec.ready and ready >= names.keys():
             return Found({"machines": status.spec.machines.total})
         config_errors = [
-            f"{names.get(machine.id, machine.id)}: {machine.spec.last_config_error}"
+            f"{names.get(machine.id, machine.id)}: "
+            f"{hide_patch_secrets(machine.spec.last_config_error, context.secret_store)}"
             for machine in machines
             if machine.spec.last_config_error
         ]

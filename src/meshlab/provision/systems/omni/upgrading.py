@@ -22,6 +22,7 @@ from meshlab.provision.systems.omni.extensions import diff_extensions
 from meshlab.provision.systems.omni.ownership import add_owner_annotation, classify, preserve_unmanaged
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+from meshlab.provision.systems.talos.patches.references import hide_patch_secrets
 
 if TYPE_CHECKING:
     from meshlab.live.omni.clusters import TemplateChange
@@ -172,7 +173,7 @@ class _UpgradeSnapshot:
         done = self.upgrade is not None and self.upgrade.phase == PHASE_DONE
         return f"v{self.upgrade.last_upgrade_version}" if done else ""
 
-    def iter_messages(self) -> Iterator[str]:
+    def iter_messages(self, context: OperationContext) -> Iterator[str]:
         """Yield Omni's status and error messages, with machine names in place of UUIDs."""
         if self.upgrade is not None:
             text = ", ".join(filter(None, (self.upgrade.status, self.upgrade.step, self.upgrade.error)))
@@ -182,7 +183,7 @@ class _UpgradeSnapshot:
                 yield f"Omni: {text}"
         for name, spec in self.states.items():
             if spec.last_config_error:
-                yield f"{name}: {spec.last_config_error}"
+                yield f"{name}: {hide_patch_secrets(spec.last_config_error, context.secret_store)}"
 
 
 @dataclass
@@ -235,7 +236,7 @@ class UpgradeTracker:
         count = f"{len(upgraded)} of {len(machines)} " + (f"run {desired}" if is_talos else "are ready")
         if "extensions" in self.step.settings:
             count += " with the spec's extensions"
-        return Absent("; ".join([count, *snapshot.iter_messages()]))
+        return Absent("; ".join([count, *snapshot.iter_messages(context)]))
 
     def _read_snapshot(self, context: OperationContext, is_talos: bool) -> _UpgradeSnapshot:
         from meshlab.live.omni import resources as types
