@@ -47,6 +47,7 @@ nav:
   - Guides:
       - python.md
       - capacity-planning.md
+      - diagram.md
       - latency.md
       - platform.md
       - maintenance.md

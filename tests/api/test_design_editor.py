@@ -96,6 +96,15 @@ def test_form_changes_only_the_typed_fields() -> None:
     assert editor.cluster is editor.original and editor._undo_button.disabled
 
 
+def test_assumed_address_of_a_copy_can_be_confirmed() -> None:
+    editor = open_editor()
+    editor._form.copy_button.click()
+    address = editor.cluster.machine("worker-4").address
+    assert address in editor._message.value and [gap.field for gap in editor.cluster.gaps] == ["address"]
+    submit(editor, "worker-4", {"address": address})
+    assert editor.cluster.gaps == ()
+
+
 def test_pool_is_edited_as_a_whole() -> None:
     editor = open_editor(make_shop(workers=6))
     submit(editor, "pool:worker-1", {"memory": "32GiB"})

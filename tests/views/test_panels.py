@@ -21,6 +21,7 @@ from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.aws.session import AwsSession, CallerIdentity
 from meshlab.live.target import Target
 from meshlab.model import Interval, IntervalBuilder, MeshlabError, State, Timeline, Topology
+from meshlab.model.components import Application
 from meshlab.model.spec import data_file, reference
 from meshlab.model.timeline import Event
 from meshlab.provision.bringup import plan_bringup
@@ -336,6 +337,8 @@ def test_diagram_tracks_completed_steps(cluster: Topology, target: Target) -> No
     bootstrapped = after("talos/etcd-voters")
     assert bootstrapped["master-1"] is bootstrapped["etcd"] is State.UP and not bootstrapped["vault"].serving
     assert describe_expected_states(after("verify/claims")).endswith("everything is up")
+    with_application = cluster.with_component(Application(name="web"))
+    assert "web" not in compute_expected_states(plan, with_application, {step.id: "done" for step in plan})
     panel = make_panel(plan, cluster, target)
     panel.widget()
     assert panel.settle() and "master-1 is down" in panel.diagram.scene["description"]

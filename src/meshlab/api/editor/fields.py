@@ -10,14 +10,15 @@ from typing import Any, TypeVar
 from meshlab.api import edits
 from meshlab.api.design import Design
 from meshlab.model import Component, Link, Machine, Topology
-from meshlab.model.components import Workload
+from meshlab.model.components import Workload, is_specified
 from meshlab.model.units import humanize_bandwidth, humanize_bytes
 
 DesignT = TypeVar("DesignT", bound=Design)
 
 PLACE_KEY = "place"
 _DISK_PREFIX = "disk:"
-_TEXT_KEYS = ("instance-type", PLACE_KEY)
+_TEXT_KEYS = ("instance-type", "address", PLACE_KEY)
+_SINGLE_MACHINE_KEYS = ("address", PLACE_KEY)
 
 
 @dataclass(frozen=True)
@@ -43,7 +44,8 @@ def list_fields(topology: Topology, components: Sequence[Component]) -> list[Fie
         if all(values[field.key] == field.value for values in other_values)
         else Field(field.key, field.label, "")
         for field in first
-        if all(field.key in values for values in other_values) and not (others and field.key == PLACE_KEY)
+        if all(field.key in values for values in other_values)
+        and not (others and field.key in _SINGLE_MACHINE_KEYS)
     ]
 
 
@@ -89,6 +91,10 @@ def _list_machine_fields(topology: Topology, machine: Machine) -> list[Field]:
         Field(_DISK_PREFIX + disk.name, f"disk {disk.name}", _format_size(disk.size))
         for disk in machine.disks
     ]
+    if not is_on_aws:  # an assumed address is left empty, so that typing the same one confirms it
+        fields.append(
+            Field("address", "address", machine.address if is_specified(machine, "address") else "")
+        )
     return [*fields, Field(PLACE_KEY, "zone or site", machine.place)]
 
 

@@ -16,6 +16,7 @@ from meshlab.api.editor.fields import DesignT, apply_fields, choose_copy_name
 from meshlab.api.editor.form import ComponentForm
 from meshlab.api.result import MAX_REPR_LENGTH, shorten
 from meshlab.model import InputError, MeshlabError, State
+from meshlab.model.components import is_specified
 from meshlab.model.data_files import data_file
 from meshlab.model.inputs import Inputs
 from meshlab.model.sanitize import join_truncated
@@ -334,7 +335,11 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
     def _copy_machine(self, names: Sequence[str]) -> None:
         def add_copy() -> str:
             name = choose_copy_name(self.cluster, names[-1])
-            message = self._edit_and_report(self.cluster.add_machine(name, like=names[-1]), f"added {name}")
+            cluster = self.cluster.add_machine(name, like=names[-1])
+            machine = cluster.machine(name)
+            is_assumed = machine.address and not is_specified(machine, "address")
+            advice = f"Its address is assumed to be {machine.address}." if is_assumed else ""
+            message = self._edit_and_report(cluster, f"added {name}", advice)
             if len(names) == 1:
                 self._form.choose(name)
             return message

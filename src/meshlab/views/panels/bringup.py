@@ -404,7 +404,7 @@ class BringUpPanel(Panel):
             widgets.VBox([self._preview, self._step_log]).add_class("meshlab-preview-box"),
         ]
         self._steps.chosen = next((step.id for step in self.plan), "")
-        self.diagram = Diagram(self.topology)
+        self.diagram = Diagram(self.topology, show_pods=False)
         return [build_split(controls, self.diagram), widgets.VBox([self._log]).add_class("meshlab-log-box")]
 
     def _build_buttons(self) -> list[widgets.Button]:

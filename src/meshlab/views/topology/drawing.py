@@ -34,6 +34,8 @@ class TopologyDrawer:
         List the services whose state is known.
     list_healthy_components
         List hosts, load balancers and links within a site even when they are healthy, so that they can be clicked.
+    show_pods
+        Show where application pods normally run.
     """
 
     def __init__(
@@ -43,10 +45,11 @@ class TopologyDrawer:
         compact: bool = False,
         list_services: bool = True,
         list_healthy_components: bool = False,
+        show_pods: bool = True,
     ) -> None:
         self.topology = topology
         self.cards = group_machines(topology)
-        self.placement = initial_placement(topology) if topology.applications else None
+        self.placement = initial_placement(topology) if show_pods and topology.applications else None
         self._sizes = COMPACT if compact else FULL
         self._list_services = list_services
         self._list_healthy_components = list_healthy_components

@@ -33,6 +33,8 @@ class Diagram(anywidget.AnyWidget):
         only inspects. With it, services are not listed, because the panel has a table of them.
     inspect_label
         The verb for selecting a component.
+    show_pods
+        Show where application pods normally run.
 
     Attributes
     ----------
@@ -56,9 +58,11 @@ class Diagram(anywidget.AnyWidget):
         *,
         on_toggle: Callable[[str], None] | None = None,
         inspect_label: str = "inspect",
+        show_pods: bool = True,
     ) -> None:
         super().__init__(inspect_label=inspect_label)
         self._on_toggle = on_toggle
+        self._show_pods = show_pods
         self.set_topology(topology)
         self.on_msg(self._on_browser_message)
         self.add_class("meshlab-diagram")
@@ -67,7 +71,11 @@ class Diagram(anywidget.AnyWidget):
         """Change the design. Call `show` afterwards to draw it."""
         can_fail = self._on_toggle is not None
         self.drawer = TopologyDrawer(
-            topology, compact=True, list_services=not can_fail, list_healthy_components=can_fail
+            topology,
+            compact=True,
+            list_services=not can_fail,
+            list_healthy_components=can_fail,
+            show_pods=self._show_pods,
         )
         details = describe_components(self.drawer)
         with self.hold_sync():

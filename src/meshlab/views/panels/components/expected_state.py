@@ -16,7 +16,10 @@ from meshlab.views.panels.components.run_status import COMPLETED_STATES
 def compute_expected_states(
     plan: Plan, topology: Topology, step_states: Mapping[str, str]
 ) -> dict[str, State]:
-    """Return the state of each machine and service, given the state of each step."""
+    """Return the state of each machine and service, given the state of each step.
+
+    Applications have no state, because plans do not deploy them.
+    """
     states = {
         name: State.DOWN
         for missing in find_uncreated_components(plan)
@@ -32,7 +35,9 @@ def compute_expected_states(
                 states[effect.component] = effect.after
     unavailable = {name: state for name, state in states.items() if name in topology and not state.serving}
     all_up = {machine.name: State.UP for machine in topology.machines}
-    return all_up | dict(compute_steady_state(topology, set(unavailable))) | unavailable
+    expected = all_up | compute_steady_state(topology, set(unavailable)) | unavailable
+    applications = {application.name for application in topology.applications}
+    return {name: state for name, state in expected.items() if name not in applications}
 
 
 def describe_expected_states(states: Mapping[str, State]) -> str:
