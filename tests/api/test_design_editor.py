@@ -208,6 +208,18 @@ def test_click_does_not_wait_for_the_comparison(monkeypatch: pytest.MonkeyPatch)
     assert "prices.csv" in editor._comparison.value and "<table" not in editor._comparison.value
 
 
+def test_inline_patches_are_saved_but_never_displayed() -> None:
+    patch = {"machine": {"env": {"TOKEN": "hunter2"}}}
+    editor = open_editor(meshlab.reference().update("worker-1", patches=[patch]))
+    submit(editor, "worker-1", {"memory": "lots"})
+    shown = editor._message.value
+    submit(editor, "worker-1", {"memory": "1TiB"})
+    assert editor.settle()
+    shown += str(Widget.get_manager_state()) + str(editor._repr_mimebundle_())
+    assert "worker-1" in shown and "hunter2" not in shown
+    assert "hunter2" in editor.save().read_text()
+
+
 def test_copy_continues_the_numbering() -> None:
     cluster = make_shop().add_machine("node-09", like="worker-1").add_machine("gpu", like="worker-1")
     names = [choose_copy_name(cluster, name) for name in ("worker-1", "node-09", "gpu")]

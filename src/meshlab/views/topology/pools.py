@@ -36,7 +36,8 @@ class Card:
 
     @property
     def hardware(self) -> str:
-        return "mixed workers" if self.is_mixed else describe_hardware(self.machines[0])
+        sizes = {describe_hardware(machine) for machine in self.machines}
+        return sizes.pop() if len(sizes) == 1 else f"{len(sizes)} different sizes"
 
 
 def describe_hardware(machine: Machine) -> str:

@@ -33,7 +33,7 @@ from meshlab.provision.state.lease import Lease
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.views.panels.components.run_status import describe_status
+from meshlab.views.panels.components.run_status import get_idle_billing, render_billing
 from support.provision.aws_account import EmulatedAccount, build_aws_steps, instant
 
 __all__ = ["instant"]
@@ -92,7 +92,7 @@ def test_stopped_run_reports_charges_everywhere(
     out, err = capsys.readouterr()
     assert json.loads(out)["billing"] == run.read_status().to_dict()["billing"]
     assert json.loads(out)["billing"]["usd_per_hour"] == pytest.approx((2 * NODE_USD_PER_MONTH + 1) / 730)
-    for text in (err, " ".join(Run(run).notes), " ".join(describe_status(run.read_status()))):
+    for text in (err, " ".join(Run(run).notes), render_billing(get_idle_billing(run.read_status()))):
         assert all(value in text for value in ("304.62", "id-of-aws/master-1", "meshlab destroy"))
 
 
