@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Container, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.episodes.baseline import GAP_S
 from meshlab.incident.episodes.consequences import Consequences
@@ -33,7 +34,7 @@ _SEVERITY = {"critical": 1.2, "major": 1.0, "minor": 0.4}
 
 @dataclass(frozen=True)
 class Hypothesis:
-    """A candidate cause: the signals of one fault (the most telling first), and what it does and does not explain.
+    """A candidate cause: the signals of one fault (the most decisive first), its effects and the other signals.
 
     `root` is the root cause in the object graph that it stands for or explains.
     """
@@ -67,71 +68,98 @@ def rank_episode(
 
     The signals in `only_effects` can be explained, but are no candidates.
     """
-    known = [one for one in (*episode.signals, *episode.context) if one.finding]
-    effects = Consequences([causal_view(one) for one in known], evidence)
-    faults: dict[str, list[int]] = defaultdict(list)
-    for number, one in enumerate(known):
-        if one.fault and one not in only_effects and not (one.background and one.role == "symptom"):
-            faults[one.fault.id].append(number)
+    candidates = _list_candidates(episode, evidence, only_effects)
+    unknown_score = OTHER
+    if not any(candidate.lead.serious for candidate in candidates):
+        symptom_scores = [
+            candidate.probability for candidate in candidates if candidate.lead.role == "symptom"
+        ]
+        unknown_score = max(OTHER, max(symptom_scores, default=0.0) / 2)
+        if error := _find_unusual_error(episode):
+            best_score = max((candidate.probability for candidate in candidates), default=OTHER)
+            candidates.append(Hypothesis((error,), 1.5 * best_score if error.serious else unknown_score / 2))
+    total = sum(candidate.probability for candidate in candidates) + unknown_score + QUIET
+    ranked = [replace(candidate, probability=candidate.probability / total) for candidate in candidates]
+    ranked.sort(key=lambda hypothesis: -hypothesis.probability)
+    hypotheses = tuple(_add_confidence(hypothesis, ranked) for hypothesis in ranked)
+    return EpisodeRanking(hypotheses, unknown_score / total, QUIET / total)
+
+
+def _list_candidates(
+    episode: Episode, evidence: Evidence, only_effects: Container[Signal]
+) -> list[Hypothesis]:
+    """Return a hypothesis for each fault. Its probability is a score that is not yet normalized."""
+    signals = [signal for signal in (*episode.signals, *episode.context) if signal.finding]
+    consequences = Consequences([causal_view(signal) for signal in signals], evidence)
+    positions_by_fault: dict[str, list[int]] = defaultdict(list)
+    for position, signal in enumerate(signals):
+        if (
+            signal.fault
+            and signal not in only_effects
+            and not (signal.background and signal.role == "symptom")
+        ):
+            positions_by_fault[signal.fault.id].append(position)
     candidates = []
-    for numbers in faults.values():
-        priority = {n: (_doubtful(known[n], episode), not known[n].confirmed) for n in numbers}
-        reach = {n: len(effects.reached(n)) for n in sorted(numbers, key=priority.__getitem__)[:MAX_LEADS]}
-        numbers.sort(key=lambda n: (priority[n], -reach.get(n, 0)))
-        reached = effects.reached(*numbers)
-        accounted = reached.union(numbers)
-        own, explains = (tuple(known[n] for n in some) for some in (numbers, sorted(reached)))
-        leaves = tuple(one for n, one in enumerate(known) if n not in accounted and not one.background)
-        candidates.append(Hypothesis(own, _score(own, explains, episode), explains, leaves))
-    other = OTHER
-    if not any(one.lead.serious for one in candidates):
-        symptoms = [one.probability for one in candidates if one.lead.role == "symptom"]
-        other = max(OTHER, max(symptoms, default=0.0) / 2)
-        if suspect := _suspect(episode):
-            best = max((one.probability for one in candidates), default=OTHER)
-            candidates.append(Hypothesis((suspect,), 1.5 * best if suspect.serious else other / 2))
-    total = sum(one.probability for one in candidates) + other + QUIET
-    ranked = [replace(one, probability=one.probability / total) for one in candidates]
-    ranked.sort(key=lambda one: -one.probability)
-    return EpisodeRanking(
-        tuple(_with_confidence(one, ranked) for one in ranked), other / total, QUIET / total
-    )
+    for positions in positions_by_fault.values():
+        priority = {n: (_is_doubtful(signals[n], episode), not signals[n].confirmed) for n in positions}
+        leads = sorted(positions, key=priority.__getitem__)[:MAX_LEADS]
+        effect_counts = {n: len(consequences.reached(n)) for n in leads}
+        positions.sort(key=lambda n: (priority[n], -effect_counts.get(n, 0)))
+        reached = consequences.reached(*positions)
+        accounted = reached.union(positions)
+        occurrences = tuple(signals[n] for n in positions)
+        effects = tuple(signals[n] for n in sorted(reached))
+        unexplained = tuple(
+            signal for n, signal in enumerate(signals) if n not in accounted and not signal.background
+        )
+        candidates.append(
+            Hypothesis(occurrences, _score(occurrences[0], effects, episode), effects, unexplained)
+        )
+    return candidates
 
 
-def _doubtful(signal: Signal, episode: Episode) -> bool:
-    is_over = signal.resolved or signal.refuted
-    return bool(signal.background or (is_over and episode.status.resolved is False))
+def _is_doubtful(signal: Signal, episode: Episode) -> bool:
+    has_ended = signal.resolved or signal.refuted
+    return bool(signal.background or (has_ended and episode.status.resolved is False))
 
 
-def _distinct(signals: Sequence[Signal]) -> list[Signal]:
+def _select_distinct(signals: Iterable[Signal]) -> list[Signal]:
     """Return one signal per fault, leaving out background."""
-    kept = (one for one in signals if not one.background)
-    return list({one.finding.fault or one.finding.kind: one for one in kept if one.finding}.values())
+    by_fault = {
+        signal.finding.fault or signal.finding.kind: signal
+        for signal in signals
+        if signal.finding and not signal.background
+    }
+    return list(by_fault.values())
 
 
-def _score(own: Sequence[Signal], explains: Sequence[Signal], episode: Episode) -> float:
-    lead = own[0]
+def _score(lead: Signal, explained: Sequence[Signal], episode: Episode) -> float:
     assert lead.fault is not None
-    effects = _distinct(explains)
-    symptoms = sum(one.role == "symptom" for one in effects)
+    effects = _select_distinct(explained)
+    symptoms = sum(effect.role == "symptom" for effect in effects)
     support = math.pow(EXPLAINS_FAULT, len(effects) - symptoms) * math.pow(EXPLAINS_SYMPTOM, symptoms**0.5)
+    is_doubtful = _is_doubtful(lead, episode)
     if lead.role == "symptom":
-        # Whatever causes a symptom also explains what follows from it, so a symptom gains little.
-        return lead.fault.prior * (2 - 1 / support) * (DOUBTFUL if _doubtful(lead, episode) else 1)
-    if _doubtful(lead, episode):
+        # The cause of a symptom also explains its effects, so a symptom gains little from them.
+        return lead.fault.prior * (2 - 1 / support) * (DOUBTFUL if is_doubtful else 1)
+    if is_doubtful:
         support = min(support, EXPLAINS_FAULT)
     score = lead.fault.prior * _SEVERITY[lead.fault.severity] * support
     score *= CONFIRMED if lead.confirmed else 1
-    return score * (DOUBTFUL if _doubtful(lead, episode) else 1)
+    return score * (DOUBTFUL if is_doubtful else 1)
 
 
-def _suspect(episode: Episode) -> Signal | None:
+def _find_unusual_error(episode: Episode) -> Signal | None:
     """Return the most unusual unclassified error that did not begin well after the first symptom."""
-    onset = min((one.start for one in episode.signals if one.finding and one.dated), default=math.inf)
-    early = [
-        one for one in episode.signals if one.burst and not (one.resolved and one.start > onset + RETRY_S)
-    ]
-    return max(early, key=lambda one: suspicion(one, episode), default=None)
+    onset = min(
+        (signal.start for signal in episode.signals if signal.finding and signal.dated), default=math.inf
+    )
+    early_errors = (
+        signal
+        for signal in episode.signals
+        if signal.burst and not (signal.resolved and signal.start > onset + RETRY_S)
+    )
+    return max(early_errors, key=lambda signal: suspicion(signal, episode), default=None)
 
 
 def suspicion(signal: Signal, episode: Episode) -> float:
@@ -141,35 +169,53 @@ def suspicion(signal: Signal, episode: Episode) -> float:
     return signal.burst.score - min(abs(delay) / GAP_S, 1.0) + (not signal.resolved)
 
 
-def _with_confidence(hypothesis: Hypothesis, ranked: Sequence[Hypothesis]) -> Hypothesis:
-    """Add the confidence word. High needs a line that names a cause, independent support and no close rival."""
+def _add_confidence(hypothesis: Hypothesis, ranked: Sequence[Hypothesis]) -> Hypothesis:
+    """Add the confidence. High needs a line that names a cause, independent support and no close rival."""
     lead = hypothesis.lead
     if lead.burst:
-        why = ("no rule matches this error", f"it is {lead.burst.reason} in this log")
-        return replace(hypothesis, confidence_evidence=why)
-    independent = []
-    if lead.confirmed:
-        independent.append("the status at capture shows it")
-    if any(one.finding and one.finding.corroborated for one in hypothesis.signals):
-        independent.append("independent evidence confirms it")
-    elsewhere = [one for one in hypothesis.explains if (one.file, one.program) != (lead.file, lead.program)]
-    if count := len(_distinct(elsewhere)):
-        independent.append(f"it explains {count} symptom{'s' * (count > 1)} in other logs")
-    doubts = []
-    if lead.role == "symptom":
-        doubts.append("it is a symptom with several possible causes")
-    if lead.background:
-        doubts.append("it is also logged in normal operation")
-    if hypothesis.probability < ranked[0].probability / 2:
-        doubts.append("another cause fits better")
-    rival = any(one is not hypothesis and one.probability >= hypothesis.probability / 2 for one in ranked)
-    lines = sum(one.count for one in hypothesis.signals)
-    named = lead.role == "cause" or (lead.confirmed and (len(independent) > 1 or lines > 1))
-    if doubts or not (named or independent or lines >= 3):
-        word = "low"
+        return replace(
+            hypothesis,
+            confidence_evidence=("no rule matches this error", f"it is {lead.burst.reason} in this log"),
+        )
+    support = list(_list_support(hypothesis))
+    doubts = list(_list_doubts(hypothesis, ranked[0]))
+    has_rival = any(
+        other is not hypothesis and other.probability >= hypothesis.probability / 2 for other in ranked
+    )
+    line_count = sum(signal.count for signal in hypothesis.signals)
+    names_cause = lead.role == "cause" or (lead.confirmed and (len(support) > 1 or line_count > 1))
+    if doubts or not (names_cause or support or line_count >= 3):
+        confidence = "low"
     else:
-        word = "high" if named and independent and not rival else "medium"
-    reasons = ["one line shows it" if lines == 1 else f"at least {lines} lines show it"]
-    reasons += independent or ["no independent evidence"]
-    reasons += doubts or (["another cause fits about as well"] if rival else [])
-    return replace(hypothesis, confidence=word, confidence_evidence=tuple(reasons))
+        confidence = "high" if names_cause and support and not has_rival else "medium"
+    reasons = ["one line shows it" if line_count == 1 else f"at least {line_count} lines show it"]
+    reasons += support or ["no independent evidence"]
+    reasons += doubts or (["another cause fits about as well"] if has_rival else [])
+    return replace(hypothesis, confidence=confidence, confidence_evidence=tuple(reasons))
+
+
+def _list_support(hypothesis: Hypothesis) -> Iterator[str]:
+    lead = hypothesis.lead
+    if lead.confirmed:
+        yield "the status at capture shows it"
+    if any(signal.finding and signal.finding.corroborated for signal in hypothesis.signals):
+        yield "independent evidence confirms it"
+    effects = (
+        effect
+        for effect in hypothesis.explains
+        if (effect.file, effect.program) != (lead.file, lead.program)
+        # A fault that its subject's check shows to be over does not explain errors that continue.
+        if not (lead.refuted and effect.resolved is False)
+    )
+    if count := len(_select_distinct(effects)):
+        yield f"it explains {format_count(count, 'symptom')} in other logs"
+
+
+def _list_doubts(hypothesis: Hypothesis, best: Hypothesis) -> Iterator[str]:
+    lead = hypothesis.lead
+    if lead.role == "symptom":
+        yield "it is a symptom with several possible causes"
+    if lead.background:
+        yield "it is also logged in normal operation"
+    if hypothesis.probability < best.probability / 2:
+        yield "another cause fits better"
