@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+import meshlab
 from fakes.probe_samples import UP, record_leader_failure, write_leader_failure
 from meshlab.incident.collect.observe.connections import ObserverConnections
 from meshlab.incident.collect.observe.probes import NoResponseError
@@ -14,7 +15,7 @@ from meshlab.incident.collect.observe.samples import read_samples
 from meshlab.incident.pipeline import analyse_recording, read_incident
 from meshlab.incident.record import Incident, begin_recording, build_incident_from_samples
 from meshlab.incident.watch import UNHEALTHY_BASELINE_NOTE, record_cluster
-from meshlab.model import InputError
+from meshlab.model import InputError, Timeline
 
 
 def test_incident_round_trips(tmp_path, cluster):
@@ -137,3 +138,10 @@ def test_corrupt_file_is_named_in_error(name, content, words, tmp_path, cluster)
     (tmp_path / name).write_bytes(content)
     with pytest.raises(InputError, match=words):
         Incident.load(tmp_path)
+
+
+def test_talos_patches_stay_out_of_the_incident_folder(tmp_path):
+    patch = {"machine": {"env": {"PROXY_PASSWORD": "correct-horse"}}}
+    cluster = meshlab.reference().update("worker-1", patches=[patch])
+    Incident("night", cluster, Timeline("observed", 0.0)).save(tmp_path)
+    assert "correct-horse" not in (tmp_path / "topology.yaml").read_text()

@@ -18,6 +18,7 @@ from meshlab.model import InputError, Timeline, Topology
 from meshlab.model.formats import check_document
 from meshlab.model.parsing import read_json, read_text
 from meshlab.model.spec import dump, load
+from meshlab.model.spec.talos_options import without_patches
 
 FORMAT = "meshlab-incident-1"
 FINDINGS_FILE = "findings.json"
@@ -87,7 +88,7 @@ class Incident:
             "about": dict(self.about),
         }
         write_atomically(folder / TIMELINE_FILE, self.timeline.to_json())
-        write_atomically(folder / TOPOLOGY_FILE, dump(self.topology))
+        write_atomically(folder / TOPOLOGY_FILE, _dump_shareable(self.topology))
         write_atomically(folder / NOTES_FILE, self.notes)
         write_rows(self.rows, folder / ROWS_FILE)
         write_atomically(
@@ -145,7 +146,7 @@ class Incident:
 def begin_recording(folder: Path, topology: Topology, name: str, about: Mapping[str, Any]) -> None:
     """Write the topology and header before recording, so that an interrupted recording is still readable."""
     folder.mkdir(parents=True, exist_ok=True)
-    write_atomically(folder / TOPOLOGY_FILE, dump(topology))
+    write_atomically(folder / TOPOLOGY_FILE, _dump_shareable(topology))
     header = {"format": FORMAT, "name": name, "unfinished": True, "about": dict(about)}
     write_atomically(folder / HEADER_FILE, json.dumps(header, indent=2))
 
@@ -184,6 +185,11 @@ def build_incident_from_samples(
         about=about,
         findings=sort_findings(detect_recorded_findings(timeline, topology)),
     )
+
+
+def _dump_shareable(topology: Topology) -> str:
+    """Return the spec without its Talos patches, which can hold secrets. Incident folders are shared."""
+    return dump(without_patches(topology))
 
 
 def _read_findings(path: Path) -> tuple[IncidentFinding, ...]:

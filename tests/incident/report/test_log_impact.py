@@ -307,7 +307,7 @@ def test_timeline_has_only_logged_steps(analyse_log: LogAnalyser) -> None:
     by_label = {milestone.label: milestone for milestone in milestones}
     assert by_label["Recovery"].evidence == ("etcd-master-1.log:2",)
     assert by_label["Recovery"].time - by_label["Cause"].time == pytest.approx(1200, abs=1)
-    assert by_label.keys().isdisjoint({"Detection", "Response"})
+    assert by_label.keys().isdisjoint({"Detection", "Later change"})
 
 
 def test_case_has_scenario_only_with_spec(analyse_log: LogAnalyser, cluster, tmp_path: Path) -> None:

@@ -34,6 +34,7 @@ BASE_COMMANDS = {
     "incident explain": ["INCIDENT", "--report", "incident.html"],
     "incident ingest": ["INCIDENT/logs/etcd-master-2.log", "-o", "night"],
     "incident events": ["night"],
+    "incident cause": ["night", "--text", "A rehearsal"],
     "incident keep": ["night", "--cause", "nothing"],
     "incident recheck": ["night"],
     "init": ["project", "--from", "tests/data/design.md"],

@@ -119,7 +119,13 @@ def _format_causes(document: dict[str, Any]) -> list[str]:
     from meshlab.incident.report.formatting import percent
     from meshlab.incident.report.from_logs.summary import CONFIRMED
 
-    causes = [row for row in document["causes"] if row["confidence"] or row["evidence"]]
+    # The rows for an unknown cause and for no fault are shown only if they lead a recording's ranking.
+    is_recording = not any(row["confidence"] for row in document["causes"])
+    causes = [
+        row
+        for row in document["causes"]
+        if row["confidence"] or row["evidence"] or (is_recording and row["rank"] == 1)
+    ]
     lines = []
     for row in causes[:MAX_LISTED_CAUSES]:
         confidence = row["confidence"]
@@ -131,6 +137,8 @@ def _format_causes(document: dict[str, Any]) -> list[str]:
         ]
     if len(causes) > MAX_LISTED_CAUSES:
         lines.append(f"{len(causes) - MAX_LISTED_CAUSES} more: see --json")
-    lines = lines or ["no ranked cause; write one with --text"]
+    lines += (
+        [] if any(row["confidence"] or row["evidence"] for row in causes) else ["write the cause with --text"]
+    )
     lines += [f"rejected: {name}" for name in document["rejected"]]
     return lines + [f"action: {action}" for action in document["actions"]]

@@ -150,7 +150,7 @@ def _confirm_cause(stated: StatedCause, ranked: Mapping[str, Any] | None, edit: 
         ]
         cause |= {"for": lines, "quote": next(iter(lines), None)}
     reasons = [f"the analysis proposed it as: {ranked['name']}"] if ranked and stated.text else []
-    reasons += [] if ranked else ["the analysis did not propose it"]
+    reasons += [] if ranked else ["it was not among the ranked causes"]
     return cause | {
         "name": stated.text or cause["name"],
         "automatic_name": ranked["name"] if ranked else None,

@@ -29,7 +29,7 @@ from meshlab.model.sanitize import sanitize_text
 from meshlab.model.suggestions import suggest_names
 
 MAX_TEXT_LENGTH = 500
-FALSE_ALARM = "nothing failed (false alarm)"
+FALSE_ALARM = "a false alarm"
 _FAULT_REFERENCE_PATTERN = re.compile(r"[a-z0-9-]+=\S*")
 
 

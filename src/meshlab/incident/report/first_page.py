@@ -19,7 +19,7 @@ MAX_IMPACT_ENTRIES = 5
 MAX_ACTIONS = 5
 MAX_COMMANDS = 2
 MAX_QUOTES, MAX_CHOSEN_QUOTES = 2, 4
-MAX_QUOTE_LENGTH = 360
+MAX_QUOTE_LENGTH = 320
 ACTION_LABELS = {
     "now": "Now",
     "never": "Avoid",
@@ -82,8 +82,8 @@ def _list_timeline(facts: ReportFacts) -> tuple[Statement, ...]:
     if not statements:
         return (Statement("No symptom with a known time was found."),)
     notes = [f"{format_count(omitted, 'further event')} on the following pages."] if omitted else []
-    if not any(milestone.label in ("Detection", "Response") for milestone in milestones):
-        notes.append("No alert or operator response was logged.")
+    if not any(milestone.label in ("Detection", "Later change") for milestone in milestones):
+        notes.append("No alert or later change was logged.")
     return (*statements, Statement(" ".join(notes))) if notes else tuple(statements)
 
 

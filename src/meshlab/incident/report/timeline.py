@@ -1,4 +1,4 @@
-"""The short timeline of the first page: changes, cause, symptoms, detection, response and recovery."""
+"""The short timeline of the first page: changes, cause, symptoms, detection and recovery."""
 
 from __future__ import annotations
 
@@ -60,11 +60,11 @@ def _list_chosen_evidence(facts: ReportFacts) -> Iterator[Milestone]:
 
 
 def _list_changes(incident: Incident, onset: float) -> list[Milestone]:
-    """Return the last changes before the first symptom, and the first ones after it, which count as responses."""
+    """Return the last changes before the first symptom, and all those after it."""
     earlier, later = [], []
     for time, change in sorted(list_dated_changes(incident.findings), key=lambda pair: abs(pair[0] - onset)):
         if change.start[0] > onset:
-            later.append(Milestone(time, "Response", change.text, change.proof[:1]))
+            later.append(Milestone(time, "Later change", change.text, change.proof[:1]))
         elif time >= onset - CONTEXT_S:
             earlier.append(Milestone(time, "Change", change.text, change.proof[:1]))
     return [*earlier[:MAX_EARLIER_CHANGES], *later]

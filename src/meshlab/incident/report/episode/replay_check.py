@@ -81,4 +81,4 @@ def _compare_service(
     )
     is_unaffected = impact.service not in affected and bool(impact.periods or impact.symptoms)
     if is_too_short or is_unaffected:
-        yield Statement(f"Logged for {impact.service}: {impact.text}.", impact.proof[:1])
+        yield Statement(f"It lacks the logged impact on {impact.service}.", impact.proof[:1])
