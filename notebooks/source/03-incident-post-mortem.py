@@ -142,7 +142,7 @@ incident.widget("logs")
 final = incident.without_cause(*REJECT) if REJECT else incident
 if CAUSE:
     final = final.with_cause(CAUSE, evidence=EVIDENCE)
-elif not LOGS:
+elif not (LOGS or REJECT):
     slow_writes = incident.logs(contains="slow fdatasync").head(3)
     final = final.with_cause("A backup job saturated the disk of cp-1", fault=1, evidence=slow_writes)
     final = final.with_actions("Move the backup job off the control plane")
