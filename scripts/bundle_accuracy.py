@@ -14,8 +14,8 @@ Each case is placed twice:
 - past: at a random time, with passing status checks. Triage runs with and without that time (`--at`).
 - current: ending at the capture. Each service or pod whose added lines contain an error word fails its check.
 
-The baseline is `grep -iE` for error words, from five minutes before the onset, in chronological order. Triage and
-the baseline each get 30 lines of output.
+The baseline is `grep -iE` for error words, from five minutes before the onset, in chronological order. It gets 30
+lines of output, like the default screen of triage.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from typing import Any, NamedTuple
 
 import yaml
 
-from meshlab.commands.incidents.screen import render_screen
+from meshlab.commands.incidents.overview import render_overview
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.pipeline import analyse_files
 
@@ -338,7 +338,7 @@ def score(case: Case, report: Mapping[str, Any]) -> tuple[bool, bool | None]:
     top_cause: Mapping[str, Any] = next(iter(report["ranking"]["causes"]), {})
     quote = (top_cause.get("quote") or {}).get("text", "")
     is_correct = top_cause.get("kind") in case.kinds if case.kinds else bool(re.search(case.decisive, quote))
-    return is_correct, _has_decisive_line(case, "\n".join(render_screen(report).splitlines()[:SCREEN_LINES]))
+    return is_correct, _has_decisive_line(case, render_overview(report))
 
 
 def _has_decisive_line(case: Case, output: str) -> bool | None:

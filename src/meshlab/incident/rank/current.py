@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from itertools import islice
+from itertools import groupby, islice
 
 from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.detect.interface import Evidence
@@ -107,7 +107,7 @@ def rank_current(episode: Episode, diagnosis: ObjectDiagnosis, evidence: Evidenc
     by_finding = {id(signal.finding): signal for signal in episode.signals}
     own_signals = {cause: by_finding[id(cause.finding)] for cause in diagnosis.causes}
     from_logs = list(rank_episode(episode, evidence, only_effects=set(own_signals.values())).hypotheses)
-    ranked = []
+    candidates = []
     for cause, signal in islice(own_signals.items(), MAX_ROOT_CAUSES):
         scope = _Scope(cause.failures)
         repeats = [one for one in from_logs if one.lead.fault is signal.fault and scope.includes(one.lead)]
@@ -115,12 +115,12 @@ def rank_current(episode: Episode, diagnosis: ObjectDiagnosis, evidence: Evidenc
         own = _build_hypothesis(cause, signal, repeats)
         deeper = next((one for one in from_logs if _explains(one, cause, signal, scope)), None)
         if deeper is None:
-            ranked.append(own)
+            candidates.append([own])
             continue
         from_logs = [one for one in from_logs if one is not deeper]
-        ranked.append(replace(deeper, root=cause))
-        if not scope.owns(deeper.lead):
-            ranked.append(own)
+        explained = replace(deeper, root=cause)
+        candidates.append([explained] if scope.owns(deeper.lead) else [explained, own])
+    ranked = _move_unexplained_last(candidates)
     ranked += [_demote(one) for one in from_logs if one.lead.fault and one.lead.role != "symptom"]
 
     unexplained = _UNEXPLAINED_SHARE[ranked[0].confidence]
@@ -130,6 +130,26 @@ def rank_current(episode: Episode, diagnosis: ObjectDiagnosis, evidence: Evidenc
         replace(one, probability=weight * scale) for one, weight in zip(ranked, weights, strict=True)
     )
     return EpisodeRanking(tuple(hypotheses), unexplained, 0.0)
+
+
+def _move_unexplained_last(candidates: Sequence[Sequence[Hypothesis]]) -> list[Hypothesis]:
+    """Flatten the hypotheses of each root cause. Within a layer, those that remain mere symptoms come last."""
+
+    def get_layer(hypotheses: Sequence[Hypothesis]) -> str:
+        return hypotheses[0].root.lead.layer if hypotheses[0].root else ""
+
+    def is_unexplained(hypotheses: Sequence[Hypothesis]) -> bool:
+        first = hypotheses[0]
+        if first.root and first.lead.finding is first.root.finding:
+            return first.root.explanation.role == "symptom"
+        return not first.lead.serious
+
+    return [
+        hypothesis
+        for _, layer in groupby(candidates, get_layer)
+        for hypotheses in sorted(layer, key=is_unexplained)
+        for hypothesis in hypotheses
+    ]
 
 
 def _build_hypothesis(cause: RootCause, signal: Signal, repeats: Sequence[Hypothesis]) -> Hypothesis:
