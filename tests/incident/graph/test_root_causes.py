@@ -278,6 +278,40 @@ def test_references_that_healthy_clusters_have_raise_no_alarm(shop, tmp_path):
     ]
 
 
+def test_replica_without_a_log_joins_the_explained_one(shop, tmp_path):
+    shop.crash("cart")
+    shop.log("cart", "FATAL frobnicator 7 is not ours", end_s=60)
+    pod = shop.pod("cart")
+    owner = ("ReplicaSet", "cart-5d9c7b6f48")
+    shop.add("Pod", "cart-5d9c7b6f48-b7b7b", owner=owner, spec=pod["spec"], status=pod["status"])
+    summary = shop.triage(tmp_path)
+    assert [cause["fault"] for cause in summary["ranking"]["causes"]] == ["container-exits"]
+    assert "frobnicator 7" in get_quote(summary)
+
+
+def test_fault_of_one_failing_pod_does_not_explain_another_object(shop, tmp_path):
+    shop.add_service("worker-2", "etcd", "down", "Unhealthy", "etcdserver: leader changed")
+    shop.crash("cart")
+    shop.log("cart", "Error: unknown flag: --frobnicate", end_s=60)
+    causes = shop.triage(tmp_path)["ranking"]["causes"]
+    assert [(cause["object"], cause["fault"]) for cause in causes] == [
+        ("Talos service etcd on worker-2", "service-fails"),
+        (CART, "invalid-flag"),
+    ]
+
+
+def test_pod_that_a_log_explains_precedes_one_without_an_explanation(shop, tmp_path):
+    shop.make_unready("cart")
+    shop.make_unready("stock")
+    shop.log(
+        "stock",
+        *["WARN write /data/1.log: no space left on device"] * 3,
+        *["INFO serving"] * 60,
+        interval_s=0,
+    )
+    assert get_first(shop.triage(tmp_path))[1] == "full-disk"
+
+
 def test_retired_applications_are_only_listed(shop, tmp_path):
     shop.remove_pod("stock")
     shop.objects["Deployment", "stock"]["spec"]["replicas"] = 0

@@ -204,6 +204,11 @@ class Evidence:
         return {**dict.fromkeys(filter(self.names.is_name, sorted(names)), ()), **self.names.machines}
 
     @cached_property
+    def machine_by_alias(self) -> Mapping[str, str]:
+        """The machine of each alias in `machines`."""
+        return {alias: machine for machine, aliases in self.machines.items() for alias in aliases}
+
+    @cached_property
     def namespaces(self) -> Mapping[str, str]:
         """The namespace of each object whose name occurs in only one."""
         by_name: dict[str, set[str]] = defaultdict(set)

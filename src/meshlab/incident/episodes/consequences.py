@@ -107,8 +107,8 @@ def _resolve_components(finding: IncidentFinding, evidence: Evidence) -> frozens
     """
     names = set(parts_of(finding, evidence.topology))
     for name in tuple(names):
-        names |= {name, *evidence.names.machines.get(name, ())}
-        names |= {machine for machine, aliases in evidence.names.machines.items() if name in aliases}
+        names.update(evidence.machines.get(name, ()))
+        names.add(evidence.machine_by_alias.get(name, name))
         names |= {
             machine
             for workload in evidence.topology.workloads
@@ -116,5 +116,5 @@ def _resolve_components(finding: IncidentFinding, evidence: Evidence) -> frozens
             for machine in workload.machines
         }
     if finding.kind == "peer-lost" and not any(map(evidence.names.is_name, names)):
-        names |= set(evidence.names.machines)
+        names |= set(evidence.machines)
     return frozenset(names)

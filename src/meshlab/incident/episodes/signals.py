@@ -171,7 +171,7 @@ class _History:
         }
         self._namespaces = {check.namespace for check in capture.checks if check.kind == "pod"} - {""}
         self._nodes = {check.node for check in capture.checks if check.node}
-        self._nodes |= {alias for node in self._nodes for alias in evidence.names.machines.get(node, ())}
+        self._nodes |= {alias for node in self._nodes for alias in evidence.machines.get(node, ())}
         self._ready = [row for row in evidence.rows if row.keys.get("ready") is True and row.dated]
         self._ready = [row for row in self._ready if not row.keys.get("capture")]
         self._boots = [

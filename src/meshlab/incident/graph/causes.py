@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from meshlab.incident.catalogue.table import Catalogue
-from meshlab.incident.detect.bursts import build_finding, group_by
+from meshlab.incident.detect.bursts import build_finding
 from meshlab.incident.detect.capture import CHECK_LABELS, CONTROLLER_CHECKS, StatusCheck
 from meshlab.incident.detect.formatting import shorten_text, summarize_names
 from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding, get_fault_definition
@@ -28,6 +28,8 @@ MAX_DETAIL = 160
 _NODE_LAYERS = ("instance", "machine", "service", "node", "pressure")
 _NODE_LOCAL_FAULTS = ("network-plugin", "addresses-used-up", "container-create", "volume", "image")
 """Faults that are likely a node's if they hit several workloads there, and none elsewhere."""
+_GENERATED_POD_NAME_PATTERN = re.compile(r"(.+-[b-df-hj-np-tv-z\d]{5,10})-\w{5}")
+"""The name of a Deployment's pod. Captures its ReplicaSet."""
 
 
 def diagnose_objects(
@@ -114,11 +116,30 @@ def _group_roots(roots: Sequence[Failure]) -> list[list[Failure]]:
         for name in (failure.check.name, (failure.workload or failure.check).name):
             text = text.replace(name, "")
         is_own = explanation.role != "cause" or explanation.fault.kind in ("config", "oom-kill")
-        owner = (failure.workload or failure.check.name) if is_own and failure.layer == "workload" else ""
+        owner = _get_replica_key(failure) if is_own and failure.layer == "workload" else ""
         program = failure.check.name if failure.layer == "service" else ""
         return failure.kind, explanation.fault.id, explanation.role, owner, program, mask_message(text)
 
-    return list(group_by(roots, get_key).values())
+    # A replica whose log was not read shows only a symptom. It joins the best-explained replica of its workload.
+    best_replicas: dict[object, Failure] = {}
+    for failure in sorted(roots, key=lambda failure: CONFIDENCES.index(failure.explanation.confidence)):
+        if failure.kind == "Pod" and failure.explanation.role != "symptom":
+            best_replicas.setdefault(_get_replica_key(failure), failure)
+    groups: dict[object, list[Failure]] = {}
+    for failure in sorted(roots, key=lambda failure: failure.explanation.role == "symptom"):
+        is_unexplained_pod = failure.kind == "Pod" and failure.explanation.role == "symptom"
+        lead = best_replicas.get(_get_replica_key(failure), failure) if is_unexplained_pod else failure
+        groups.setdefault(get_key(lead), []).append(failure)
+    return list(groups.values())
+
+
+def _get_replica_key(failure: Failure) -> object:
+    """Return a key that the replicas of a workload share. Without their controller, their names show it."""
+    workload = failure.workload
+    if workload is not None and workload.kind == "Pod":
+        generated = _GENERATED_POD_NAME_PATTERN.fullmatch(workload.name)
+        return (workload.namespace, generated[1]) if generated else workload
+    return workload or failure.check.name
 
 
 def _get_priority(group: Sequence[Failure], consequence_count: int) -> tuple[object, ...]:
@@ -173,7 +194,8 @@ def _name_objects(failures: Sequence[Failure]) -> str:
     if len(failures) == 1:
         return lead.label
     workloads = {failure.workload or failure: failure for failure in failures}
-    if lead.kind != "Pod":
+    has_controllers = any(failure.workload and failure.workload.kind != "Pod" for failure in failures)
+    if lead.kind != "Pod" or not has_controllers:
         return f"{lead.kind}s {summarize_names([failure.path for failure in failures], MAX_NAMES)}"
     names = [
         "/".join(filter(None, (failure.check.namespace, (failure.workload or failure.check).name)))

@@ -177,6 +177,9 @@ def _explains(hypothesis: Hypothesis, cause: RootCause, signal: Signal, scope: _
     explanation = cause.explanation
     if lead.refuted or lead.background or not scope.includes(lead) or _missed_onset(lead, cause):
         return False
+    is_from_failing_pod = lead.check and not lead.check.healthy and lead.check.kind in ("pod", "container")
+    if is_from_failing_pod and not scope.owns(lead):
+        return False
     if explanation.role == "symptom":
         return lead.serious or (
             lead.fault is not None and (lead.role != "symptom" or lead.fault.severity != "minor")
