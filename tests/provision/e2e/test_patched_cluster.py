@@ -44,6 +44,10 @@ machine: {files: [{path: /var/key, op: create, permissions: 0600, content: hunte
 def site(tmp_path: Path) -> Iterator[tuple[Topology, Target]]:
     spec = tmp_path / "cilium.yaml"
     text = data_file("examples/cilium.yaml").read_text().replace("10.40.", f"{network(7)}.")
+    # The emulator must not pass this flag to its etcd, which could not start with it.
+    text = text.replace(
+        "          proxy:", "          etcd: {extraArgs: {listen-metrics-urls: invalid}}\n          proxy:"
+    )
     spec.write_text(f"{text}networks: {{pods: {network(8)}.0.0/16}}\n")
     (tmp_path / "cilium-manifests.yaml").write_text(CILIUM)
     (tmp_path / "change.yaml").write_text(CHANGE)

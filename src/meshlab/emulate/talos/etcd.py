@@ -28,6 +28,14 @@ etcd_pb: Any = talos_etcd_pb2
 
 PEER_PORT = 2380
 
+_TUNING_FLAGS = frozenset(
+    (
+        *("heartbeat-interval", "election-timeout", "pre-vote", "quota-backend-bytes", "max-request-bytes"),
+        *("snapshot-count", "auto-compaction-mode", "auto-compaction-retention"),
+    )
+)
+"""Other flags, such as ``listen-metrics-urls`` or ``data-dir``, would open ports or write files on the host."""
+
 
 class EtcdNotRunningError(Exception):
     """The call needs a running etcd on this machine."""
@@ -64,13 +72,13 @@ class EtcdService:
 
     @property
     def flags(self) -> dict[str, str]:
-        """The etcd flags from ``cluster.etcd.extraArgs``."""
+        """The flags from ``cluster.etcd.extraArgs`` that are safe for an etcd that runs on this host."""
         extra_args = (
             self._machine.config.get_value("cluster.etcd.extraArgs")
             if self._machine.config is not None
             else None
         )
-        return {str(flag): str(value) for flag, value in (extra_args or {}).items()}
+        return {str(flag): str(value) for flag, value in (extra_args or {}).items() if flag in _TUNING_FLAGS}
 
     @property
     def data_dir(self) -> Path:

@@ -87,6 +87,8 @@ def _update_step(
     builder.steps[index] = replace(
         step,
         title=title,
+        why="Its machine config differs from the spec and its patches. Running machines change one at a time.",
+        preconditions=(),
         needs=tuple(dict.fromkeys((*step.needs, *needs))),
         settings={**step.settings, "may_reboot": may_reboot},
     )

@@ -94,7 +94,7 @@ def _diff_values(desired: Any, live: Any, path: str, field: str) -> Iterator[Fie
     """Yield the smallest differences. `path` is displayed; `field` has the kind instead of a name, and no indexes."""
     if _normalize(desired, field) == _normalize(live, field):
         return
-    if _are_all(Mapping, desired, live) and desired != {} and live != {}:
+    if _are_all(Mapping, desired, live) and (desired or live):
         desired, live = desired or {}, live or {}
         for key in sorted(desired.keys() | live.keys()):
             child_path = f"{path}{'' if not path or path.endswith(':') else '.'}{key}"
