@@ -312,6 +312,13 @@ def test_pod_that_a_log_explains_precedes_one_without_an_explanation(shop, tmp_p
     assert get_first(shop.triage(tmp_path))[1] == "full-disk"
 
 
+def test_node_condition_without_a_rule_is_quoted(shop, tmp_path):
+    shop.fail_node("worker-2", False, "the frobnicator is cold")
+    summary = shop.triage(tmp_path)
+    assert get_first(summary)[:2] == ("Node worker-2", "node-not-ready")
+    assert "frobnicator" in get_quote(summary)
+
+
 def test_retired_applications_are_only_listed(shop, tmp_path):
     shop.remove_pod("stock")
     shop.objects["Deployment", "stock"]["spec"]["replicas"] = 0

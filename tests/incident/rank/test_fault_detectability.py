@@ -19,8 +19,8 @@ from meshlab.model import Topology
 EXAMPLES = yaml_text.load(Path(__file__).with_name("named.yaml").read_text(encoding="utf-8"))
 FROM_PROBES = {"talos-away"}
 """Diagnosed from probe responses, and tested in tests/incident/collect/observe."""
-FROM_CAPTURE = {"replicas-unavailable"}
-"""Diagnosed from the state at capture; see tests/incident/test_state_at_capture.py."""
+FROM_CAPTURE = {"replicas-unavailable", *(name for name, fault in FAULTS.items() if fault.group == "objects")}
+"""Diagnosed from the state at capture; see tests/incident/graph and tests/incident/test_state_at_capture.py."""
 
 
 def test_every_fault_is_detectable(cluster: Topology) -> None:
