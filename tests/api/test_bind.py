@@ -38,6 +38,7 @@ from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import InputError, LiveError
 from meshlab.model.snapshot import Health, Snapshot, system_record
+from meshlab.provision.doctor.preflight import PreflightFailed
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.preview import summarize_plan
@@ -389,10 +390,14 @@ def test_a_plan_creates_the_vpc_through_the_users_session(
     session, calls = make_aws_session(tmp_path, lab.cloud.endpoint, lab.cloud.credentials)
     plan = CLUSTER.bind(aws=session).plan()
     calls.clear()
+    with pytest.raises(PreflightFailed) as caught:
+        plan.apply(approve=plan.approval, until="aws/vpc")
+    skipped = [result.id.partition("/")[0] for result in caught.value.results]
+    assert skipped == ["image.placeholder"]
     with pytest.raises(CannotPlan, match="omni="):
-        plan.apply(approve=plan.approval)
+        plan.apply(approve=plan.approval, skip_checks=skipped)
     assert "CreateVpc" not in calls
-    run = plan.apply(approve=plan.approval, until="aws/vpc").wait()
+    run = plan.apply(approve=plan.approval, until="aws/vpc", skip_checks=skipped).wait()
     assert run.next_step == "aws/vpc-dns"
     assert "CreateVpc" in calls
     assert "CreateSubnet" not in calls
