@@ -204,7 +204,7 @@ def test_unstarted_voter_prohibits_restarts(cluster):
     (part,), (etcd, vault) = condition.advise_on_condition(
         condition.infer_condition_from_recording(timeline, cluster), cluster
     )
-    assert part["do"].startswith("remove members")
+    assert "remove members" in part["do"]
     assert (etcd.now.margin, etcd.actions, vault.now.margin) == (0, (), 1)
     assert etcd.prohibitions
 

@@ -26,11 +26,12 @@ def keep(
 ) -> None:
     """Save an incident and its confirmed cause as a regression case.
 
-    Example: `meshlab incident keep incident --cause machine-lost=master-1`
+    Later reports open with that cause. Example: `meshlab incident keep incident --cause machine-lost=master-1`
     """
     from meshlab.incident import cases
+    from meshlab.incident.edits.model import parse_known_cause
 
-    evaluation, scenario = cases.save_case(folder, [cases.parse_known_cause(cause) for cause in causes])
+    evaluation, scenario = cases.save_case(folder, [parse_known_cause(cause) for cause in causes])
     scenario_note = f"; simulation scenario: {scenario}" if scenario else "; no scenario was saved"
     rank = _format_rank(evaluation)
     message = f"saved; rank of the confirmed cause: {rank}; top diagnosis: {evaluation.first}{scenario_note}"
