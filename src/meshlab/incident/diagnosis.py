@@ -328,7 +328,13 @@ class _DiagnosisWriter:
         cited = {line.place for line in root.explanation.lines}
         cited |= {place for failure in root.failures for place in failure.check.proofs}
         places = (place for signal in cause.signals if signal.finding for place in signal.finding.proof)
-        other_lines = self._cite_lines(place for place in places if place not in cited)
+        # `kubectl get events` and `describe` print the same Event.
+        message = root.explanation.lines[0].text.partition(": ")[2]
+        other_lines = self._cite_lines(
+            place
+            for place in places
+            if place not in cited and not (message and message in self._texts.get(place, ""))
+        )
         keys = {
             "object": root.lead.label,
             "objects": [failure.label for failure in root.failures],

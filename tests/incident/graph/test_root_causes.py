@@ -104,6 +104,7 @@ def test_old_restarts_and_those_of_a_boot_are_no_crash_loop(shop, tmp_path, ran_
     [
         ("CreateContainerConfigError", "couldn't find key token in Secret shop/api", "missing-reference"),
         ("CreateContainerConfigError", 'configmap "settings" not found', "missing-reference"),
+        ("RunContainerError", "container init was OOM-killed (memory limit too low?)", "container-oom"),
         ("ImagePullBackOff", 'Back-off pulling image "cart:9"', "image"),
     ],
 )

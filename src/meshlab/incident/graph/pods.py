@@ -201,6 +201,11 @@ class PodExplainer:
             source = EVENT
         if line is None:
             return None
+        # runc reports this if the limit does not even fit its own init process.
+        if "OOM-killed" in line.text:
+            return explain(
+                "container-oom", line, source=source, role="cause", detail="the container cannot start"
+            )
         fault = (
             "volume" if re.match("Failed(?:Mount|AttachVolume|MapVolume)", line.text) else "container-create"
         )

@@ -121,7 +121,11 @@ def rank_current(episode: Episode, diagnosis: ObjectDiagnosis, evidence: Evidenc
         explained = replace(deeper, root=cause)
         candidates.append([explained] if scope.owns(deeper.lead) else [explained, own])
     ranked = _move_unexplained_last(candidates)
-    ranked += [_demote(one) for one in from_logs if one.lead.fault and one.lead.role != "symptom"]
+    quoted = {line.place for cause in diagnosis.causes for line in cause.explanation.lines}
+    for hypothesis in from_logs:
+        finding = hypothesis.lead.finding
+        if finding and hypothesis.lead.role != "symptom" and quoted.isdisjoint(finding.proof):
+            ranked.append(_demote(hypothesis))
 
     unexplained = _UNEXPLAINED_SHARE[ranked[0].confidence]
     weights = [1 / position**3 for position in range(1, len(ranked) + 1)]
