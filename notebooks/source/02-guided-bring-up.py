@@ -124,13 +124,14 @@ run.checks()
 
 # %% tags=["varies"]
 Path(OUT).mkdir(parents=True, exist_ok=True)
-run.to_frame().to_csv(Path(OUT) / "bring-up.csv")
+run.to_csv(Path(OUT) / "bring-up.csv")
 run.plot()
 
 # %% [markdown]
 # ## Next
 #
-# - Inspect the cluster with `live.status()` and `live.drift()`.
+# - Inspect the cluster with `live.status()` and `live.drift()`. A bring-up does not deploy the spec's `applications`,
+#   so both report them as missing until you do.
 # - [Reboot, upgrade or back it up](05-day-two.ipynb), or [inject a fault and diagnose
 #   it](03-incident-post-mortem.ipynb).
 # - `live.plan(destroy=True).widget()` deletes the cluster.
