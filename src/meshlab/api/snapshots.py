@@ -147,6 +147,7 @@ class Snapshot(snapshot.Snapshot, Result):
         return meshlab.load(self)
 
 
+@arguments.explain_call_errors
 def load_snapshot(*files: str | Path) -> Snapshot:
     """Read a saved snapshot, a Talos or Omni support bundle, a ``cluster-info dump``, or kubectl output.
 
