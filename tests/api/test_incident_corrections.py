@@ -125,6 +125,8 @@ def test_cause_can_be_written_without_an_episode(tmp_path: Path) -> None:
     (tmp_path / "app.log").write_text("2026-05-02T03:00:00Z INFO switched to the new price list\n")
     incident = meshlab.load_incident(tmp_path / "app.log")
     edited = incident.with_cause("The price list was wrong", evidence="app.log:1").with_actions("Review it")
+    with pytest.raises(InputError, match=r"^actions"):
+        incident.with_actions("Review it")
     assert (len(incident.episodes()), len(edited.episodes())) == (0, 1)
     assert edited.actions().to_frame()["action"].tolist() == ["Review it"]
     assert "new price list" in edited.report(tmp_path / "report.md").read_text()

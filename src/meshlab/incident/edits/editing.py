@@ -88,7 +88,9 @@ class EpisodeEditor:
         )
 
     def set_actions(self, actions: Iterable[str]) -> Edits:
-        """Replace the operator's follow-up actions."""
+        """Replace the operator's follow-up actions. They need an episode, which a written cause provides."""
+        if not self.incident.samples and self.summary["episode"] is None:
+            raise InputError.single("actions", "no episode was found in these logs", "write the cause first")
         cleaned = tuple(_clean_text(action, "actions") for action in actions)
         return self._replace_current(replace(self.current, actions=cleaned))
 
