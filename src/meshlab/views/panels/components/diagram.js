@@ -350,7 +350,7 @@ class DiagramView {
     const failed = new Set(scene.failed);
     this.targets = scene.targets.map(([name, primary, x, y, width, height]) => {
       const role = primary ? { role: "button", tabindex: -1 } : { "aria-hidden": "true" };
-      const node = unused.get(getKey(name, primary)) ?? createSvg("rect", { "data-name": name, rx: 4, ...role });
+      const node = unused.get(getKey(name, primary)) ?? createSvg("rect", { "data-name": name, rx: 2, ...role });
       unused.delete(getKey(name, primary));
       setAttributes(node, { x, y, width, height });
       if (primary) {
