@@ -31,7 +31,10 @@ spec:
     spec:
       hostNetwork: true
       tolerations: [{operator: Exists}]
-      containers: [{name: cilium-agent, image: "quay.io/cilium/cilium:v1.19.0"}]
+      containers:
+        - name: cilium-agent
+          image: quay.io/cilium/cilium:v1.19.0
+          env: [{name: GOMEMLIMIT, valueFrom: {resourceFieldRef: {resource: limits.memory, divisor: "1"}}}]
 """
 CHANGE = """\
 machine: {files: [{path: /var/key, op: create, permissions: 0600, content: hunter2}]}

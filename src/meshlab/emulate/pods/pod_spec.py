@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import ipaddress
+import math
 import re
 from collections.abc import Iterable, Mapping
 from enum import Enum
@@ -11,6 +12,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from meshlab.emulate.pods.vault import expand
+from meshlab.model.units import parse_kubernetes_quantity
 
 Spec = dict[str, Any]
 """A Kubernetes object or a part of one, as JSON."""
@@ -120,6 +122,8 @@ def build_environment(
             variables[name] = expand(str(entry.get("value", "")), variables)
         elif "fieldRef" in source:
             variables[name] = str(fields.get(source["fieldRef"]["fieldPath"], ""))
+        elif "resourceFieldRef" in source:
+            variables[name] = str(_read_resource(container, source["resourceFieldRef"]))
         else:
             value = _resolve_reference(source, config)
             if value is not None:
@@ -127,6 +131,14 @@ def build_environment(
             elif not _is_optional(source):
                 raise ValueError(f"variable {name} of container {container['name']} has no value: {source}")
     return variables
+
+
+def _read_resource(container: Spec, reference: Spec) -> int:
+    """Return a request or limit in units of the divisor. An unset limit is 0; a kubelet would use the node's size."""
+    section, _, resource = reference["resource"].partition(".")
+    amount = ((container.get("resources") or {}).get(section) or {}).get(resource, 0)
+    divisor = parse_kubernetes_quantity(str(reference.get("divisor", 1))) or 1
+    return math.ceil((parse_kubernetes_quantity(str(amount)) or 0) / divisor)
 
 
 def _resolve_reference(source: Spec, config: Mapping[str, Mapping[str, bytes]]) -> str | None:

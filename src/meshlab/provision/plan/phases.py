@@ -18,7 +18,17 @@ _PHASE_BY_SYSTEM = {
 }
 AWS_NETWORK_OPERATIONS = frozenset(
     f"aws.{name}"
-    for name in ("preflight", "vpc", "vpc-dns", "subnet", "gateway", "route-table", "security-group")
+    for name in (
+        "preflight",
+        "vpc",
+        "vpc-dns",
+        "subnet",
+        "gateway",
+        "route-table",
+        "security-group",
+        "existing-vpc",
+        "existing-subnet",
+    )
 )
 """AWS operations that cost nothing, and so need not wait for the on-premises machines."""
 _PREPARATION_OPERATIONS = (

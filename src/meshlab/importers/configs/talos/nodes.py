@@ -77,7 +77,7 @@ def build_partial_spec(
             for component in components
             if not (kubespan_disabled and component.kind in (c.Overlay, c.Discovery))
         ),
-        _merge_first_wins(config.versions for config in configs),
+        _merge_versions(configs),
         _merge_first_wins(config.networks for config in configs),
         _merge_first_wins(config.settings for config in configs),
         frozenset({c.Overlay, c.Discovery}) if kubespan_disabled else frozenset(),
@@ -89,6 +89,15 @@ def build_partial_spec(
         ranges=tuple(dict.fromkeys(cidr for config in configs for cidr in config.ranges)),
         machine_configs=True,
     )
+
+
+def _merge_versions(configs: Sequence[TalosSettings]) -> dict[str, Any]:
+    """Merge the versions. ``cni: none`` yields to the CNI whose manifests a node's patches have."""
+    versions = _merge_first_wins(config.versions for config in configs)
+    named = (cni for config in configs if (cni := config.versions.get("cni")) in ("cilium", "calico"))
+    if versions.get("cni") in ("none", "other"):
+        versions["cni"] = next(named, versions["cni"])
+    return versions
 
 
 def _merge_first_wins(mappings: Any) -> dict[str, Any]:

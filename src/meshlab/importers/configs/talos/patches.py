@@ -15,14 +15,18 @@ from meshlab.model.parsing import YAML_LIMITS, YamlList, YamlMap, read_text
 
 _ENABLES_KUBESPAN = re.compile(r"^(?!.*(?:disabl|\boff\b|\bno[-_])).*kubespan", re.IGNORECASE)
 """File names which suggest that an unreadable patch enables KubeSpan."""
-_UNUSABLE_VALUE_PATTERN = re.compile(r" (?:is (?:filled in|encrypted|not a list)|has an unsupported format)")
+_RELEVANT_NOTE_PATTERN = re.compile(
+    r" (?:is (?:filled in|encrypted|not a list)|has an unsupported format)"
+    r"|\.extraArgs\.|\.extraKernelArgs|machine\.(?:pods|time)|cluster\.proxy\.mode"
+)
+"""Notes that matter although the patch is kept: unusable values, and settings that the upgrade review looks for."""
 
 
 class TalosPatchLoader:
     """Loads and caches the patches of one template.
 
     `missing` becomes true once a patch is unreadable, because omitted settings may then be in that patch.
-    With `retained`, the spec keeps the patches, so settings that it has no field for are not listed as skipped.
+    With `retained`, the spec keeps the patches, so most settings that it has no field for are not listed.
     """
 
     def __init__(self, file: str, *, retained: bool = False) -> None:
@@ -101,7 +105,7 @@ class TalosPatchLoader:
         patched = config.with_documents(documents)
         if self._retained:
             notes = patched.left_out[len(config.left_out) :]
-            patched.left_out = [*config.left_out, *filter(_UNUSABLE_VALUE_PATTERN.search, notes)]
+            patched.left_out = [*config.left_out, *filter(_RELEVANT_NOTE_PATTERN.search, notes)]
         return patched
 
     def record_unreadable(self, config: TalosSettings, where: str, description: str) -> TalosSettings:

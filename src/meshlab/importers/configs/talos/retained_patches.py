@@ -98,7 +98,7 @@ class PatchRetainer:
         if key not in self._by_source:
             try:
                 if isinstance(value, str):
-                    documents = _parse(value)
+                    documents = _parse(str(value))
                 else:
                     is_documents = isinstance(value, list) and not any(
                         "op" in item for item in _mappings(value)
