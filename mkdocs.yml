@@ -52,6 +52,7 @@ nav:
       - platform.md
       - maintenance.md
       - bring-up.md
+      - patches.md
       - existing-vpc.md
       - talos-versions.md
       - bind.md
