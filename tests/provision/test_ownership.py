@@ -32,7 +32,7 @@ WITHOUT_NAMED_RESOURCES = {
         chains.new-jwt strongbox.adopt strongbox.authority strongbox.retire strongbox.talos-secrets
         strongbox.talosconfig vault.shares vault.under-way""",
     "selects only what this state created": "omni.forgotten omni.join-token omni.token-revoked verify.claims",
-    "acts on the owned Omni cluster": "omni.authority omni.kubeconfig omni.member omni.talosconfig omni.version",
+    "acts on the owned Omni cluster": "omni.authority omni.kubeconfig omni.member omni.talosconfig",
     "acts on a machine that proves its membership by TLS": """
         kubernetes.version strongbox.followed talos.bootstrap talos.config talos.defragment talos.disarm talos.empty
         talos.empty-etcd talos.forfeit talos.image talos.install talos.kubeconfig talos.member talos.reboot

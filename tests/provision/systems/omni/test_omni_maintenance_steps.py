@@ -18,6 +18,7 @@ from fakes.talos_site import call, until
 from meshlab.live.omni import clusters, machine_labels
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.client import OmniError
+from meshlab.live.omni.template import build_extensions
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.maintenance.rotation.ca import get_rotated_component, plan_rotation
@@ -123,6 +124,18 @@ def test_an_upgrade_sets_the_extensions_of_each_machine(
             assert isinstance(await call(run_in_context, site, target, request.probe), Found)
             assert site.master.disk.extensions.names == ("iscsi-tools",)
             assert site.worker.disk.extensions.names == ("iscsi-tools", "zfs")
+
+            # Someone else's list, without meshlab's owner id, is not overwritten.
+            site.omni.store.remove(types.EXTENSIONS, "schematic-reference")
+            foreign = build_extensions("reference", ["siderolabs/zfs"])
+            await call(
+                clusters.sync,
+                site.client,
+                [clusters.TemplateChange(foreign.kind, foreign.id, foreign, None)],
+                wait_for_cleanup,
+            )
+            (resource,) = await call(run_in_context, site, target, request.find_resources)
+            assert not resource.owned
 
             unknown = replace(spec, versions=replace(spec.versions, talos="v1.13.99"))
             with pytest.raises(CannotPlan, match=r"v1\.13\.99"):

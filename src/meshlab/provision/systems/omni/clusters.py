@@ -226,11 +226,8 @@ class SyncOmniCluster(Operation):
             )
             machines = omni.machines() if allocated_nodes else []
             moved_machines = self._find_class_changes(context.cluster, allocated_nodes, machines)
-            members = {
-                machine.spec.network.hostname: machine.id
-                for machine in machines
-                if machine.spec.cluster == context.cluster
-            }
+            hostnames = {machine.id: machine.spec.network.hostname for machine in machines}
+            members = {hostnames.get(node.id) or node.id: node.id for node in allocated_nodes}
             extension_changes = members and diff_extensions(omni, context.cluster, self.settings, members)
             backups = check_backups(omni) if "backup_every" in self.settings else None
         if backups and backups.status == "fail":
