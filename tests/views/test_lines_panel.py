@@ -36,8 +36,8 @@ def test_log_markup_is_escaped_and_sandboxed(tmp_path: Path) -> None:
 
     assert "master-1" in panel.html()
     _, frame = panel.widget().children
-    ((tag, attributes),) = _TagCollector(frame.value).tags
-    assert (tag, attributes["sandbox"]) == ("iframe", "allow-scripts")
+    (theme_tag, _), (tag, attributes) = _TagCollector(frame.value).tags
+    assert (theme_tag, tag, attributes["sandbox"]) == ("style", "iframe", "allow-scripts")
     page = attributes["srcdoc"] or ""
     assert "onerror=alert(1)" in page, "the line is there"
     assert "img" not in [tag for tag, _ in _TagCollector(page).tags]
