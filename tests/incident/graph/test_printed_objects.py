@@ -86,9 +86,14 @@ def test_empty_endpoints_of_a_ready_deployment(triage):
     assert (cause["object"], cause["fault"]) == ("Service cart", "no-endpoints")
 
 
-def test_described_target_port(triage):
-    (cause,) = triage(pod=DESCRIBED_POD, service=DESCRIBED_SERVICE, deployments=DEPLOYMENTS.format(ready=1))
-    assert (cause["object"], cause["fault"]) == ("Service shop/cart", "service-port")
+@pytest.mark.parametrize(
+    ("target", "endpoint", "faults"),
+    [("7071", ":7071", ["service-port"]), ("grpc", "", ["service-port"]), ("grpc", ":7070", [])],
+)
+def test_described_target_port(triage, target, endpoint, faults):
+    service = DESCRIBED_SERVICE.replace("7071/", f"{target}/").replace(":7071", endpoint)
+    causes = triage(pod=DESCRIBED_POD, service=service, deployments=DEPLOYMENTS.format(ready=1))
+    assert [cause["fault"] for cause in causes] == faults
 
 
 @pytest.mark.parametrize(("row", "fails"), [("5 (40s ago)   9m", True), ("5 (40s ago)   30d", False)])

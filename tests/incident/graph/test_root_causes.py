@@ -372,6 +372,12 @@ def test_health_check_that_just_failed_ranks_last(shop, tmp_path, failing_s, fir
 
 
 def test_client_that_cannot_reach_a_healthy_service(shop, tmp_path):
+    shop.log(
+        "web",
+        *["ERROR dial tcp: lookup example.org on 10.96.0.10:53: i/o timeout"] * 9,
+        end_s=55,
+        interval_s=1,
+    )
     shop.log("web", *[REFUSED] * 10)
     summary = shop.triage(tmp_path)
     assert get_first(summary) == ("Deployment shop/web", "service-unreachable", "intermediate")

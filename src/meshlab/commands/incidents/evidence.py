@@ -88,7 +88,7 @@ def triage(
     ] = None,
     timeout: Timeout = "2m",
 ) -> None:
-    """Show what is failing and why, keeping no files. Example: `meshlab triage support.zip`
+    """Show what is failing and why, keeping no files. Example: `meshlab triage saved`
 
     Reads saved logs and kubectl output, a snapshot, an incident directory, or with `--from-cluster` a running
     cluster. If nothing fails at capture, it shows the most severe episode in the logs.

@@ -186,7 +186,12 @@ class ServiceFailures:
         if not (ports and all(per_target) and any(port.get("containerPort") for port in declared)):
             return
         has_names = all(target.detail == Detail.FULL for target in targets)
-        wrong = [port for port in ports if not _is_declared(port, declared, has_names)]
+        without_target = service.status.get("portsWithoutTarget") or ()
+        wrong = [
+            port
+            for port in ports
+            if port.get("port") in without_target or not _is_declared(port, declared, has_names)
+        ]
         if not wrong:
             return
         offered = join_names(dict.fromkeys(_format_port(port, "containerPort") for port in declared))

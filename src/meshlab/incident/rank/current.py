@@ -193,6 +193,9 @@ def _explains(hypothesis: Hypothesis, cause: RootCause, signal: Signal, scope: _
     leads_to_it = signal in hypothesis.explains
     if explanation.role == "intermediate":
         is_deeper = ROLES.index(lead.role) < ROLES.index(explanation.role)
+        if cause.lead.check.kind == "reference":
+            # The client's other connection errors are symptoms of the same kind.
+            return is_deeper and lead.resolved is False
         is_near = scope.owns(lead) or scope.shares_node(lead)
         return leads_to_it or (is_deeper and is_near) or (is_deeper and cause.lead.layer != "workload")
     if scope.owns(lead):

@@ -38,6 +38,7 @@ _TERMINATION_MESSAGE = re.compile(
 _PORT = re.compile(r"(\d{1,5})/(\w+)(?: \(([\w-]+)\))?")
 _SERVICE_PORT = re.compile(r"^Port: +(\S+) +(\d{1,5})/(\w+) *\nTargetPort: +([\w-]{1,15})/", re.MULTILINE)
 _ENDPOINTS = re.compile(r"^Endpoints: *(.*)", re.MULTILINE)
+_BARE_ADDRESS = re.compile(r"\d{1,3}(?:\.\d{1,3}){3}")
 _QUOTA_ROW = re.compile(r"^([a-z][\w./-]*) +(\d\S*) +(\d\S*) *$", re.MULTILINE)
 _CONTROLLER_FIELDS = {
     "StrategyType": "Deployment",
@@ -295,7 +296,14 @@ def _build_service(fields: Row, block: str) -> Object:
         "ports": ports,
     }
     endpoints = [strip_placeholder(addresses.strip()) for addresses in _ENDPOINTS.findall(block)]
-    status = {"hasEndpoints": any(endpoints)} if endpoints else {}
+    status: Object = {"hasEndpoints": any(endpoints)} if endpoints else {}
+    if len(endpoints) == len(ports):
+        # An endpoint is printed without a port if its pod has no port with the target's name.
+        status["portsWithoutTarget"] = [
+            port["port"]
+            for port, addresses in zip(ports, endpoints, strict=True)
+            if _BARE_ADDRESS.fullmatch(addresses.partition(",")[0])
+        ]
     return {"metadata": _build_metadata(fields), "spec": spec, "status": status}
 
 
