@@ -38,6 +38,8 @@ def _to_number(argument: str, value: Any, dimension: Dimension) -> Any:
 
 
 def _to_name(value: object) -> str:
+    if value is None:
+        return ""
     return value.name if isinstance(value, Component) else str(value)
 
 
@@ -110,7 +112,7 @@ class Fault:
             "loss": _to_number("loss", self.loss, "share"),
             "targets": _to_names(self.targets),
             "groups": tuple(map(_to_names, self.groups)),
-            "machine": _to_name(self.machine or ""),
+            "machine": _to_name(self.machine),
         }
         for name, value in values.items():
             object.__setattr__(self, name, value)
