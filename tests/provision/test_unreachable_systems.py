@@ -111,7 +111,7 @@ def test_missing_document_and_extra_field_are_reported() -> None:
     live = CONFIG.format(token="t", key="k").replace("type: worker", "type: worker, env: {PASS: canary}")
     missing, extra = diff_machine_config(wrap_config(wanted), wrap_config(live))
     assert (missing.path, missing.current) == ("document HostnameConfig", None)
-    assert (extra.path, extra.desired) == ("machine.env", None)
+    assert (extra.path, extra.desired) == ("machine.env.PASS", None)
     assert "canary" not in f"{extra} {extra!r}"
 
 

@@ -7,12 +7,18 @@ from pathlib import Path
 
 import pytest
 
+from fakes.fake_operations import make_fast_target
 from fakes.talos_site import COMMON_KUBERNETES_VERSION, require_talosctl_minor, shared_bundle
 from meshlab.live import yaml_text
 from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.talos.machine_config import generate_machine_config
 from meshlab.live.talos.patch import PatchError, apply_patches
 from meshlab.live.talos.settings import ClusterSettings, NodeSettings
+from meshlab.model.spec import data_file, load
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.state.connections import TALOS_SECRETS
+from meshlab.provision.systems.session import open_context
+from meshlab.provision.systems.talos.configuration import render_desired_config
 from support.clock import WAIT_TIMEOUT_S
 from support.needs import find_program
 
@@ -68,6 +74,24 @@ def test_invalid_patch_is_rejected(name: str) -> None:
 def test_talosctl_rejects_the_same_patches(name: str, talos: str, tmp_path: Path) -> None:
     (base := tmp_path / "base.yaml").write_text(generate(talos=talos))
     assert patch_with_talosctl(base, PATCH_SETS["rejected"][name]).returncode != 0
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("example", ["colocation.yaml", "cilium.yaml"])
+def test_talosctl_accepts_the_examples(example: str, talos: str, tmp_path: Path) -> None:
+    (tmp_path / example).write_text(data_file(f"examples/{example}").read_text().replace("v1.13.9", talos))
+    (tmp_path / "cilium-manifests.yaml").write_text("kind: DaemonSet\n")
+    cluster, target = load(tmp_path / example), make_fast_target(tmp_path / "state")
+    step = plan_bringup(cluster, target, compare_live=False)[f"talos/{cluster.machines[0].name}-config"]
+    with open_context(target, cluster.name) as context:
+        context.secret_store.put(TALOS_SECRETS, shared_bundle().to_yaml())
+        (config := tmp_path / "config.yaml").write_text(
+            render_desired_config(context, step.settings).reveal()
+        )
+
+    verdict = run_talosctl("validate", "--mode", "metal", "--config", config)
+
+    assert verdict.returncode == 0, verdict.stderr
 
 
 def test_values_keep_their_spelling() -> None:

@@ -262,7 +262,7 @@ def test_machine_config_change_is_drift(topology: Topology, embedded: Target) ->
     assert len(configs) == 1, report
     (difference,) = configs
     assert difference.step == "talos/worker-2-config"
-    assert "machine.sysctls is set, but is not in the plan" in difference.text
+    assert "machine.sysctls.vm.swappiness is set" in difference.text
 
 
 def test_down_node_is_unseen_and_blocks_peer_reboot(topology: Topology, embedded: Target) -> None:
