@@ -34,6 +34,7 @@ SMALL_RUN = {
     "mutants": ("check",),
     "notebooks": ("check",),
     "observer": (),
+    "opsbench_accuracy": ("--help",),  # a real run needs the benchmark's repository
     "protoc": ("--check",),
     "published": ("--count", "2"),
     "real_faults": ("incidents", "--list"),
