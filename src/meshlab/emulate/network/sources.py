@@ -8,6 +8,7 @@ import os
 import platform
 import socket
 import struct
+import sys
 from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
@@ -120,6 +121,8 @@ def _query_sock_diag(client: Address, server: Address) -> _SocketInfo | None:
     The request is a netlink header followed by inet_diag_req_v2. The last two fields of the reply,
     inet_diag_msg, are the UID and inode.
     """
+    if sys.platform != "linux":
+        raise OwnerLookupUnavailable
     socket_id = struct.pack("!HH", client[1], server[1])
     socket_id += socket.inet_aton(client[0]).ljust(16, b"\0") + socket.inet_aton(server[0]).ljust(16, b"\0")
     body = struct.pack("=BBBBI", socket.AF_INET, socket.IPPROTO_TCP, 0, 0, _ANY_STATE)
