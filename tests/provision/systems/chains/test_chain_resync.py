@@ -61,13 +61,13 @@ def test_occupied_install_disk_needs_approval(tmp_path: Path, cluster: Topology,
                 for machine in (used, fresh):
                     await machine.power_on()
                     await machine.wait_for("maintenance", WAIT_TIMEOUT_S)
-                    send = create_operation(readdress_step(step, machine.hardware.address))._send_config  # type: ignore[attr-defined]
+                    send = create_operation(readdress_step(step, machine.hardware.address))._install  # type: ignore[attr-defined]
                     if machine is fresh:
-                        await call(send, context, maintenance=True)
+                        await call(send, context)
                         assert machine.config is not None
                         continue
                     with pytest.raises(StepFailed, match=r"is not empty \(u-tron\)") as refused:
-                        await call(send, context, maintenance=True)
+                        await call(send, context)
                     assert refused.value.reaction == "needs-you" and machine.config is None
 
     asyncio.run(scenario())
