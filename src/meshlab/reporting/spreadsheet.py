@@ -33,9 +33,9 @@ def format_csv(frame: pd.DataFrame) -> str:
     """
     has_labels = any(frame.index.names) or frame.index.inferred_type not in ("integer", "empty")
     table = frame.reset_index(allow_duplicates=True) if has_labels else frame
+    columns: list[object] = list(table.columns)
     headings = (
-        " ".join(map(str, column)).strip() if isinstance(column, tuple) else str(column)
-        for column in table.columns
+        " ".join(map(str, column)).strip() if isinstance(column, tuple) else str(column) for column in columns
     )
     stream = io.StringIO()
     writer = csv.writer(stream, quoting=csv.QUOTE_NONNUMERIC)

@@ -69,7 +69,8 @@ def compute_pool_totals(sizing: Sizing) -> PoolTotals | None:
 
     # Only the largest losses can be the worst, and trying every node of a large pool is slow.
     losses.sort(key=lambda loss: _sum_capacity(demand.topology.machines, members, loss, resources[0]))
-    candidates = [(resource, loss) for resource in resources for loss in (losses[:5] or [None])]
+    largest_losses: list[Loss | None] = [*losses[:5]] or [None]
+    candidates = [(resource, loss) for resource in resources for loss in largest_losses]
     resource, loss = max(candidates, key=lambda candidate: compute_load(*candidate))
     if not compute_load(resource, loss):
         return None

@@ -29,7 +29,7 @@ def _to_number(argument: str, value: Any, dimension: Dimension) -> Any:
         return value
     if isinstance(value, timedelta) and dimension == "duration":
         return value.total_seconds()
-    if isinstance(value, Real) and not isinstance(value, bool | float):
+    if isinstance(value, Real) and value is not True and value is not False:
         return float(value)
     try:
         return parse_with_unit(str(value), dimension)
