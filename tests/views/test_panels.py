@@ -227,6 +227,7 @@ def test_correct_approval_phrase_runs_all_steps(
     assert panel._bar.value == panel._bar.max == len(plan)
     assert panel._status.value.count("Done; 4 of 4 steps") == 1
     assert f"{STEP_SYMBOLS['done']} done" in panel.html() and "pending" not in panel.html()
+    assert "<img" in panel.html()
     assert panel._steps.stands == panel.steps
     assert panel._approval_input.value == "" and "type:" not in panel._prompt.value
     assert get_enabled_buttons(panel) == set()

@@ -36,6 +36,7 @@ from meshlab.views.panels.components.panel import (
     Panel,
     build_split,
     render_collapsed,
+    render_side_by_side,
     set_if_changed,
     synchronized,
 )
@@ -52,6 +53,8 @@ from meshlab.views.panels.components.run_status import (
 )
 from meshlab.views.panels.components.step_preview import StepImpacts, render_step_preview
 from meshlab.views.panels.components.steps import StepList, format_state_counts, render_steps
+from meshlab.views.pictures import Picture
+from meshlab.views.topology.plot import plot_topology
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
@@ -355,7 +358,10 @@ class BringUpPanel(Panel):
         heading = (
             f"{self.plan.name}, {len(self.plan)} steps: {format_state_counts(self._build_step_labels())}"
         )
-        return f"<p><b>{escape(heading)}</b></p>{self.steps_html()}"
+        states = compute_expected_states(self.plan, self.topology, self._step_states)
+        figure = plot_topology(self.topology, timeline_state=states, compact=True)
+        picture = Picture(figure, describe_expected_states(states)).html()
+        return f"<p><b>{escape(heading)}</b></p>{render_side_by_side(self.steps_html(), picture)}"
 
     def log_html(self, step: str = "") -> str:
         """Return the latest log lines of the run, or of one step, newest first."""

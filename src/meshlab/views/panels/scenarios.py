@@ -8,21 +8,24 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from meshlab.model import State, Topology
+from meshlab.model import State, Timeline, Topology
 from meshlab.model.units import humanize_duration
 from meshlab.reporting.html import html_table, render_message
 from meshlab.simulate import Prediction, Scenario, load_scenario, simulate
 from meshlab.views.panels.components.background import LatestRequestWorker
-from meshlab.views.panels.components.diagram import TimelineDiagram
+from meshlab.views.panels.components.diagram import TimelineDiagram, describe_states
 from meshlab.views.panels.components.panel import (
     STALE_CSS_CLASS,
     Panel,
     build_split,
+    render_side_by_side,
     set_if_changed,
     synchronized,
 )
+from meshlab.views.pictures import Picture
 from meshlab.views.shortlist import describe_omitted, get_simulated_impact, most_affected
 from meshlab.views.state_badges import render_png, render_status, render_svg_image
+from meshlab.views.topology.plot import plot_topology
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
@@ -187,8 +190,17 @@ class ScenarioPanel(Panel):
         ) + "".join(f"<p>{render_message(note)}</p>" for note in notes)
 
     def html(self) -> str:
-        """Return the static HTML shown in a saved notebook."""
-        return self.table()
+        """Return the static HTML shown in a saved notebook: the table beside the diagram at the first failure."""
+        timeline = self.prediction.typical()
+        time = _find_first_failure(timeline)
+        states = {
+            interval.component: interval.state
+            for interval in timeline.intervals
+            if interval.start <= time < interval.end
+        }
+        figure = plot_topology(self.topology, timeline_state=states, compact=True)
+        description = f"At {humanize_duration(time)}: {describe_states(states)}"
+        return render_side_by_side(self.table(), Picture(figure, description).html())
 
     def lanes(self) -> bytes:
         """Return the timeline of a typical replicate as a PNG."""
@@ -232,8 +244,7 @@ class ScenarioPanel(Panel):
         set_if_changed(self._table, self.table())
         set_if_changed(self._lanes, self.answer.timeline_html)
         timeline = self.prediction.typical()
-        failure_times = (interval.start for interval in timeline.intervals if interval.state is not State.UP)
-        self.diagram.set_timeline(timeline, min(failure_times, default=0.0))
+        self.diagram.set_timeline(timeline, _find_first_failure(timeline))
         if self.answer.request == self.request:
             for output in (self._table, self._lanes, self.diagram):
                 output.remove_class(STALE_CSS_CLASS)
@@ -244,6 +255,12 @@ class ScenarioPanel(Panel):
 
     def __repr__(self) -> str:
         return f"ScenarioPanel: {self.chosen}, {self.replicates} replicates of {self.topology.name}"
+
+
+def _find_first_failure(timeline: Timeline) -> float:
+    return min(
+        (interval.start for interval in timeline.intervals if interval.state is not State.UP), default=0.0
+    )
 
 
 def _format_duration(value: float) -> str:
