@@ -6,6 +6,7 @@ data in ``state.bin`` is encrypted with Vault's keys.
 
 from __future__ import annotations
 
+import gzip
 import hashlib
 import io
 import json
@@ -36,9 +37,8 @@ def verify_snapshot(chunks: Iterable[bytes]) -> VaultSnapshotInfo:
     index = 0
     created_at = 0.0
     try:
-        with tarfile.open(
-            fileobj=io.BufferedReader(_ChunkReader(iter(chunks)), CHUNK_BYTES), mode="r|gz"
-        ) as archive:
+        compressed = io.BufferedReader(_ChunkReader(iter(chunks)), CHUNK_BYTES)
+        with gzip.GzipFile(fileobj=compressed) as stream, tarfile.open(fileobj=stream, mode="r|") as archive:
             for member in archive:
                 content = archive.extractfile(member)
                 if content is None:
@@ -53,6 +53,9 @@ def verify_snapshot(chunks: Iterable[bytes]) -> VaultSnapshotInfo:
                     index, created_at = int(json.loads(first_chunk)["Index"]), float(member.mtime)
                 if member.name == "SHA256SUMS":
                     checksum_file = first_chunk
+            # gzip checks its CRC at the end of the stream. SHA256SUMS does not cover the other members.
+            while stream.read(CHUNK_BYTES):
+                pass
     except (tarfile.TarError, EOFError, OSError, zlib.error, ValueError, KeyError, TypeError) as error:
         raise NotASnapshot(f"not a Vault snapshot ({error})") from None
     lines = [line.split() for line in checksum_file.decode(errors="replace").splitlines()]

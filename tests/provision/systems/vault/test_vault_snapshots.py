@@ -166,6 +166,7 @@ def test_corrupt_snapshot_is_rejected(on_vault: OperationContext) -> None:
     snapshot = perform_operation(on_vault, "vault.save")["copy"]
     text = b"".join(open_snapshot_store(on_vault).read(snapshot))
     assert verify_snapshot([text]).index > 0
-    for damaged in (text[:-3000], b"", b"notes", text[:9000] + b"x" + text[9001:]):
+    flipped = [text[:offset] + bytes([text[offset] ^ 0xFF]) + text[offset + 1 :] for offset in (9000, -6)]
+    for damaged in (text[:-3000], b"", b"notes", *flipped):
         with pytest.raises(NotASnapshot):
             verify_snapshot([damaged])
