@@ -8,28 +8,24 @@ import os
 import signal
 import subprocess
 import sys
-import time
 import urllib.request
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import psutil
 import pytest
 
-from support.clock import WAIT_TIMEOUT_S
+from support.clock import WAIT_TIMEOUT_S, until
 
 pytestmark = pytest.mark.long
 
 
-def wait_for(condition: Callable[[], Any]) -> Any:
-    deadline = time.monotonic() + WAIT_TIMEOUT_S
-    while time.monotonic() < deadline:
-        with contextlib.suppress(OSError, ValueError):
-            if result := condition():
-                return result
-        time.sleep(0.1)
-    pytest.fail("timed out")
+def read_servers(runtime: Path) -> list[dict[str, Any]]:
+    """Return the connection details of the servers, or nothing while a file is still being written."""
+    try:
+        return [json.loads(path.read_text()) for path in runtime.glob("jpserver-*.json")]
+    except json.JSONDecodeError:
+        return []
 
 
 def is_running(process: psutil.Process) -> bool:
@@ -53,15 +49,17 @@ def test_sigterm_stops_the_server_and_lets_its_kernels_clean_up(tmp_path: Path) 
     )
     children = []
     try:
-        [server] = wait_for(lambda: [json.loads(f.read_text()) for f in runtime.glob("jpserver-*.json")])
+        until(lambda: read_servers(runtime), "JupyterLab to start")
+        [server] = read_servers(runtime)
         headers = {"Authorization": f"token {server['token']}"}
         request = urllib.request.Request(f"{server['url']}api/kernels", b"{}", headers)
         urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request).close()
-        wait_for(lambda: list(temporary.glob("held*")))
+        until(lambda: list(temporary.glob("held*")), "the kernel to create its temporary folder")
         children = psutil.Process(lab.pid).children(recursive=True)
         lab.send_signal(signal.SIGTERM)
         assert lab.wait(WAIT_TIMEOUT_S) == 0
-        assert children and wait_for(lambda: not any(map(is_running, children)))
+        assert children
+        until(lambda: not any(map(is_running, children)), "the server and its kernel to exit")
         assert not list(temporary.iterdir())
     finally:
         for process in filter(is_running, children):

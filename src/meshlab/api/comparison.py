@@ -85,8 +85,8 @@ def _check_designs(designs: object) -> None:
         raise InputError.single("compare()", "expected at least one cluster, by label", _USAGE)
     for label, design in designs.items():
         if not isinstance(label, str) or not isinstance(design, Topology):
-            given = f"{type(label).__name__} and {type(design).__name__}"
-            raise InputError.single("compare()", f"expected a text label and a cluster, not {given}", _USAGE)
+            types = f"{type(label).__name__} and {type(design).__name__}"
+            raise InputError.single("compare()", f"expected a text label and a cluster, not {types}", _USAGE)
 
 
 @dataclass(frozen=True)

@@ -393,7 +393,7 @@ def _check_cluster(cluster: object) -> None:
 
 
 def _propose_file(cluster: Design) -> Path:
-    """Return a file beside the cluster's own spec, or else in the working directory."""
+    """Return a path in the spec's directory, or in the working directory if the user has no spec."""
     origin = Path(cluster.origin)
     is_own_spec = origin.suffix in (".yaml", ".yml") and origin.is_file()
     if is_own_spec and origin.parent != data_file("reference.yaml").parent:

@@ -1,4 +1,4 @@
-"""Save the evidence that the triage of a running cluster needs: a snapshot, and the logs of what fails in it."""
+"""Collect evidence for the triage of a running cluster: a snapshot, and the logs of failing objects."""
 
 from __future__ import annotations
 

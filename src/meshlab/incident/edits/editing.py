@@ -1,4 +1,4 @@
-"""Create edits from what the operator types, for the Python API and the command line."""
+"""Create edits from user input, for the Python API and the command line."""
 
 from __future__ import annotations
 

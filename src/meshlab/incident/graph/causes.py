@@ -35,7 +35,7 @@ _GENERATED_POD_NAME_PATTERN = re.compile(r"(.+-[b-df-hj-np-tv-z\d]{5,10})-\w{5}"
 def diagnose_objects(
     objects: ObjectIndex, logs: LogIndex, evidence: Evidence, catalogue: Catalogue
 ) -> ObjectDiagnosis:
-    """Return what fails at capture, and the lowest failing objects with their own explanations."""
+    """Return the objects that are failing at capture time, and the root causes among them."""
     clients = Clients(objects, logs)
     failures = list(_find_failures(objects, logs, evidence, catalogue))
     services = ServiceFailures(objects, clients, {failure.record for failure in failures if failure.record})

@@ -16,7 +16,7 @@ from meshlab.model.parsing.coercion import as_mappings, as_string
 from meshlab.model.snapshot import Record
 
 RECENT_S = 600.0
-"""An error that was last logged earlier than this before capture says nothing about the state at capture."""
+"""The maximum age of a logged error at capture time. Older errors are ignored."""
 MIN_ONGOING_LINES, MIN_ONGOING_S = 5, 20.0
 """Clients that start before their servers log connection errors for less long than this."""
 QUOTED_LINES = 4

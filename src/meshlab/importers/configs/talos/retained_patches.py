@@ -226,14 +226,14 @@ def attach_patches(
     shared: dict[str, dict[RetainedPatch, None]] = {}
     members: dict[str, dict[str, None]] = {}
     updated_nodes = []
-    for node, own in zip(nodes, patches, strict=True):
-        for patch in own:
+    for node, node_patches in zip(nodes, patches, strict=True):
+        for patch in node_patches:
             if patch.scope != MACHINE and patch not in demoted:
                 shared.setdefault(patch.scope, {})[patch] = None
                 members.setdefault(patch.scope, {})[node.spec_name] = None
-        entries = tuple(patch.entry for patch in own if patch.scope == MACHINE or patch in demoted)
+        entries = tuple(patch.entry for patch in node_patches if patch.scope == MACHINE or patch in demoted)
         updated_nodes.append(
-            _with_patches(node, entries, [item for patch in own for item in patch.documents])
+            _with_patches(node, entries, [item for patch in node_patches for item in patch.documents])
         )
     entries_by_scope = {scope: tuple(patch.entry for patch in group) for scope, group in shared.items()}
     groups = [
