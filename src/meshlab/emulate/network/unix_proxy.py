@@ -95,11 +95,6 @@ class UnixSocketProxy:
             await listener.shut_down()
         self._folder.remove()
 
-    def drop(self) -> None:
-        """Abort all connections."""
-        if self._listener is not None:
-            self._listener.drop_connections()
-
     def get_identity(self, name: str) -> object | None:
         """Return the caller's identity, given the peer socket name that the server sees."""
         return self._identities.get(name)

@@ -11,9 +11,11 @@ import ssl
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from weakref import WeakSet
 
 from meshlab.emulate.network.unix_proxy import UnixSocketProxy
 from meshlab.live.key_pair import load_key_pair
+from meshlab.live.listener import abort
 from meshlab.live.talos import pki
 
 CLIENT_AUTH_OID = "1.3.6.1.5.5.7.3.2"
@@ -72,6 +74,7 @@ class TlsTerminator:
         self.backend = f"unix:{self._proxy.server}"
         self._context: ssl.SSLContext | None = None
         self._maintenance_roles: frozenset[str] = frozenset()
+        self._maintenance_connections: WeakSet[asyncio.StreamWriter] = WeakSet()
 
     def get_caller(self, peer: str) -> TalosCaller | None:
         """Return the caller for a gRPC peer name, or None if the peer is unknown."""
@@ -111,14 +114,17 @@ class TlsTerminator:
         await self._proxy.stop()
 
     def drop(self) -> None:
-        """Close all connections."""
-        self._proxy.drop()
+        """Close the connections that were accepted without a client certificate. Authenticated ones stay open."""
+        for writer in list(self._maintenance_connections):
+            abort(writer.transport)
 
     async def _authenticate(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, address: str
     ) -> TalosCaller | None:
         if self._context is None:
             return None
+        if self._context.verify_mode == ssl.CERT_NONE:
+            self._maintenance_connections.add(writer)
         # asyncio closes the socket when the handshake fails, so keep a duplicate for sending the alert.
         with writer.get_extra_info("socket").dup() as connection:
             try:
