@@ -56,6 +56,7 @@ IMPORT_KINDS = {
 KUBERNETES_KINDS = {
     **IMPORT_KINDS,
     "Event": Resource("v1", "events"),
+    "ControllerRevision": Resource("apps/v1", "controllerrevisions"),
     "ResourceQuota": Resource("v1", "resourcequotas"),
     "Lease": Resource("coordination.k8s.io/v1", "leases", only_in="kube-system"),
     "NodeMetrics": Resource("metrics.k8s.io/v1beta1", "nodes", namespaced=False),

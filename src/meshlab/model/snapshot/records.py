@@ -11,6 +11,7 @@ from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, d
 from meshlab.model.snapshot.health import Health, derive_health, find_status_condition
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS
 from meshlab.model.snapshot.redaction import redact
+from meshlab.model.snapshot.revisions import Fingerprint, fingerprint_template, get_pod_template, keep_history
 
 Key = tuple[str, str, str]
 """Kind, namespace and name."""
@@ -36,7 +37,7 @@ class Record:
     """A Kubernetes object, Talos service, Raft member or instance. `data` has the shape of a Kubernetes object.
 
     `file` is the file or the live system that it was read from. Build records with `kubernetes_record`, which masks
-    credentials, or with `system_record`.
+    credentials, or with `system_record`. `fingerprints` stand for the masked values of a pod template, by field.
     """
 
     kind: str
@@ -44,6 +45,7 @@ class Record:
     file: str
     line: int = 0
     detail: Detail = Detail.FULL
+    fingerprints: dict[str, Fingerprint] = field(default_factory=dict, repr=False)
 
     def __repr__(self) -> str:
         return f"<Record {'/'.join(filter(None, self.key))}: {self.health.state}>"
@@ -145,6 +147,8 @@ def kubernetes_record(
 
     A custom resource that shares the name of a known kind is qualified by its group, as in ``Node.longhorn.io``.
     """
+    fingerprints = fingerprint_template(get_pod_template(kind, data))
+    keep_history(kind, data)
     redact(data)
     data["kind"] = kind
     group = as_string(data.get("apiVersion")).rpartition("/")[0]
@@ -154,7 +158,7 @@ def kubernetes_record(
             kind = f"{kind}.{group}"
     elif kind in SYSTEM_KINDS:
         kind = f"{kind}.{group}"
-    return Record(kind, data, file, line, detail)
+    return Record(kind, data, file, line, detail, fingerprints)
 
 
 def system_record(

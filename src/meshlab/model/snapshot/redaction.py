@@ -17,7 +17,11 @@ from meshlab.model.parsing.coercion import as_mappings
 KEPT_ANNOTATIONS = frozenset(
     {
         "argocd.argoproj.io/hook",
+        "deployment.kubernetes.io/desired-replicas",
+        "deployment.kubernetes.io/revision",
+        "deployment.kubernetes.io/revision-history",
         "helm.sh/hook",
+        "kubectl.kubernetes.io/restartedAt",
         "kubernetes.io/config.mirror",
         "storageclass.kubernetes.io/is-default-class",
     }

@@ -19,12 +19,13 @@ from typing import IO, Any, NamedTuple
 from meshlab.model.errors import InputError
 from meshlab.model.formats import check_document, make_format_marker
 from meshlab.model.parsing import JSON_LIMITS, decode_text, make_limit_error, parse_json
-from meshlab.model.parsing.coercion import as_strings
+from meshlab.model.parsing.coercion import as_mapping, as_strings
 from meshlab.model.parsing.limits import format_size_limit
 from meshlab.model.parsing.problems import redact_parse_error
 from meshlab.model.parsing.streams import ByteStream
 from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.records import Detail, Record
+from meshlab.model.snapshot.revisions import Fingerprint
 from meshlab.model.snapshot.snapshot import Snapshot
 
 MANIFEST = "snapshot.json"
@@ -114,8 +115,20 @@ def _write_archive(snapshot: Snapshot, file: IO[bytes]) -> None:
     with zipfile.ZipFile(file, "w") as archive:
         archive.writestr(_zip_entry(MANIFEST), json.dumps(manifest) + "\n")
         with archive.open(_zip_entry(RECORDS), "w", force_zip64=True) as member:
-            for record in records:
-                member.write(_encode_record(record))
+            for record, variants in zip(records, _number_variants(records), strict=True):
+                member.write(_encode_record(record, variants))
+
+
+def _number_variants(records: list[Record]) -> Iterator[dict[str, int]]:
+    """Yield the fingerprints of each record as numbers. Each field of each workload has its own sequence."""
+    sequences: dict[object, dict[object, int]] = {}
+    for record in records:
+        workload = record.owner if record.kind in ("ReplicaSet", "ControllerRevision") else None
+        variants = {}
+        for field, fingerprint in record.fingerprints.items():
+            numbers = sequences.setdefault((workload or record.key, field), {})
+            variants[field] = numbers.setdefault(fingerprint, len(numbers))
+        yield variants
 
 
 def _zip_entry(name: str) -> zipfile.ZipInfo:
@@ -125,8 +138,10 @@ def _zip_entry(name: str) -> zipfile.ZipInfo:
     return entry
 
 
-def _encode_record(record: Record) -> bytes:
+def _encode_record(record: Record, variants: dict[str, int]) -> bytes:
     fields = {name: getattr(record, name) for name in _RECORD_FIELDS}
+    if variants:
+        fields["variants"] = variants
     try:
         return json.dumps(fields, separators=(",", ":"), allow_nan=False).encode() + b"\n"
     except ValueError:
@@ -165,7 +180,12 @@ def parse_record(text: str, file: str, line: int) -> Record:
     if not Detail.TABLE <= fields["detail"] <= Detail.FULL:
         raise make_corruption_error(file, "`detail` is invalid", line)
     fields["detail"] = Detail(fields["detail"])
-    return Record(**fields)
+    return Record(**fields, fingerprints=parse_variants(document.get("variants")))
+
+
+def parse_variants(variants: object) -> dict[str, Fingerprint]:
+    """Decode the optional ``variants`` of a saved record."""
+    return {field: number for field, number in as_mapping(variants).items() if isinstance(number, int)}
 
 
 def read_records(stream: ByteStream, file: str) -> list[Record]:

@@ -11,6 +11,7 @@ from meshlab.incident.parse.timestamps import ParsedTimestamp
 from meshlab.model.parsing.coercion import as_number, as_strings
 from meshlab.model.snapshot import Detail, Record
 from meshlab.model.snapshot.kinds import SYSTEM_KINDS
+from meshlab.model.snapshot.storage import parse_variants
 
 _RECORD_KEYS = {"kind", "file", "line", "detail", "data"}
 
@@ -23,9 +24,12 @@ class SnapshotParser(LogParser):
     def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if str(item.get("format")).startswith("meshlab-snapshot-"):
             return [LogRecord(f"snapshot with {item.get('count')} records", None, "info", "meshlab")]
-        if item.keys() != _RECORD_KEYS or not isinstance(item["data"], dict):
+        if item.keys() - {"variants"} != _RECORD_KEYS or not isinstance(item["data"], dict):
             return None
-        record = Record(str(item["kind"]), item["data"], "", detail=Detail(item["detail"]))
+        variants = parse_variants(item.get("variants"))
+        record = Record(
+            str(item["kind"]), item["data"], "", detail=Detail(item["detail"]), fingerprints=variants
+        )
         if record.kind in SYSTEM_KINDS:
             return _convert_system_record(record)
         if record.kind == "Event":

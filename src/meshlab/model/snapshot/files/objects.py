@@ -12,7 +12,7 @@ from meshlab.model.snapshot.records import Record, kubernetes_record
 DISCARDED_KINDS = re.compile(
     r"\w*Secret(?:Store)?|ConfigMap|CustomResourceDefinition|ServiceAccount|Endpoints|EndpointSlice"
     r"|(?:Cluster)?Role(?:Binding)?|Ingress\w*|\w+Route|\w*NetworkPolicy|APIService"
-    r"|\w+Monitor|PrometheusRule|Certificate|\w*Issuer|ControllerRevision|\w+Repository|CSIDriver"
+    r"|\w+Monitor|PrometheusRule|Certificate|\w*Issuer|\w+Repository|CSIDriver"
 )
 """Kinds that hold credentials, or that neither run nor constrain pods."""
 
