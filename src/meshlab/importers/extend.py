@@ -11,7 +11,7 @@ from itertools import chain, count
 from typing import Any
 
 from meshlab.importers.defaults.machines import drop_implied_labels
-from meshlab.importers.defaults.services import map_nodes_to_machines
+from meshlab.importers.defaults.services import map_nodes_to_machines, rename_inferred_needs
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec, match_machines, merge_node_metadata
 from meshlab.model.components import Application, Component, Machine, Workload, is_specified
 from meshlab.model.errors import InputError
@@ -22,7 +22,7 @@ from meshlab.model.scope import ASSUMED, GAP_KEYS, NODE_STATES, NODES
 from meshlab.model.spec.topology_checks import find_spec_violations
 from meshlab.model.topology import Topology
 
-_USER_FIELDS = ("needs", "min_ready", "startup", "reliability", "source")
+_USER_FIELDS = ("optional_needs", "min_ready", "startup", "starts", "reliability", "source")
 """Workload fields that no Kubernetes object states."""
 _PROFILE_FIELDS = ("role", "audit_storage", "snapshot_storage", "snapshot_every", "chain_network")
 _NODE_FIELDS = ("not_ready", "unschedulable", "max_pods", "ephemeral_storage", "extended_resources")
@@ -69,6 +69,7 @@ def extend_and_map_names(base: Topology, partial_spec: PartialSpec) -> tuple[Top
         if node.name not in names
     ]
     updated_names: set[str] = set()
+    applications: list[Workload] = []
     new_names: dict[str, str] = {}
     kept_names: dict[str, str] = {}
     for partial_component in (*partial_spec.find_all(Workload), *partial_spec.find_all(Application)):
@@ -84,6 +85,13 @@ def extend_and_map_names(base: Topology, partial_spec: PartialSpec) -> tuple[Top
         new_names[partial_component.name] = application.name
         components[application.name] = application
         updated_names.add(application.name)
+        applications.append(application)
+    final_names = kept_names | new_names
+    for application in applications:
+        application = rename_inferred_needs(application, final_names)
+        if application.name in base:
+            application = _with_earlier_needs(application, base.workload(application.name))
+        components[application.name] = application
     left_out = tuple(dict.fromkeys((*base.left_out, *partial_spec.left_out, *notes)))
     topology = replace(base, components=tuple(components.values()), left_out=left_out)
     if errors := find_spec_violations(topology):
@@ -95,7 +103,15 @@ def extend_and_map_names(base: Topology, partial_spec: PartialSpec) -> tuple[Top
         all_matched = not has_unread_nodes and len(pairs) == len(partial_spec.find_all(Machine))
         topology = without_gaps(topology, GAP_KEYS if all_matched else set(GAP_KEYS) - {NODES})
     gaps = _coverage_gaps(base, partial_spec, {partial_component.name for partial_component, _ in pairs})
-    return with_workload_gaps(topology, gaps), kept_names | new_names
+    return with_workload_gaps(topology, gaps), final_names
+
+
+def _with_earlier_needs(imported: Workload, earlier: Workload) -> Workload:
+    """Add new dependencies to those of the spec. One that the user has deleted from `needs` stays deleted."""
+    known = {*earlier.needs, *dict(earlier.inferred_from)}
+    added = {name: source for name, source in imported.inferred_from if name not in known}
+    sources = tuple(sorted((*earlier.inferred_from, *added.items())))
+    return replace(imported, needs=(*earlier.needs, *added), inferred_from=sources)
 
 
 def _coverage_gaps(base: Topology, partial_spec: PartialSpec, matched: set[str]) -> Iterator[str]:

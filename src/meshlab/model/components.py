@@ -8,6 +8,7 @@ from functools import lru_cache
 from typing import ClassVar, Literal
 
 from meshlab.model.constraints import (
+    Container,
     DisruptionBudget,
     Labels,
     PodAffinity,
@@ -166,6 +167,7 @@ class Machine(Component):
     extended_resources: tuple[tuple[str, float], ...] = ()
     max_pods: int = 110
     monthly_cost: float | None = None
+    spot: bool = False
     not_ready: bool = False
     observed: tuple[str, ...] = ()
     patches: tuple[str, ...] = ()
@@ -312,6 +314,7 @@ class Workload(Component):
     volume: VolumeType = "local"
     storage_driver: str = ""
     storage_replicas: int = 0
+    storage_medium: str = ""
     seal: Literal["shamir", "awskms", ""] = ""
     audit_devices: tuple[str, ...] = ()
     audit_storage: float = 0.0
@@ -347,6 +350,10 @@ class Workload(Component):
     disruption_budget: DisruptionBudget | None = None
     extra_volumes: tuple[Volume, ...] = ()
     needs: tuple[str, ...] = ()
+    optional_needs: tuple[str, ...] = ()
+    """What it calls but can serve without. This overrides `needs` and the profiles."""
+    inferred_from: Labels = ()
+    """The setting from which an import inferred each dependency. Only those that are still in `needs` count."""
     min_ready: int = 1
     software: str = ""
     leader: str = ""
@@ -357,6 +364,17 @@ class Workload(Component):
     webhooks: tuple[Webhook, ...] = ()
     eviction_delay: float = 300.0
     startup: float = 0.0
+    not_ready: tuple[str, ...] = ()
+    """The machine of each pod that runs but is not Ready."""
+    not_started: tuple[str, ...] = ()
+    """The machine of each pod that is stuck in the phase Pending; empty for one that has no node."""
+    starts: str = ""
+    """The ISO date from which capacity plans count it; empty if it runs now."""
+    object: str = ""
+    """The kind and name of its controller, such as ``Deployment/web``."""
+    containers: tuple[Container, ...] = ()
+    storage_class: str = ""
+    storage_path: str = ""
 
     @property
     def is_blockchain(self) -> bool:
@@ -384,6 +402,21 @@ class Workload(Component):
         return placed + ("",) * (self.replicas - count)
 
     @property
+    def unready_replicas(self) -> dict[int, bool]:
+        """The position in `bound` of each pod that is not Ready, and whether it has started.
+
+        The cause is not known, so a replacement of such a pod is not expected to become Ready either.
+        """
+        replicas: dict[int, bool] = {}
+        for machines, has_started in ((self.not_ready, True), (self.not_started, False)):
+            remaining = list(machines)
+            for replica, machine in reversed(list(enumerate(self.bound))) if remaining else ():
+                if machine in remaining and replica not in replicas:
+                    remaining.remove(machine)
+                    replicas[replica] = has_started
+        return replicas
+
+    @property
     def requests(self) -> dict[str, float]:
         """One pod's request for each allocatable resource, in cores and bytes."""
         standard_requests = {
@@ -398,7 +431,14 @@ class Workload(Component):
         """All persistent volumes of one pod. A workload with a profile always has a data volume."""
         sizes = {"data": self.storage, "audit": self.audit_storage, "snapshots": self.snapshot_storage}
         standard_volumes = (
-            Volume(name, size, self.volume, driver=self.storage_driver, replicas=self.storage_replicas)
+            Volume(
+                name,
+                size,
+                self.volume,
+                driver=self.storage_driver,
+                replicas=self.storage_replicas,
+                medium=self.storage_medium,
+            )
             for name, size in sizes.items()
             if size or (name == "data" and (self.is_managed or self.storage_driver))
         )
@@ -480,6 +520,11 @@ class MachineGroup(Component):
     technology: Literal["autoscaling-group", "pool", "switch", "machine-class"] = "pool"
     machines: tuple[str, ...] = ()
     provision: bool = False
+    autoscaler: str = ""
+    max_nodes: int = 0
+    max_cores: float = 0.0
+    max_memory: float = 0.0
+    """The limits of the node autoscaler, in nodes, cores and bytes; 0 if not stated."""
     patches: tuple[str, ...] = ()
     installer_image: str = ""
     extensions: tuple[str, ...] = ()

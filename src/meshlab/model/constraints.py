@@ -68,13 +68,14 @@ class DisruptionBudget:
     """A PodDisruptionBudget. One field is set, to a number of pods or a percentage such as ``"50%"``.
 
     The workloads of a namespace whose budgets have the same `name` share one budget. With `evicts_unhealthy`, a pod
-    that is not Ready can always be evicted.
+    that is not Ready can always be evicted. `blocked` says why Kubernetes allows no disruption, whatever the limit.
     """
 
     min_available: int | str | None = None
     max_unavailable: int | str | None = None
     name: str = ""
     evicts_unhealthy: bool = False
+    blocked: str = ""
 
     def count_allowed_evictions(self, replicas: int, healthy: int | None = None) -> int:
         """Return how many pods may be evicted while `healthy` (default: all) of `replicas` are ready.
@@ -84,16 +85,20 @@ class DisruptionBudget:
         >>> DisruptionBudget(min_available="50%").count_allowed_evictions(3)
         1
         """
+        if self.blocked:
+            return 0
+        return max(0, (replicas if healthy is None else healthy) - self.count_desired_pods(replicas))
+
+    def count_desired_pods(self, replicas: int) -> int:
+        """Return how many of `replicas` pods must stay ready."""
 
         def to_pod_count(value: int | str) -> int:
             # -(-a // b) rounds up, as Kubernetes does for percentages.
             return value if isinstance(value, int) else -(-int(value.rstrip("%")) * replicas // 100)
 
         if self.max_unavailable is None:
-            desired = to_pod_count(self.min_available or 0)
-        else:
-            desired = max(0, replicas - to_pod_count(self.max_unavailable))
-        return max(0, (replicas if healthy is None else healthy) - desired)
+            return to_pod_count(self.min_available or 0)
+        return max(0, replicas - to_pod_count(self.max_unavailable))
 
 
 @dataclass(frozen=True)
@@ -111,6 +116,17 @@ class Volume:
     shared: bool = False
     driver: str = ""
     replicas: int = 0
+    medium: str = ""
+    """The EBS volume type, if it is known."""
+
+
+@dataclass(frozen=True)
+class Container:
+    """The requests of one container of a pod template, in cores and bytes."""
+
+    name: str
+    cores: float = 0.0
+    memory: float = 0.0
 
 
 @dataclass(frozen=True)

@@ -8,6 +8,7 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, Workload
+from meshlab.model.dependencies.edges import list_dependency_notes
 from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.platform_notes import list_platform_notes
 from meshlab.model.reachability import cannot_join_cluster
@@ -133,6 +134,7 @@ def _has_gap(component: Component, key: str) -> bool:
 def failover_assumptions(topology: Topology) -> tuple[str, ...]:
     """Return notes on the coverage of the results and their assumptions about ordinary workloads."""
     notes = list(compute_scope(topology).notes)
+    notes += list_dependency_notes(topology)
     notes += list_platform_notes(topology)
     if not topology.applications:
         return tuple(notes)

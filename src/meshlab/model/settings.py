@@ -71,3 +71,12 @@ class Tables:
     prices: str | tuple[Labels, ...] = ()
     growth: str | tuple[Labels, ...] = ()
     requirements: str | tuple[Labels, ...] = ()
+
+
+@dataclass(frozen=True)
+class DemandStep:
+    """From the ISO date `at`, demand is multiplied by `scale`. Empty `workloads`: all Deployments and StatefulSets."""
+
+    at: str
+    scale: float
+    workloads: tuple[str, ...] = ()

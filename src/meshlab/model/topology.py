@@ -35,6 +35,7 @@ from meshlab.model.errors import MeshlabError
 from meshlab.model.inputs import Inputs
 from meshlab.model.platform.platform import Platform
 from meshlab.model.platform.profiles import PlatformProfile
+from meshlab.model.settings import DemandStep
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -103,6 +104,7 @@ class Topology:
     installer_image: str = ""
     extensions: tuple[str, ...] = ()
     """The Talos options of all machines; see `meshlab.model.spec.talos_options`."""
+    demand: tuple[DemandStep, ...] = ()
     _by_name: dict[str, Component] = field(init=False, repr=False, compare=False, default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -193,7 +195,7 @@ class Topology:
         """The services that results cover, in order.
 
         These are Raft groups, API servers and endpoints, blockchains, mesh, management, and ordinary workloads except
-        for Jobs and those scaled to zero.
+        for Jobs and those scaled to zero. A future blockchain node counts once it has a machine.
         """
         engines = {g.name: g.engine for g in self.raft_groups}
         names_by_role = {
@@ -205,7 +207,11 @@ class Topology:
             *names_by_role["api"],
             *(endpoint.name for endpoint in self.get_components(LoadBalancer) if endpoint.targets),
             *(name for name, engine in engines.items() if engine != "etcd"),
-            *(workload.name for workload in self.workloads if workload.is_blockchain),
+            *(
+                workload.name
+                for workload in self.workloads
+                if workload.is_blockchain and (workload.machines or not workload.starts)
+            ),
             *names_by_role["mesh"],
             *names_by_role["management"],
             *(
@@ -268,8 +274,12 @@ class Topology:
         return max(group.min_ready - other_pods, min(quorum, workload.replicas))
 
     def dependencies_of(self, workload: Workload) -> tuple[str, ...]:
-        """Return what a workload needs in order to serve: its `needs`, its storage daemons and cluster DNS."""
-        return tuple(dict.fromkeys((*workload.needs, *self.platform.list_implied_dependencies(workload))))
+        """Return what a workload needs in order to serve: its `needs`, its storage daemons and cluster DNS.
+
+        Its `optional_needs` are left out. Inferred dependencies can form cycles.
+        """
+        names = dict.fromkeys((*workload.needs, *self.platform.list_implied_dependencies(workload)))
+        return tuple(name for name in names if name not in workload.optional_needs)
 
     def admission_webhooks_of(self, workload: Workload) -> tuple[str, ...]:
         """Return the workloads that must have a ready pod before a pod of this one can be created."""

@@ -12,10 +12,10 @@ from meshlab.provision.systems.talos.sizes import format_size_notices
 
 # Space-separated field names by component kind.
 _UNAPPLIED_FIELDS = {
-    "machine": "unschedulable reserved_cores reserved_memory max_pods",
+    "machine": "unschedulable reserved_cores reserved_memory max_pods spot",
     "workload": "ephemeral_storage extended_resources controller namespace labels node_selector node_affinity "
     "tolerations affinity anti_affinity spread host_ports priority preempts disruption_budget extra_volumes "
-    "eviction_delay storage_driver storage_replicas chain_network cluster_dns webhooks",
+    "eviction_delay storage_driver storage_replicas chain_network cluster_dns webhooks storage_medium starts",
 }
 
 

@@ -113,7 +113,7 @@ def test_quota_in_both_printed_forms():
     [
         ("CART_ADDR", "cart:7070", "cart:7070"),
         ("API_URL", "https://api.shop.svc.cluster.local/v1?key=abc", "api.shop.svc.cluster.local"),
-        ("DB_URL", "postgres://ann:hunter2@db:5432/shop", None),
+        ("DB_URL", "postgres://ann:hunter2@db:5432/shop", "db:5432"),
         ("RPC_URL", "https://tenant.rpc.example/abc", None),
         ("PASSWORD", "cart:7070", None),
         ("TOKEN_URL", "cart:7070", None),

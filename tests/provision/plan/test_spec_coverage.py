@@ -41,8 +41,9 @@ DESCRIPTIVE_FIELDS = {
     "orchestrator": "endpoint hosted disk_encryption backup_every workers_at_once monthly_cost",
     "raft-group": "engine database_size",
     "service": "role members needs",
-    "workload": "group unscheduled max_replicas needs min_ready startup software leader part_of",
-    "group": "technology machines",
+    "workload": "group unscheduled max_replicas needs min_ready startup software leader part_of"
+    " optional_needs inferred_from not_ready not_started object containers",
+    "group": "technology machines autoscaler max_nodes max_cores max_memory",
     "firewall": "machines rules",
     "networks": "operators pod_mtu",
     "versions": "etcd omni",  # Talos bundles etcd, and meshlab does not install Omni

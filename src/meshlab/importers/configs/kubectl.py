@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from meshlab.importers.configs.kubernetes.autoscalers import import_node_pools
 from meshlab.importers.configs.kubernetes.completeness import coverage_gaps, is_running_cluster
 from meshlab.importers.configs.kubernetes.controllers import CONTROLLERS, OPERATORS, pod_sets
 from meshlab.importers.configs.kubernetes.nodes import import_nodes
@@ -34,7 +35,7 @@ _RENDER_HINTS_BY_KIND = {
     "Application": _ARGO_HINT,
     "ApplicationSet": _ARGO_HINT,
 }
-_IMPORTED_KINDS = {*WORKLOAD_KINDS, *CONTROLLERS, "ScaledObject"}
+_IMPORTED_KINDS = {*WORKLOAD_KINDS, *CONTROLLERS, "ScaledObject", "NodePool"}
 _SILENTLY_SKIPPED_KINDS = {*KUBERNETES_KINDS, *SYSTEM_KINDS, *_RENDER_HINTS_BY_KIND}
 
 
@@ -104,7 +105,7 @@ def import_snapshot(snapshot: Snapshot, *, running: bool = False) -> PartialSpec
         gaps.append(f"{ASSUMED}: {describe_unrendered(declared)}, so only their running pods are counted")
     return replace(
         nodes,
-        components=(*nodes.components, *workloads),
+        components=(*nodes.components, *workloads, *import_node_pools(index)),
         versions={**nodes.versions, **({"cni": cni} if (cni := detect_cni(index)) else {})},
         networks=detect_cidrs(index),
         left_out=tuple(notes),

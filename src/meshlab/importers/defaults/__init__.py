@@ -19,6 +19,7 @@ from meshlab.importers.defaults.services import (
     build_services,
     build_workloads,
     map_nodes_to_machines,
+    rename_inferred_needs,
 )
 from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model import components as model
@@ -58,7 +59,7 @@ def complete(partial_spec: PartialSpec, name: str, origin: str) -> Topology:
         *build_services(partial_spec, control_planes, reference_cluster),
         *build_workloads(partial_spec, control_planes, reference_cluster),
     ]
-    components += _build_plain_components(partial_spec, {component.name for component in components})
+    components = _with_plain_components(partial_spec, components)
     voter_gaps = () if control_planes else ("voters: the design has no control-plane nodes; none were added",)
     _attach_cluster_gaps(
         components, (*voter_gaps, *partial_spec.gaps, *describe_cluster_defaults(partial_spec, ranges))
@@ -134,14 +135,21 @@ def _drop_undefined_machines(partial_spec: PartialSpec) -> PartialSpec:
     return replace(partial_spec, components=tuple(partials), left_out=tuple(left_out))
 
 
-def _build_plain_components(partial_spec: PartialSpec, used_names: set[str]) -> list[model.Component]:
-    """Build the components that need no defaults. A conflicting name gets a kind suffix: ``etcd-application``."""
-    components = []
+def _with_plain_components(partial_spec: PartialSpec, built: list[model.Component]) -> list[model.Component]:
+    """Add the components that need no defaults. A conflicting name gets a kind suffix: ``etcd-application``."""
+    components = list(built)
+    used_names = {component.name for component in built}
+    new_names = {}
     for partial in (partial for kind in _KINDS_WITHOUT_DEFAULTS for partial in partial_spec.find_all(kind)):
         name = f"{partial.name[:49]}-{partial.kind.kind}" if partial.name in used_names else partial.name
         used_names.add(name)
         components.append(partial.kind(name=name, gaps=partial.gaps, **partial.fields))
-    return components
+        if partial.kind is model.Application and name != partial.name:
+            new_names[partial.name] = name
+    return [
+        rename_inferred_needs(component, new_names) if isinstance(component, model.Workload) else component
+        for component in components
+    ]
 
 
 def _attach_cluster_gaps(components: list[model.Component], gaps: tuple[str, ...]) -> None:

@@ -194,3 +194,13 @@ def map_nodes_to_machines(partial: PartialComponent, names: Mapping[str, str]) -
         fields.pop(key, None)
     gap = "machines: some pods run on nodes that are not in the spec"
     return replace(partial, kind=model.Application, fields=fields, gaps=(*partial.gaps, gap))
+
+
+def rename_inferred_needs(workload: model.Workload, names: Mapping[str, str]) -> model.Workload:
+    """Point a workload's inferred dependencies to the names that the imported workloads finally got."""
+    sources = dict(workload.inferred_from)
+    if names.keys().isdisjoint(sources):
+        return workload
+    needs = (names.get(name, name) if name in sources else name for name in workload.needs)
+    renamed = {names.get(name, name): source for name, source in sources.items()}
+    return replace(workload, needs=tuple(dict.fromkeys(needs)), inferred_from=tuple(sorted(renamed.items())))

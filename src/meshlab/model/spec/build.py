@@ -8,6 +8,7 @@ from typing import Any
 
 from meshlab.model import components
 from meshlab.model.constraints import (
+    Container,
     DisruptionBudget,
     PodAffinity,
     TopologySpread,
@@ -16,6 +17,7 @@ from meshlab.model.constraints import (
     Webhook,
 )
 from meshlab.model.platform.profiles import PlatformProfile, ProfileRegistry, get_base_profile
+from meshlab.model.settings import DemandStep
 from meshlab.model.spec import schema
 from meshlab.model.spec.base import SpecModel
 from meshlab.model.spec.profile_schema import ProfileSpec
@@ -45,6 +47,7 @@ def topology_from_spec(spec: schema.Spec, origin: str = "") -> Topology:
         patches=spec.patches,
         installer_image=spec.installer_image,
         extensions=spec.extensions,
+        demand=tuple(DemandStep(**dict(step)) for step in spec.demand),
     )
 
 
@@ -142,6 +145,7 @@ def _build_workload(
         spread=tuple(TopologySpread(**dict(term)) for term in component_spec.spread),
         volume=_resolve_volume_type(component_spec, "volume", component_spec.storage_driver, profiles),
         extra_volumes=tuple(extra_volumes),
+        containers=tuple(Container(**dict(container)) for container in component_spec.containers),
         webhooks=tuple(Webhook(**dict(webhook)) for webhook in component_spec.webhooks),
         disruption_budget=DisruptionBudget(**dict(budget)) if budget else None,
         **override,

@@ -194,10 +194,14 @@ def check_references(spec: Spec) -> Iterator[SpecViolation]:
     for path, workload_spec in workload_checks.iter_workloads(spec):
         for j, name in enumerate(workload_spec.machines):
             yield from check_reference((*path, "machines", j), name, "machine")
-        for j, name in enumerate(workload_spec.needs):
-            yield from check_reference(
-                (*path, "needs", j), name, "workload", "application", "service", "raft-group"
-            )
+        for key, names in (("needs", workload_spec.needs), ("optional-needs", workload_spec.optional_needs)):
+            for j, name in enumerate(names):
+                yield from check_reference(
+                    (*path, key, j), name, "workload", "application", "service", "raft-group"
+                )
+    for i, step in enumerate(spec.demand):
+        for j, name in enumerate(step.workloads):
+            yield from check_reference(("demand", i, "workloads", j), name, "workload", "application")
     for i, workload in enumerate(spec.workloads):
         yield from check_reference(("workloads", i, "group"), workload.group, "raft-group")
     for i, balancer in enumerate(spec.load_balancers):
@@ -378,6 +382,8 @@ def check_etcd_timeouts(spec: Spec) -> Iterator[SpecViolation]:
 def check_replica_machines(spec: Spec) -> Iterator[SpecViolation]:
     """A workload with a profile must list one machine per replica, which locates its local volume."""
     for i, workload in enumerate(spec.workloads):
+        if workload.starts and not workload.machines and workload.role != "vault":
+            continue  # Its machine may not have been bought yet.
         if is_managed_role(workload.role) and len(workload.machines) != workload.replicas:
             yield SpecViolation(
                 ("workloads", i, "replicas" if workload.replicas != 1 else "machines"),
@@ -388,12 +394,13 @@ def check_replica_machines(spec: Spec) -> Iterator[SpecViolation]:
 
 
 def check_dependency_cycles(spec: Spec) -> Iterator[SpecViolation]:
-    """Dependencies must be acyclic, because the services in a cycle could never start."""
+    """Stated dependencies must be acyclic. Inferred ones need not be: running services can call each other."""
     dependencies: dict[str, tuple[str, ...]] = {s.name: s.needs for s in spec.services}
     paths: dict[str, KeyPath] = {s.name: ("services", i, "needs") for i, s in enumerate(spec.services)}
     for path, workload in workload_checks.iter_workloads(spec):
         if workload.needs:
-            dependencies[workload.name] = workload.needs
+            exempt = {*dict(workload.inferred_from), *workload.optional_needs}
+            dependencies[workload.name] = tuple(name for name in workload.needs if name not in exempt)
             paths[workload.name] = (*path, "needs")
     reported_cycles: set[frozenset[str]] = set()
     for start in dependencies:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from datetime import date
 from typing import Annotated, Any
 
 from pydantic import BeforeValidator, WithJsonSchema
@@ -53,6 +54,12 @@ def _parse_labels(value: Any) -> Labels:
     return tuple(sorted(labels.items()))
 
 
+def _parse_sources(value: Any) -> Labels:
+    if not isinstance(value, dict) or not all(isinstance(item, str) for item in value.values()):
+        raise ValueError("expected a mapping such as {db: env DB_HOST}")
+    return tuple(sorted((str(name), str(source)) for name, source in value.items()))
+
+
 def _parse_resources(value: Any) -> tuple[tuple[str, float], ...]:
     if not isinstance(value, dict):
         raise ValueError("expected a mapping such as {nvidia.com/gpu: 1}")
@@ -98,6 +105,13 @@ def _parse_pod_count(value: Any) -> int | str:
     return text if text.endswith("%") else int(text)
 
 
+def _parse_date(value: Any) -> str:
+    try:
+        return date.fromisoformat(str(value)).isoformat()
+    except ValueError:
+        raise ValueError(f"expected a date such as 2027-12-31, got {str(value)[:80]!r}") from None
+
+
 def _parse_table(value: Any) -> str | tuple[Labels, ...]:
     if isinstance(value, str):
         return value
@@ -112,8 +126,10 @@ def _parse_table(value: Any) -> str | tuple[Labels, ...]:
 Cores = Annotated[
     float, *_make_annotations(_parse_amount, "CPU cores, for example 2 or 500m", "number", "string")
 ]
+Date = Annotated[str, *_make_annotations(_parse_date, "a date such as 2027-12-31", "string")]
 LabelKey = Annotated[str, *_make_annotations(_parse_label_key, "a label key", "string")]
 LabelMap = Annotated[Labels, *_make_annotations(_parse_labels, "labels by key", "object")]
+Sources = Annotated[Labels, *_make_annotations(_parse_sources, "sources by dependency", "object")]
 Resources = Annotated[
     tuple[tuple[str, float], ...], *_make_annotations(_parse_resources, "quantities by name", "object")
 ]

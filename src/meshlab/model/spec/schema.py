@@ -23,12 +23,14 @@ from meshlab.model.spec.provisioning_values import (
 )
 from meshlab.model.spec.scheduling_values import (
     Cores,
+    Date,
     HostPort,
     LabelKey,
     LabelMap,
     PodCount,
     Resources,
     Selector,
+    Sources,
     Table,
     Taint,
     Toleration,
@@ -151,6 +153,7 @@ class MachineSpec(ComponentSpec):
     monthly_cost: float | None = Field(
         None, ge=0, le=1e9, description="USD per month; overrides the price table."
     )
+    spot: bool = Field(False, description="A spot instance. Provisioning does not request one.")
     not_ready: bool = Field(False, description="The node is NotReady and counts as failed.")
     observed: tuple[ObservedValue, ...] = Field(
         (), description="Values read from the Node, such as `labels.disk`. Plans do not apply them."
@@ -257,6 +260,7 @@ class DisruptionBudgetSpec(SpecModel):
     max_unavailable: PodCount | None = Field(None, description="Pods that may be unavailable.")
     name: str = Field("", description="Workloads of a namespace that give the same name share the budget.")
     evicts_unhealthy: bool = Field(False, description="`unhealthyPodEvictionPolicy: AlwaysAllow`.")
+    blocked: str = Field("", description="Why Kubernetes allows no disruption, whatever the limit.")
 
 
 class WebhookSpec(SpecModel):
@@ -272,6 +276,13 @@ class VolumeSpec(SpecModel):
     shared: bool = Field(False, description="One volume for all pods.")
     driver: str = Field("", description="CSI driver, or the name of its profile, such as longhorn.")
     replicas: int = Field(0, ge=0, le=MAX_VOLUME_REPLICAS, description="Copies; 0: the driver's default.")
+    medium: str = Field("", description="EBS volume type, such as gp3.")
+
+
+class ContainerSpec(SpecModel):
+    name: str = Field(description="Container name.")
+    cores: Cores = Field(0.0, description="CPU request.")
+    memory: Size = Field(0.0, description="Memory request.")
 
 
 class ApplicationSpec(ComponentSpec):
@@ -293,6 +304,7 @@ class ApplicationSpec(ComponentSpec):
     storage_replicas: int = Field(
         0, ge=0, le=MAX_VOLUME_REPLICAS, description="Copies of the data volume; 0: the driver's default."
     )
+    storage_medium: str = Field("", description="EBS type of the data volume, such as gp3.")
     extra_volumes: tuple[VolumeSpec, ...] = Field((), description="Other persistent volumes.")
     namespace: Name = Field("default", description="Kubernetes namespace.")
     labels: LabelMap = Field((), description="Pod labels; default: {app: NAME}.")
@@ -309,6 +321,12 @@ class ApplicationSpec(ComponentSpec):
     preempts: bool = Field(True, description="May preempt pods of lower priority.")
     disruption_budget: DisruptionBudgetSpec | None = Field(None, description="PodDisruptionBudget.")
     needs: tuple[Name, ...] = Field((), description="Workloads and services that it depends on.")
+    optional_needs: tuple[Name, ...] = Field(
+        (), description="Dependencies that it can serve without; overrides `needs` and the profiles."
+    )
+    inferred_from: Sources = Field(
+        (), description="Where an import found each entry of `needs`, such as {db: env DB_HOST}."
+    )
     min_ready: int = Field(1, ge=1, description="Pods that must run for it to be available.")
     software: Name | Literal[""] = Field(
         "", description="Platform profile, or `none`; default: recognised by image, labels or name."
@@ -322,6 +340,15 @@ class ApplicationSpec(ComponentSpec):
     eviction_delay: Duration = Field(300.0, description="How long a pod tolerates an unreachable node.")
     startup: Duration = Field(0.0, description="Time from scheduling to readiness; 0: unspecified.")
     grace_period: Duration = Field(0.0, description="Termination grace period, such as 5m; 0: unspecified.")
+    not_ready: tuple[Name, ...] = Field((), description="Machine of each pod that runs but is not Ready.")
+    not_started: tuple[Name | Literal[""], ...] = Field(
+        (), description='Machine of each pod that is stuck in the phase Pending; `""` for one without a node.'
+    )
+    starts: Date = Field("", description="Date from which capacity plans count it; default: it runs now.")
+    object: str = Field("", description="Kind and name of its controller, such as Deployment/web.")
+    containers: tuple[ContainerSpec, ...] = Field(
+        (), description="Requests by container, for right-sizing patches."
+    )
 
     @field_validator("affinity", "anti_affinity", "spread", mode="before")
     @classmethod
@@ -341,6 +368,17 @@ class WorkloadSpec(ApplicationSpec):
     group: Name | None = Field(None, description="Raft group that the pods form.")
     mode: Literal["full", "archive", "expiry", "lite", "validator", "rpc", ""] = Field(
         "", description="Blockchain node mode; determines its resource needs."
+    )
+    storage_class: str = Field(
+        "",
+        max_length=253,
+        pattern=r"^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$",
+        description="Existing StorageClass that `--only workloads` uses instead of local volumes.",
+    )
+    storage_path: str = Field(
+        "",
+        pattern=r"^(/[\w-][\w.-]*)*/?$",
+        description="Folder on the nodes that holds the local volumes of `--only workloads`; default: /var/mnt.",
     )
     consensus_image: Image = Field("", description="Image of Ethereum's consensus client (Lighthouse).")
     chain_network: Name | Literal[""] = Field(
@@ -368,6 +406,10 @@ class GroupSpec(ComponentSpec):
         False,
         description="For `autoscaling-group`: create one group per machine, with scaling and replacement suspended.",
     )
+    autoscaler: Literal["karpenter", "cluster-autoscaler", ""] = Field("", description="Node autoscaler.")
+    max_nodes: int = Field(0, ge=0, description="The autoscaler's node limit; 0: not stated.")
+    max_cores: Cores = Field(0.0, description="The autoscaler's CPU limit; 0: not stated.")
+    max_memory: Size = Field(0.0, description="The autoscaler's memory limit; 0: not stated.")
     patches: Patches = Field((), description="Talos config patches, applied after the cluster's.")
     installer_image: Image = Field("", description="Talos installer; overrides the cluster's.")
     extensions: Extensions = Field((), description="Talos system extensions, in addition to the cluster's.")
@@ -437,6 +479,12 @@ class ControlPlaneSpec(SpecModel):
     advertised_subnets: tuple[Prefix, ...] = Field(default=(), description="CIDRs for etcd peer addresses.")
 
 
+class DemandSpec(SpecModel):
+    at: Date = Field(description="Date of the change.")
+    scale: float = Field(gt=0, le=1e6, description="Factor by which demand changes.")
+    workloads: tuple[Name, ...] = Field((), description="Default: all Deployments and StatefulSets.")
+
+
 class Spec(SpecModel):
     """One hybrid cluster."""
 
@@ -469,6 +517,7 @@ class Spec(SpecModel):
     drawn: tuple[DrawnEdgeSpec, ...] = Field(
         (), description="Imported diagram arrows, for the design review."
     )
+    demand: tuple[DemandSpec, ...] = Field((), description="Expected changes in demand, for capacity plans.")
     prices: Table = Field((), description="Your prices: a CSV file or a list of rows.")
     growth: Table = Field((), description="Your data sizes and growth rates, in the same forms.")
     requirements: Table = Field((), description="Your resource requirements, in the same forms.")

@@ -47,8 +47,20 @@ def check_pod_counts(spec: Spec) -> Iterator[SpecViolation]:
         total += replicas
 
 
+def check_unready_pods(spec: Spec) -> Iterator[SpecViolation]:
+    """A pod that is not Ready is on one of its workload's machines."""
+    for path, workload in iter_workloads(spec):
+        for key, machines in (("not-ready", workload.not_ready), ("not-started", workload.not_started)):
+            for i, machine in enumerate(machines):
+                if machine and machine not in workload.machines:
+                    message = f"`{key}` of {workload.name} lists {machine}, which runs none of its pods"
+                    yield SpecViolation(
+                        (*path, key, i), message, "name one of its `machines`", ((*path, "machines"),)
+                    )
+
+
 def check_disruption_budgets(spec: Spec) -> Iterator[SpecViolation]:
-    """Kubernetes rejects a disruption budget with both limits, and one with neither has no effect."""
+    """Kubernetes rejects a disruption budget with both limits. For one with neither, see `blocked`."""
     for path, workload in iter_workloads(spec):
         budget = workload.disruption_budget
         budget_path = (*path, "disruption-budget")
@@ -164,6 +176,7 @@ def check_host_sites(spec: Spec) -> Iterator[SpecViolation]:
 
 RULES = (
     check_pod_counts,
+    check_unready_pods,
     check_disruption_budgets,
     check_profile_settings,
     check_topology_keys,

@@ -8,6 +8,7 @@ from meshlab.importers.configs.kubernetes.drafts import WorkloadDraft
 from meshlab.importers.configs.normalize import normalize_labels, normalize_name
 from meshlab.model.components import Application
 from meshlab.model.constraints import matches_selector
+from meshlab.model.dependencies.services import uses_cluster_dns
 from meshlab.model.parsing.coercion import as_string
 from meshlab.model.platform.profiles import UNKNOWN_STATEFUL, ProfileRegistry
 
@@ -25,7 +26,7 @@ def apply_software(drafts: Sequence[WorkloadDraft], registry: ProfileRegistry) -
     )
     for draft in drafts:
         draft.software = software
-        if draft.group.controller not in ("daemonset", "static") and not _uses_cluster_dns(draft):
+        if draft.group.controller not in ("daemonset", "static") and not uses_cluster_dns(draft.spec):
             draft.fields["cluster_dns"] = False
         if (
             software
@@ -36,14 +37,6 @@ def apply_software(drafts: Sequence[WorkloadDraft], registry: ProfileRegistry) -
     if software is None and _is_replicated_and_stateful(drafts):
         main.fields["software"] = UNKNOWN_STATEFUL
         main.gaps.append("software: not recognised; assuming that it needs a majority of its pods")
-
-
-def _uses_cluster_dns(draft: WorkloadDraft) -> bool:
-    """A pod on the host's network uses the node's resolver, unless `dnsPolicy` overrides that."""
-    policy = as_string(draft.spec.get("dnsPolicy")) or "ClusterFirst"
-    return policy == "ClusterFirstWithHostNet" or (
-        policy == "ClusterFirst" and not draft.spec.get("hostNetwork")
-    )
 
 
 def _find_leader(draft: WorkloadDraft, selector: str) -> str:

@@ -13,6 +13,7 @@ from meshlab.importers.configs.kubernetes.objects import (
 )
 from meshlab.model.constraints import (
     TOPOLOGY_KEYS,
+    Container,
     PodAffinity,
     TopologySpread,
     format_selector,
@@ -84,6 +85,17 @@ def requests(spec: Spec) -> dict[str, Any]:
         "ephemeral_storage": total.pop("ephemeral-storage", 0.0),
         "extended_resources": tuple(sorted((name, value) for name, value in total.items() if value)),
     }
+
+
+def list_containers(spec: Spec) -> tuple[Container, ...]:
+    """Return the requests of each named container, without the init containers."""
+    containers = []
+    for container in as_mappings(spec.get("containers")):
+        if name := as_string(container.get("name")):
+            amounts = _get_requested_amounts(container)
+            cores, memory = (parse_quantity(amounts.get(resource)) for resource in ("cpu", "memory"))
+            containers.append(Container(name, round(cores, 3), memory))
+    return tuple(containers)
 
 
 def convert_selector(value: Any) -> str:

@@ -20,6 +20,12 @@ from meshlab.model.platform.profiles import PlatformProfile, ProfileRegistry, ma
 from meshlab.model.snapshot import Record
 
 _DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
+_EBS_TYPES = ("gp2", "gp3", "io1", "io2", "st1", "sc1")
+_DEFAULT_EBS_TYPES = {
+    "ebs.csi.aws.com": "gp3",
+    "ebs.csi.eks.amazonaws.com": "gp3",
+    "kubernetes.io/aws-ebs": "gp2",
+}
 
 
 @dataclass(frozen=True)
@@ -35,6 +41,7 @@ class PodVolume:
     """Notes on assumed values, each in the form ``field: reason``."""
     driver: str = ""
     replicas: int = 0
+    medium: str = ""
 
 
 class Storage:
@@ -138,7 +145,8 @@ class Storage:
         replica_count = int(replicas) if re.fullmatch(r"[1-9][0-9]?", replicas) else 0
         if profile and profile.stored_on and not replica_count:
             gaps.append(f"storage-replicas: not in the imported objects; assuming {profile.replicas} copies")
-        return PodVolume(name, claim, size, kind, nodes, tuple(gaps), driver[:253], replica_count)
+        medium = _find_ebs_type(class_name, storage_class)
+        return PodVolume(name, claim, size, kind, nodes, tuple(gaps), driver[:253], replica_count, medium)
 
     def find_host_paths(self, spec: Mapping[str, Any]) -> Iterator[PodVolume]:
         """Yield the host directories that a pod writes its own data to. On another node it would start without."""
@@ -165,6 +173,15 @@ class Storage:
                 name = normalize_name(as_string(volume.get("name"))) or "data"
                 gap = f"host-path: volume {name} is assumed to hold data, which ties each pod to its node"
                 yield PodVolume(name, "", 0.0, "local", gaps=(gap,))
+
+
+def _find_ebs_type(class_name: str, storage_class: Mapping[str, Any]) -> str:
+    """Return the EBS volume type of a StorageClass. If the class was not read, only its name can show the type."""
+    medium = class_name
+    if storage_class:
+        default = _DEFAULT_EBS_TYPES.get(as_string(storage_class.get("provisioner")), "")
+        medium = default and (as_string(dig(storage_class, "parameters", "type")).lower() or default)
+    return medium if medium in _EBS_TYPES else ""
 
 
 def _infer_volume_type(

@@ -8,12 +8,14 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import count as numbers
 from typing import Any
 
 from meshlab.importers.configs.kubernetes import pod_spec
 from meshlab.importers.configs.kubernetes.budgets import apply_budgets
-from meshlab.importers.configs.kubernetes.controllers import PodSet
+from meshlab.importers.configs.kubernetes.controllers import CONTROLLERS, PodSet
+from meshlab.importers.configs.kubernetes.dependencies import apply_dependencies
 from meshlab.importers.configs.kubernetes.drafts import UNRESOLVED_REASON, WorkloadDraft
 from meshlab.importers.configs.kubernetes.nodes import node_labels, node_taints
 from meshlab.importers.configs.kubernetes.objects import (
@@ -49,7 +51,7 @@ _PROFILE_SIZES = ("cores", "memory", "storage", "volume", "grace_period", "image
 
 
 def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponent]:
-    """Return a component for each workload. Environment variables, arguments and annotations are never copied."""
+    """Return a component for each workload. Environment values, arguments and annotations are never copied."""
     converter = _Converter(index)
     drafts: list[WorkloadDraft] = []
     for group in groups:
@@ -57,6 +59,8 @@ def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponen
             drafts += converter.build_drafts(group)
     apply_budgets(index, drafts)
     apply_webhooks(index, drafts)
+    names = list(_generate_unique_names(drafts))
+    apply_dependencies(index, drafts, names)
     terms = (
         term
         for draft in drafts
@@ -70,7 +74,7 @@ def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponen
     }
     components = []
     main_names: dict[int, str] = {}
-    for draft, name in zip(drafts, _generate_unique_names(drafts), strict=True):
+    for draft, name in zip(drafts, names, strict=True):
         main_name = main_names.setdefault(id(draft.group), name)
         if main_name != name and not draft.profile and draft.group.controller != "job":
             draft.fields["part_of"] = main_name
@@ -175,6 +179,10 @@ class _Converter:
                 draft.fields["unscheduled"] = draft.fields["replicas"] - len(draft.fields["machines"])
             if from_template and (node := normalize_name(as_string(template.get("nodeName")))):
                 draft.fields["node_affinity"] = (f"{_HOSTNAME}={self._hostname(node)}",)
+            if group.owner and group.owner.kind in CONTROLLERS:
+                draft.fields["object"] = f"{group.kind}/{group.name}"
+                with suppress(UnresolvedVariableError):
+                    draft.fields["containers"] = pod_spec.list_containers(template)
             self._apply_profile(draft)
             self._apply_volumes(draft, from_template)
         apply_software(drafts, self.registry)
@@ -355,6 +363,7 @@ class _Converter:
         ):
             fields |= {"storage": data_volume.size, "volume": volumes.pop(data_volume.name).type}
             fields |= {"storage_driver": data_volume.driver, "storage_replicas": data_volume.replicas}
+            fields["storage_medium"] = data_volume.medium
         fields["extra_volumes"] = tuple(volumes.values())
 
     def _build_volume(self, draft: WorkloadDraft, claims: list[PodVolume], from_template: bool) -> Volume:
@@ -389,7 +398,9 @@ class _Converter:
                 for pod_term in terms
                 for volume_term in largest.nodes
             )
-        return Volume(largest.name, size, largest.type, shared, largest.driver, largest.replicas)
+        return Volume(
+            largest.name, size, largest.type, shared, largest.driver, largest.replicas, largest.medium
+        )
 
 
 def _size(spec: dict[str, Any]) -> tuple[Any, ...]:

@@ -1,0 +1,50 @@
+"""Infer the `needs` of imported workloads from the Service addresses in their environments and arguments."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cache
+
+from meshlab.importers.configs.kubernetes.drafts import WorkloadDraft
+from meshlab.importers.configs.kubernetes.objects import Index
+from meshlab.importers.configs.normalize import normalize_name
+from meshlab.model.dependencies.services import ServiceResolver, selects
+from meshlab.model.snapshot import Record
+
+
+def apply_dependencies(index: Index, drafts: Sequence[WorkloadDraft], names: Sequence[str]) -> None:
+    """Set `needs` and `inferred_from` in the drafts, whose workloads have these names."""
+    resolver = ServiceResolver(index.snapshot)
+    servers: dict[str, list[WorkloadDraft]] = {}
+    main_names: dict[int, str] = {}
+    for draft, name in zip(drafts, names, strict=True):
+        main_names.setdefault(id(draft.group), name)
+        if draft.group.controller != "job":
+            servers.setdefault(draft.group.namespace, []).append(draft)
+
+    @cache
+    def list_backends(service: Record, namespace: str) -> list[str]:
+        """Return the workloads behind a Service, the one with the most replicas first."""
+        selected = [
+            draft
+            for draft in servers.get(namespace, ())
+            if selects(service, draft.labels) or any(selects(service, pod.labels) for pod in draft.pods)
+        ]
+        selected.sort(key=lambda draft: -draft.fields["replicas"])
+        return list(dict.fromkeys(main_names[id(draft.group)] for draft in selected))
+
+    for draft in drafts:
+        sources: dict[str, str] = {}
+        for reference in resolver.list_references(draft.spec, draft.group.namespace):
+            address = resolver.follow_alias(reference.address)
+            service = index.find("Service", address.namespace, address.name)
+            backends = list_backends(service, address.namespace) if service else []
+            if not backends or main_names[id(draft.group)] in backends:
+                continue
+            sources.setdefault(backends[0], reference.source)
+            if len(backends) > 1:
+                draft.gaps.append(
+                    f"needs: Service {normalize_name(address.name)} selects several workloads; "
+                    f"assuming that the largest, {backends[0]}, must serve"
+                )
+        draft.fields |= {"needs": tuple(sorted(sources)), "inferred_from": tuple(sorted(sources.items()))}

@@ -1,0 +1,71 @@
+"""The dependencies of a topology, each with its source."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from meshlab.model.components import Workload
+from meshlab.model.sanitize import join_truncated
+from meshlab.model.topology import Topology
+
+SPEC = "spec"
+UNKNOWN_DEPENDENCIES = "Dependencies between applications are unknown and not counted; state them in `needs`."
+
+
+class Dependency(NamedTuple):
+    """An edge from a client to what it needs. The client keeps serving without an `optional` one.
+
+    `source` is ``spec``, ``profile NAME``, ``env VARIABLE`` or ``arg FLAG``.
+    """
+
+    client: str
+    service: str
+    source: str
+    optional: bool = False
+
+
+def list_dependencies(topology: Topology) -> list[Dependency]:
+    """Return the direct dependencies of every workload and service.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> [edge.service for edge in list_dependencies(reference()) if edge.client == "vault-server"]
+    ['vault']
+    """
+    edges = [Dependency(service.name, name, SPEC) for service in topology.services for name in service.needs]
+    for workload in topology.all_workloads:
+        edges += _iter_workload_dependencies(topology, workload)
+    return [edge for edge in edges if edge.service in topology]
+
+
+def _iter_workload_dependencies(topology: Topology, workload: Workload) -> Iterator[Dependency]:
+    inferred = dict(workload.inferred_from)
+    sources = {name: inferred.get(name, SPEC) for name in workload.needs}
+    for name in topology.platform.list_implied_dependencies(workload):
+        if profile := topology.platform.get_group(name).profile:
+            sources.setdefault(name, f"profile {profile.name}")
+    for name in filter(None, (*workload.optional_needs, workload.group)):
+        sources.setdefault(name, inferred.get(name, SPEC))
+    for name, source in sources.items():
+        yield Dependency(workload.name, name, source, name in workload.optional_needs)
+
+
+def list_dependency_notes(topology: Topology) -> list[str]:
+    """Say which dependencies were inferred, or that none is known."""
+    workloads = topology.all_workloads
+    if topology.applications and not any(workload.needs or workload.optional_needs for workload in workloads):
+        return [UNKNOWN_DEPENDENCIES]
+    inferred = [
+        f"{workload.name} needs {name} ({source})"
+        for workload in workloads
+        for name, source in workload.inferred_from
+        if name in topology.dependencies_of(workload)
+    ]
+    if not inferred:
+        return []
+    return [
+        f"Inferred: {join_truncated(inferred, 2)}. Addresses in ConfigMaps and Secrets are not read; "
+        "correct `needs` and `optional-needs`."
+    ]

@@ -1,0 +1,96 @@
+"""Dependencies that an import infers from the Service addresses in environments and arguments."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from meshlab.importers.from_snapshot import topology_of, with_workloads
+from meshlab.model.dependencies.edges import UNKNOWN_DEPENDENCIES, Dependency, list_dependencies
+from meshlab.model.failover import failover_assumptions
+from meshlab.model.snapshot import Snapshot, kubernetes_record
+from meshlab.model.spec import dump, parse
+from meshlab.simulate import compute_steady_state
+
+
+def build_snapshot(client, server=None, server_name="postgres"):
+    """Return `api`, and a server behind the Service `db`. The arguments are fields of their containers."""
+    objects = [
+        ("Node", {"name": "cp-1", "labels": {"node-role.kubernetes.io/control-plane": ""}}, {}),
+        ("Node", {"name": "wk-1"}, {}),
+        ("Service", {"name": "db"}, {"selector": {"app": server_name}, "clusterIP": "10.96.0.7"}),
+        ("Service", {"name": "api"}, {"selector": {"app": "api"}}),
+        ("Service", {"name": "alias"}, {"externalName": "db.shop.svc.cluster.local"}),
+    ]
+    for name, container in (("api", client), (server_name, server or {})):
+        template = {
+            "metadata": {"labels": {"app": name}},
+            "spec": {"containers": [{"name": "main", **container}]},
+        }
+        objects.append(("Deployment", {"name": name}, {"template": template}))
+    return Snapshot(
+        kubernetes_record(kind, {"metadata": {"namespace": "shop", **metadata}, "spec": spec}, "shop.json")
+        for kind, metadata, spec in json.loads(json.dumps(objects))
+    )
+
+
+def env(name, value):
+    return {"env": [{"name": name, "value": value}]}
+
+
+@pytest.mark.parametrize(
+    ("container", "source"),
+    [
+        (env("PGHOST", "db"), "env PGHOST"),
+        (env("DB", "db:5432"), "env DB"),
+        (env("AUTH_URL", "http://db.shop/login"), "env AUTH_URL"),
+        (env("STORE", "postgres://ann:hunter2@db:5432/orders"), "env STORE"),
+        (env("STORE", "jdbc:postgresql://db.shop.svc.corp.internal/a?password=hunter2"), "env STORE"),
+        (env("DSN", "ann:hunter2@tcp(db:3306)/orders"), "env DSN"),
+        (env("DSN", "user=ann password=hunter2 host=db"), "env DSN"),
+        (env("BROKERS", "other:9092,postgres-0.db:9092"), "env BROKERS"),
+        (env("DB_ADDR", "10.96.0.7:5432"), "env DB_ADDR"),
+        (env("DB_HOST", "alias"), "env DB_HOST"),
+        ({"args": ["--store=db:5432"]}, "arg --store"),
+        ({"args": ["--db-host", "db"]}, "arg --db-host"),
+        ({"command": ["sh", "-c", "serve 'postgres://ann:hunter2@db/orders'"]}, "arg db"),
+        (env("PGUSER", "db"), None),
+        (env("NO_PROXY", "db.shop.svc"), None),
+        (env("DB_HOST", "db.example.com"), None),
+        (env("DB_HOST", "db.other.svc"), None),
+        (env("PUBLIC_URL", "http://api"), None),
+        (env("LOGIN", "hunter2:1234"), None),
+        (env("DB_URL", "postgres://ann:a@hunter2/b@db/orders"), None),
+        (env("DB_URL", "postgres://db?password=a@hunter2"), None),
+        ({"args": ["migrate", "db"]}, None),
+    ],
+)
+def test_addresses_become_edges_and_credentials_do_not_survive(container, source):
+    snapshot = build_snapshot(container)
+    topology = parse(dump(topology_of(snapshot)))
+    edges = [edge for edge in list_dependencies(topology) if edge.client == "api"]
+    assert edges == ([Dependency("api", "postgres", source)] if source else [])
+    assert (UNKNOWN_DEPENDENCIES in failover_assumptions(topology)) == (source is None)
+    assert "hunter2" not in json.dumps([record.data for record in snapshot])
+
+
+@pytest.mark.parametrize("edit", [{}, {"needs": ()}, {"optional_needs": ("postgres",)}])
+def test_edge_counts_until_it_is_removed_or_optional_also_after_another_import(edit):
+    snapshot = build_snapshot(env("DB_HOST", "db"))
+    topology = topology_of(snapshot)
+    edited = topology.with_component(replace(topology.workload("api"), **edit))
+    for variant in (edited, with_workloads(edited, snapshot)):
+        assert compute_steady_state(variant, ["postgres"])["api"].serving == bool(edit)
+
+
+def test_services_may_call_each_other():
+    topology = parse(dump(topology_of(build_snapshot(env("DB_HOST", "db"), env("HOOK_URL", "http://api")))))
+    assert compute_steady_state(topology, [])["postgres"].serving
+    assert not compute_steady_state(topology, ["api"])["postgres"].serving
+
+
+def test_edge_follows_a_workload_that_is_renamed():
+    snapshot = build_snapshot(env("DB_HOST", "db"), server_name="etcd")
+    topology = topology_of(snapshot)
+    for variant in (topology, with_workloads(topology, snapshot)):
+        assert variant.workload("api").needs == ("etcd-application",)
