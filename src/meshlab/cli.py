@@ -11,6 +11,7 @@ import os
 import platform
 import sys
 from collections.abc import Callable
+from copy import copy
 from functools import cache
 from typing import Annotated, Any
 
@@ -132,8 +133,13 @@ def meshlab(
 
 
 @cache
-def _build_root_command() -> Callable[..., Any]:
-    return typer.main.get_command(app)
+def _build_root_command(name: str = "") -> Callable[..., Any]:
+    """Build the command line, with only the command `name` if there is one. Building all takes 0.2 s."""
+    selected = copy(app)
+    if commands := [command for command in app.registered_commands if command.name == name]:
+        selected.registered_commands = commands
+        selected.registered_groups = []
+    return typer.main.get_command(selected)
 
 
 def _use_utf8_when_redirected() -> None:
@@ -149,7 +155,7 @@ def main() -> None:
     ctrl_c.install()
     _use_utf8_when_redirected()
     try:
-        status = _build_root_command()(standalone_mode=False)
+        status = _build_root_command(*sys.argv[1:2])(standalone_mode=False)
         if status == 130:  # Typer's exit status after Ctrl-C
             print_notice("interrupted")
         sys.exit(status if isinstance(status, int) else 0)
