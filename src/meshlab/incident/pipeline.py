@@ -16,11 +16,9 @@ from typing import Any
 from meshlab.incident.catalogue.table import Catalogue, load_catalogue
 from meshlab.incident.collect.files.store import INDEX_FILE, LOGS_FOLDER
 from meshlab.incident.collect.observe.samples import WatchSamples, is_samples_file, read_samples
-from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.detect.capture import Capture, capture_state
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, sort_in_log_order
 from meshlab.incident.detect.metric_gaps import exclude_mixed_clusters
-from meshlab.incident.detect.observations import detect_recorded_findings
 from meshlab.incident.detect.signatures import scan
 from meshlab.incident.detect.state import (
     find_machines_without_logs,
@@ -45,6 +43,7 @@ from meshlab.incident.record import (
     SAMPLES_FILE,
     TOPOLOGY_FILE,
     Incident,
+    analyse_samples,
     begin_recording,
     read_incident_header,
 )
@@ -343,10 +342,10 @@ def _analyse(
         failing = diagnose_objects(objects, logs, all_evidence, catalogue)
         log_findings = tuple(add_findings(failing, log_findings, capture.at, evidence))
     subjects = Subjects(replace(capture, derived=failing.derived_checks), objects, logs)
-    recording = samples_to_timeline(_correct_epoch(samples, evidence.rows), cluster) if samples else None
-    all_findings = sort_findings(
-        (*log_findings, *(detect_recorded_findings(recording, cluster) if recording else ()))
+    recording, recorded_findings = (
+        analyse_samples(_correct_epoch(samples, evidence.rows), cluster) if samples else (None, [])
     )
+    all_findings = sort_findings((*log_findings, *recorded_findings))
 
     baseline = Baseline(messages, read_log_spans(folder), catalogue.is_harmless)
     diagnosis = diagnose(

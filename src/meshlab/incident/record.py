@@ -9,9 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.incident.collect.observe.samples import WatchSamples
-from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.detect.interface import IncidentFinding
-from meshlab.incident.detect.observations import detect_recorded_findings
 from meshlab.incident.detect.table import sort_findings
 from meshlab.incident.store.rows import EvidenceRow, read_rows, write_rows
 from meshlab.model import InputError, Timeline, Topology
@@ -170,11 +168,21 @@ def read_incident_header(folder: Path) -> dict[str, Any]:
     return header
 
 
+def analyse_samples(samples: WatchSamples, topology: Topology) -> tuple[Timeline, list[IncidentFinding]]:
+    """Return the timeline and the findings of a recording."""
+    # These import the simulator, which the triage of logs does not need.
+    from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
+    from meshlab.incident.detect.observations import detect_recorded_findings
+
+    timeline = samples_to_timeline(samples, topology)
+    return timeline, list(detect_recorded_findings(timeline, topology))
+
+
 def build_incident_from_samples(
     samples: WatchSamples, topology: Topology, name: str, *, notes: str = ""
 ) -> Incident:
     """Build an in-memory incident from the samples of a recording."""
-    timeline = samples_to_timeline(samples, topology)
+    timeline, findings = analyse_samples(samples, topology)
     about = {"watch": samples.source}
     return Incident(
         name,
@@ -183,7 +191,7 @@ def build_incident_from_samples(
         (),
         notes,
         about=about,
-        findings=sort_findings(detect_recorded_findings(timeline, topology)),
+        findings=sort_findings(findings),
     )
 
 

@@ -131,20 +131,35 @@ def uncited(
     ]
 
 
+class _DisjointSets:
+    """A union-find structure. Importing that of networkx takes longer than the analysis of a small log."""
+
+    def __init__(self) -> None:
+        self._parents: dict[Signal, Signal] = {}
+
+    def find(self, signal: Signal) -> Signal:
+        """Return the representative of a signal's set."""
+        while (parent := self._parents.setdefault(signal, signal)) is not signal:
+            self._parents[signal] = self._parents[parent]
+            signal = parent
+        return signal
+
+    def union(self, first: Signal, second: Signal) -> None:
+        self._parents[self.find(second)] = self.find(first)
+
+
 def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
     """Return the episodes in chronological order; one without timestamps comes last.
 
     Findings share an episode if they begin close together with no boot between them and are both resolved or both
     not, if one can have caused the other, or if both are ongoing. Unclassified errors never join two episodes.
     """
-    from networkx.utils import UnionFind
-
     boots = [row.time for row in evidence.select("booted") if row.dated and not row.keys.get("ready")]
     finding_signals = [signal for signal in signals if signal.finding]
     foreground = [signal for signal in finding_signals if not signal.background]
     links = list(_iter_causal_links(finding_signals, evidence))
     current = _select_current(foreground, links)
-    sets = UnionFind(foreground)
+    sets = _DisjointSets()
     for pair in _iter_neighbours(
         [signal for signal in foreground if not (signal.resolved and signal in current)], boots
     ):
@@ -156,14 +171,14 @@ def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
             related[effect].append(cause)
         elif (cause in current) == (effect in current):
             sets.union(cause, effect)
-    groups = group_by(foreground, sets.__getitem__)
+    groups = group_by(foreground, sets.find)
     unclassified = _attach_unclassified(
         [signal for signal in signals if signal.burst and not signal.background], list(groups.values())
     )
     for pair in _iter_neighbours(unclassified, boots):
         sets.union(*pair)
     for signal in unclassified:
-        groups[sets[signal]].append(signal)
+        groups[sets.find(signal)].append(signal)
     separate_episodes = []
     for group in groups.values():
         context = (other for signal in group for other in related[signal] if other.background)
