@@ -6,12 +6,13 @@ it has clients for them. The "embedded" cluster is a local emulation of those sy
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Literal, Self
 
 from meshlab.api import arguments
 from meshlab.api.analyses import Analyses
-from meshlab.api.arguments import explain_missing_extras
+from meshlab.api.arguments import Names, explain_missing_extras
 from meshlab.model import Machine, MeshlabError, Topology
 from meshlab.views.progress_bar import NotebookProgressBar
 
@@ -373,17 +374,63 @@ class Cluster(Analyses):
 
             return run_doctor(self._validated_topology, self._require_binding("doctor").target, mode)
 
-    def plan(self, **options: Any) -> ClusterPlan:
+    def plan(
+        self,
+        *,
+        only: Literal["workloads"] | None = None,
+        mode: Mode | None = None,
+        upgrade: Literal["talos", "kubernetes"] | None = None,
+        installer_image: str | Mapping[str, str] | None = None,
+        reboot: Names | None = None,
+        drain: bool | None = None,
+        retire: Names | None = None,
+        wipe_ephemeral: str | None = None,
+        recover: Literal["etcd", "vault"] | None = None,
+        lost: Names | None = None,
+        snapshot: str | Path | None = None,
+        rekey: str | None = None,
+        rotate_ca: Literal["talos", "kubernetes"] | None = None,
+        rotate_jwt: bool | None = None,
+        migrate_seal: bool | None = None,
+        defragment: bool | None = None,
+        repair_members: bool | None = None,
+        sync_clocks: bool | None = None,
+        adopt: bool | None = None,
+        destroy: bool | None = None,
+        leave_out: Names | None = None,
+        aws_only: bool | None = None,
+        **options: Any,
+    ) -> ClusterPlan:
         """Plan the steps that make the live systems match the design. Nothing changes until it is approved.
 
         On an unbound cluster the plan is a preview that cannot be applied. On a running cluster without
-        meshlab state, the default plan only runs checks.
+        meshlab state, the default plan only runs checks. Choose at most one operation; the default is a bring-up.
 
         Parameters
         ----------
+        only
+            ``"workloads"`` deploys only Vault and the chain nodes, to a running cluster. It needs only Kubernetes.
+        mode
+            ``"omni"`` or ``"direct"``: what configures the machines. An existing cluster keeps its mode.
+        upgrade, installer_image
+            A rolling upgrade to the version in the design, and the Talos installer: one image, or one per machine.
+        reboot, drain
+            Machines to reboot, one at a time. With ``drain=False``, their pods are not evicted first.
+        retire, wipe_ephemeral
+            Machines to remove; or one whose EPHEMERAL volume is erased.
+        recover, lost, snapshot
+            What to rebuild after quorum loss, the machines that are gone, and the snapshot to restore.
+            Alone, ``snapshot="etcd"`` or ``"vault"`` takes one.
+        rekey, rotate_ca, rotate_jwt, migrate_seal
+            Replace Vault's unseal keys (``"3/5"``), a CA, Ethereum's JWT secret, or Vault's seal.
+        defragment, repair_members, sync_clocks
+            Defragment etcd, reconcile its members, or reboot machines whose clock is skewed.
+        adopt
+            Take ownership of existing resources.
+        destroy, leave_out, aws_only
+            Delete what meshlab created, with its data; skip these unreachable machines, or everything outside AWS.
         **options
-            ``mode="omni"`` or ``"direct"``, and at most one operation other than bring-up:
-            ``upgrade="talos"``, ``reboot="master-1"``, ``destroy=True`` and the others of ``meshlab plan``.
+            The former names of these arguments.
 
         Raises
         ------
@@ -396,6 +443,11 @@ class Cluster(Analyses):
         >>> "aws/vpc" in meshlab.reference().plan().to_frame().index
         True
         """
+        options |= {
+            name: value
+            for name, value in locals().items()
+            if name not in ("self", "options") and value is not None
+        }
         with explain_missing_extras():
             from meshlab.api.provisioning.plans import plan
 
