@@ -24,7 +24,6 @@ from meshlab.planning.latency import (
 )
 from meshlab.planning.latency.commit import commit_at_rest, commit_under_load
 from meshlab.planning.latency.queueing import Queue
-from meshlab.simulate.raft_groups.commit_latency import CommitCosts, CommitPath
 
 
 def with_links(delay: Distribution, loss: float = 0.0) -> Topology:
@@ -116,23 +115,6 @@ def naive_commit_under_load(
         first = first + len(batched)
         batch = batch + 1
     return wait, commit
-
-
-def test_single_client_matches_simulator() -> None:
-    """Compare two independent models with no overhead and one closed-loop client."""
-    rng = np.random.default_rng(4)
-    fsync = Distribution.lognormal(0.001, 0.3)
-    hop = Distribution.lognormal(0.0005, 0.3)
-    costs = CommitCosts(
-        overhead=lambda: 0.0,
-        fsync=lambda: float(fsync.sample(rng)),
-        hop=lambda: float(hop.sample(rng)),
-    )
-    simulated = CommitPath(3, 1, costs).run(8_000)
-    size = (2, 8_000)
-    draw = lambda spread, shape: np.asarray(spread.sample(rng, shape))  # noqa: E731
-    modelled = commit_at_rest(draw(fsync, 8_000), draw(hop, size), draw(fsync, size), draw(hop, size), 2)
-    assert float(np.median(simulated)) == pytest.approx(float(np.median(modelled)), rel=0.02)
 
 
 @pytest.mark.parametrize("servers", [1, 3])

@@ -5,12 +5,9 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from meshlab.simulate.raft_groups.commit_latency import (
-    CommitCosts,
-    CommitPath,
-    SharedMachine,
-    sample_put_latencies,
-)
+from meshlab.model.spec import reference
+from meshlab.planning.latency import latency
+from meshlab.planning.latency.commit import Replication
 from meshlab.validation.etcd.commit import simulate_commit_latency
 from meshlab.validation.etcd.host_measurements import HostMeasurements
 from meshlab.validation.etcd.model import EtcdModel
@@ -20,90 +17,44 @@ from meshlab.validation.vault.model import VaultModel
 IDLE_HOST = HostMeasurements(fsync=[1e-3] * 200, ask=[2e-4] * 200, put=[1e-3] * 200)
 
 
-def make_costs(hop: float = 5e-3, fsync: float = 2e-3, shared: SharedMachine | None = None) -> CommitCosts:
-    return CommitCosts(overhead=lambda: 1e-3, fsync=lambda: fsync, hop=lambda: hop, shared=shared)
+def sample_puts(*, fsync_s: float = 2e-3, etcd: str = "3.6.0", **settings: float) -> np.ndarray:
+    """Return the modelled latencies on a host whose single member needs one fsync and 1 ms for a put."""
+    host = HostMeasurements([fsync_s] * 200, [0.0] * 200, [fsync_s + 1e-3] * 200, together=[fsync_s] * 200)
+    experiment = Experiment(measure="commit", **settings)
+    return np.array(simulate_commit_latency(experiment, host, 2000, etcd).latencies)
 
 
-def make_shared_machine(processors: int = 2, pace: float = 1.0, **work: float) -> SharedMachine:
-    """Return CPUs shared by members and clients. Unspecified kinds of work cost nothing."""
-    rng = np.random.default_rng(1)
-    cpu_costs = dict.fromkeys(("client", "serve", "store", "message", "relay"), 0.0) | work
-    return SharedMachine(
-        processors, turn=5e-5, choose=lambda n: int(rng.integers(n)), pace=lambda time: pace, **cpu_costs
+@pytest.mark.parametrize("members", [3, 5])
+def test_put_waits_for_round_trip_and_follower_fsync(members: int) -> None:
+    assert sample_puts(members=members, link_delay=5e-3).mean() == pytest.approx(
+        1e-3 + 2 * 5e-3 + 2e-3, rel=0.005
     )
-
-
-def test_put_waits_for_round_trip_and_follower_fsync() -> None:
-    assert sample_put_latencies(3, 1, make_costs(), 50) == pytest.approx(1e-3 + 2 * 5e-3 + 2e-3)
 
 
 def test_single_member_waits_only_for_fsync() -> None:
-    assert sample_put_latencies(1, 1, make_costs(), 50) == pytest.approx(1e-3 + 2e-3)
-
-
-def test_five_members_wait_for_the_second_fastest_follower() -> None:
-    hops = iter(range(10**6))
-    slow = CommitCosts(lambda: 0.0, lambda: 0.0, lambda: 1e-3 * (1 + next(hops) % 4))
-    path = CommitPath(5, 1, slow)
-    first = path.run(1)[0]  # Outbound hops take 1, 2, 3, 4 ms; replies take 1, 2, ... ms in arrival order.
-    assert first == pytest.approx(2e-3 + 2e-3)
+    assert sample_puts(members=1, link_delay=5e-3).mean() == pytest.approx(1e-3 + 2e-3, rel=0.005)
 
 
 def test_concurrent_puts_share_an_fsync() -> None:
-    """With group commit, 64 clients exceed the disk's 100 writes per second."""
-    latencies = sample_put_latencies(1, 64, make_costs(fsync=10e-3), 2000)
-    assert 64 / np.mean(latencies) > 2000
+    """A put waits for half of the previous batch on average, and then for its own."""
+    assert sample_puts(members=1, clients=64, fsync_s=10e-3).mean() == pytest.approx(1e-3 + 15e-3, rel=0.03)
 
 
-def test_client_cpu_limits_throughput() -> None:
-    latencies = sample_put_latencies(
-        3, 64, make_costs(hop=0.0, fsync=1e-4, shared=make_shared_machine(client=1e-3)), 3000
-    )
-    assert 64 / np.mean(latencies) == pytest.approx(1000, rel=0.02)
-
-
-@pytest.mark.parametrize("processors", [1, 2, 4])
-def test_colocated_members_share_cpus(processors: int) -> None:
-    """Each put is stored three times, so total CPU time limits throughput."""
-    shared = make_shared_machine(processors, serve=1e-4, store=4e-4)
-    latencies = sample_put_latencies(3, 64, make_costs(hop=0.0, fsync=1e-4, shared=shared), 3000)
-    cpu_limit = processors / (1e-4 + 3 * 4e-4)
-    serial_limit = 1 / (4e-4 / 2 + 1e-4 / 2)  # The leader applies and responds in one loop.
-    assert 64 / np.mean(latencies) == pytest.approx(min(cpu_limit, serial_limit), rel=0.06)
-
-
-def test_half_cpu_speed_doubles_latency() -> None:
-    latencies = [
-        np.mean(
-            sample_put_latencies(
-                3, 64, make_costs(0.0, 1e-5, make_shared_machine(pace=pace, store=3e-4)), 2000
-            )
-        )
-        for pace in (1.0, 0.5)
-    ]
-    assert latencies[1] / latencies[0] == pytest.approx(2.0, rel=0.05)
-
-
-def test_single_client_has_no_contention() -> None:
-    """The costs already include a put's CPU time. Shared CPUs add only queueing."""
-    shared = make_shared_machine(processors=16, client=2e-4, serve=1e-4, store=1e-4, message=5e-5, relay=5e-5)
-    assert sample_put_latencies(3, 1, make_costs(shared=shared), 50) == pytest.approx(1e-3 + 2 * 5e-3 + 2e-3)
-
-
-def test_relay_batches_queued_messages() -> None:
-    """At 1 ms per batch, a relay forwards more than 1000 messages per second."""
-    latencies = sample_put_latencies(
-        3, 64, make_costs(hop=0.0, fsync=1e-5, shared=make_shared_machine(relay=1e-3)), 2000
-    )
-    assert 64 / np.mean(latencies) > 4000
-
-
-@pytest.mark.parametrize(("etcd", "expected"), [("3.5.1", 1.0e-3), ("3.5.5", 0.0)])
-def test_old_single_member_did_not_wait_for_fsync(etcd: str, expected: float) -> None:
+def test_old_single_member_did_not_wait_for_fsync() -> None:
     """Before the fix for etcd#14370, the measured put latency contains no fsync time."""
-    inputs = HostMeasurements(IDLE_HOST.fsync, IDLE_HOST.ask, IDLE_HOST.put, together=[1e-3] * 200)
-    result = simulate_commit_latency(Experiment(measure="commit"), inputs, 20, etcd)
-    assert result.latencies == pytest.approx([expected + 1e-3 + 2e-4] * 20)
+    assert sample_puts(etcd="3.5.1").mean() - sample_puts(etcd="3.5.5").mean() == pytest.approx(2e-3)
+
+
+def test_validation_follows_the_commit_model_of_latency(monkeypatch: pytest.MonkeyPatch) -> None:
+    def estimate() -> np.ndarray:
+        return np.array([np.median(sample_puts()), latency(reference(), "etcd-put", samples=500).p50.value])
+
+    before = estimate()
+    commit_at_rest = Replication.commit_at_rest
+    monkeypatch.setattr(
+        Replication, "commit_at_rest", lambda self: commit_at_rest(self) + 0.1 * (self.quorum - 1)
+    )
+    assert estimate() - before == pytest.approx([0.1, 0.1])
 
 
 def test_election_time_is_minimum_of_two_timeouts() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib.util
 import json
+import statistics
 from pathlib import Path
 from types import ModuleType
 
@@ -12,6 +13,7 @@ from result_schema import validate_result
 
 from meshlab.validation import results
 from meshlab.validation.experiment import Experiment
+from meshlab.validation.runner import simulate_samples
 
 ROOT = Path(__file__).resolve().parents[2]
 RESULTS = sorted((ROOT / "data" / "validation").glob("*.json"))
@@ -56,3 +58,10 @@ def test_results_meet_leadership_targets(script: ModuleType) -> None:
     assert len(kills) >= 4 and sum(met for _, _, met in kills) >= 4
     vault = next(results for title, results in goals.items() if title.startswith("Vault"))
     assert vault and all(met for _, _, met in vault)
+
+
+@pytest.mark.parametrize("name", ["etcd-3-commit-1-100-1000-delay0", "etcd-5-commit-64-100-1000-delay1"])
+def test_published_commit_latency_is_that_of_the_current_model(name: str) -> None:
+    document = json.loads((ROOT / "data" / "validation" / f"{name}.json").read_text())
+    published = document["simulated"]["latency_ms"][0]["value"]
+    assert statistics.median(simulate_samples(document)["latency_ms"]) == pytest.approx(published, rel=0.01)

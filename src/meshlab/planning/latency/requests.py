@@ -26,7 +26,7 @@ def trace_etcd_put(trace: RequestTrace) -> None:
     group = _find_group(trace.topology, "etcd")
     trace.require(group.name)
     with trace.limit_client_time("client-timeout"):
-        _write_to_etcd(trace, group, trace.select_replicas(trace.state.list_replicas(group)))
+        write_to_etcd(trace, group, trace.select_replicas(trace.state.list_replicas(group)))
 
 
 def trace_api_read(trace: RequestTrace) -> None:
@@ -177,10 +177,11 @@ def _write_to_api(trace: RequestTrace, api: Service, clients: Selection) -> None
     members = servers
     if not set(api.members) <= set(group.voters):
         members = trace.call("to an etcd member and back", servers, trace.state.list_replicas(group))
-    _write_to_etcd(trace, group, members)
+    write_to_etcd(trace, group, members)
 
 
-def _write_to_etcd(trace: RequestTrace, group: RaftGroup, members: Selection) -> None:
+def write_to_etcd(trace: RequestTrace, group: RaftGroup, members: Selection) -> None:
+    """Add the hops from etcd members to their leader, which commits and applies the write."""
     with trace.limit_time(trace.table["etcd-timeout"].mid + 2 * group.election, group.name):
         leaders = trace.call_leader("to the leader and back", members, group)
         trace.process("etcd leader", "etcd-work", 1)

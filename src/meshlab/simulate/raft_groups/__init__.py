@@ -1,4 +1,4 @@
 """Raft models of specific products.
 
-The simulation layers use `etcd` and `hashicorp`. `failovers` and `commit_latency` sample timing distributions.
+The simulation layers use `etcd` and `hashicorp`. `failovers` samples election times.
 """

@@ -1,8 +1,7 @@
-"""Compare write latency on a real etcd leader and in the simulator. Each client sends one put at a time.
+"""Compare write latency on a real etcd leader with the ``etcd-put`` model of `meshlab.planning.latency`.
 
-The model's inputs come from a single-member cluster: put latency with one client, fsync latency, and the CPU
-time of puts and status calls under the experiment's client count. Replication is not measured. A follower is
-assumed to store an entry at the same cost as the single member.
+The model gets a topology with the host's measured fsync and link latencies. A single-member cluster gives the client's
+own overhead, and the CPU cost of a put, which is recorded but not modelled. Replication is not measured.
 """
 
 from __future__ import annotations
@@ -13,15 +12,21 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from meshlab.simulate.raft_groups.commit_latency import CommitCosts, SharedMachine, sample_put_latencies
+from meshlab.model import Distribution, Link, Machine, RaftGroup, Site, Topology
+from meshlab.model.components import Disk
+from meshlab.planning.latency.requests import write_to_etcd
+from meshlab.planning.latency.state import SettledState
+from meshlab.planning.latency.trace import RequestOptions, RequestTrace
 from meshlab.validation.etcd import cpu_usage
 from meshlab.validation.etcd import host_measurements as probes
 from meshlab.validation.etcd.group import EtcdProcesses
-from meshlab.validation.etcd.host_measurements import THROUGHPUT_WINDOW_S, EtcdCpuUsage, HostMeasurements
+from meshlab.validation.etcd.host_measurements import HostMeasurements
+from meshlab.validation.etcd.writers import WritersConfig
 from meshlab.validation.experiment import Experiment
 
 if TYPE_CHECKING:
     import numpy as np
+    from numpy.typing import ArrayLike, NDArray
 
 ROUNDS = 5
 """Inputs are measured again before each round, because load on a shared host changes quickly."""
@@ -80,108 +85,76 @@ async def _measure_baseline(
 
 SINGLE_MEMBER_FSYNC_VERSION = (3, 5, 5)
 """Before this version, a single member acknowledged a put without waiting for fsync (etcd#14370)."""
-BISECTION_PUTS = 2000
-BISECTION_STEPS = 7
+BISECTION_STEPS = 14
 
 
 def simulate_commit_latency(
     experiment: Experiment, host: HostMeasurements, count: int, etcd_version: str
 ) -> CommitLatencies:
-    """Simulate ``count`` puts by the experiment's clients."""
-    version = tuple(map(int, etcd_version.split(".")))
-    speed_factor = (
-        _calibrate_speed_factor(experiment, host, version) if host.use and experiment.clients > 1 else 1.0
-    )
-    latencies = sample_put_latencies(
-        experiment.members, experiment.clients, _build_costs(experiment, host, version, speed_factor), count
-    )
-    return CommitLatencies([float(v) for v in latencies])
+    """Sample ``count`` puts by the experiment's clients, each of which sends one put at a time.
 
-
-def _calibrate_speed_factor(
-    experiment: Experiment, host: HostMeasurements, etcd_version: tuple[int, ...]
-) -> float:
-    """Find the CPU speed factor at which a simulated single member matches the measured throughput.
-
-    CPUs sometimes idle while work is waiting. That lowers real throughput but does not appear in CPU time.
-    """
-    assert host.use is not None
-    single_member = replace(experiment, members=1)
-    clients = experiment.clients
-    low = 0.25
-    high = 2.0
-    for _ in range(BISECTION_STEPS):
-        speed_factor = math.sqrt(low * high)
-        latencies = sample_put_latencies(
-            1, clients, _build_costs(single_member, host, etcd_version, speed_factor), BISECTION_PUTS
-        )
-        if float(clients / latencies.mean()) > host.use.rate:
-            high = speed_factor
-        else:
-            low = speed_factor
-    return math.sqrt(low * high)
-
-
-def _build_costs(
-    experiment: Experiment, host: HostMeasurements, etcd_version: tuple[int, ...], speed_factor: float
-) -> CommitCosts:
-    """Derive the simulator's costs from the host measurements.
-
-    Overhead is single-member put latency minus fsync latency, quantile by quantile. Before etcd 3.5.5 it is the
-    whole put latency.
-
-    A message between members costs half a status call plus the link delay. The members share one disk, so their
-    writes use the concurrent fsync measurements.
+    The model takes a request rate. A put competes with those of the other clients, so by Little's law that rate is
+    their number divided by the mean latency. The modelled latency is used for this, never the measured one.
     """
     import numpy as np
 
     rng = np.random.default_rng(experiment.seed)
-    fsync_times = sorted(host.fsync)
-    put_times = sorted(host.put)
-    waits_for_fsync = etcd_version >= SINGLE_MEMBER_FSYNC_VERSION
-    overhead = (
-        [max(0.0, p - f) for p, f in zip(put_times, fsync_times, strict=True)]
-        if waits_for_fsync
-        else put_times
+    options = RequestOptions(payload_bytes=(WritersConfig.size, 0.0), samples=count, seed=experiment.seed)
+    waits_for_fsync = tuple(map(int, etcd_version.split("."))) >= SINGLE_MEMBER_FSYNC_VERSION
+    single_fsync = _fit_lognormal(host.fsync) if waits_for_fsync else Distribution.constant(0.0)
+    # A message between members takes the link delay and half a status call.
+    jitter_s = rng.uniform(-experiment.jitter, experiment.jitter, len(host.ask))
+    one_way = _fit_lognormal(experiment.link_delay + jitter_s + np.array(host.ask) / 2)
+    single_member = _trace_puts(_build_topology(1, single_fsync, one_way), options)
+    overhead_s = rng.choice(_subtract_quantiles(host.put, single_member.sum_hops()), count)
+    fsync = _fit_lognormal(host.together) if experiment.members > 1 else single_fsync  # they share one disk
+    topology = _build_topology(experiment.members, fsync, one_way)
+
+    latencies = overhead_s + _trace_puts(topology, options).sum_hops()
+    other_clients = experiment.clients - 1
+    low, high = 0.0, other_clients / float(latencies.mean())
+    for _ in range(BISECTION_STEPS if other_clients else 0):
+        load = (low + high) / 2
+        loaded = overhead_s + _trace_puts(topology, replace(options, load=load)).sum_hops()
+        if load * loaded.mean() > other_clients:
+            high = load
+        else:
+            low, latencies = load, loaded
+    return CommitLatencies(latencies.tolist())
+
+
+def _build_topology(members: int, fsync: Distribution, one_way: Distribution) -> Topology:
+    names = tuple(f"m{index}" for index in range(members))
+    disks = (Disk("disk", 0.0, fsync=fsync),)
+    components = (
+        Site(name="host"),
+        *(Machine(name=name, role="control-plane", site="host", disks=disks) for name in names),
+        Link(name="relay", a="host", b="host", latency=one_way),
+        RaftGroup(name="etcd", engine="etcd", voters=names),
     )
-
-    def draw(sample: list[float]) -> float:
-        return sample[int(rng.integers(len(sample)))]
-
-    def draw_hop_latency() -> float:
-        jitter = experiment.jitter * (2 * float(rng.random()) - 1) if experiment.jitter else 0.0
-        return experiment.link_delay + jitter + 0.5 * draw(host.ask)
-
-    if experiment.members > 1:
-        disk_times = host.together
-    else:
-        disk_times = fsync_times if waits_for_fsync else [0.0]
-    shared_machine = _build_shared_machine(host.use, rng, speed_factor) if host.use else None
-    return CommitCosts(lambda: draw(overhead), lambda: draw(disk_times), draw_hop_latency, shared_machine)
+    return Topology("validation", components)
 
 
-def _build_shared_machine(
-    usage: EtcdCpuUsage, rng: np.random.Generator, speed_factor: float
-) -> SharedMachine:
-    """Derive the costs of CPU contention.
+def _trace_puts(topology: Topology, options: RequestOptions) -> RequestTrace:
+    """Follow puts that clients send straight to the leader."""
+    [group] = topology.raft_groups
+    leader = group.voters[0]
+    trace = RequestTrace("etcd-put", SettledState(topology, leaders={group.name: leader}), options)
+    write_to_etcd(trace, group, trace.select_clients([leader]))
+    return trace
 
-    A put costs one call plus storing an entry. A call costs two messages plus kernel time. The measured speed
-    factors repeat cyclically from a random offset.
-    """
-    speed_factors = usage.paces or [1.0]
-    start_offset = int(rng.integers(len(speed_factors)))
-    return SharedMachine(
-        processors=usage.processors,
-        turn=usage.turn,
-        choose=lambda n: int(rng.integers(n)),
-        pace=lambda time: (
-            speed_factor
-            * speed_factors[(start_offset + int(time / THROUGHPUT_WINDOW_S)) % len(speed_factors)]
-        ),
-        client=usage.client,
-        serve=usage.ask + usage.kernel,
-        store=max(0.0, usage.put - usage.ask),
-        message=usage.ask / 2,
-        kernel=usage.kernel / 2,
-        relay=usage.relay,
-    )
+
+def _fit_lognormal(samples_s: ArrayLike) -> Distribution:
+    """Describe measurements as a spec would. They have a resolution of one microsecond."""
+    import numpy as np
+
+    logarithms = np.log(np.maximum(samples_s, 1e-6))
+    return Distribution.lognormal(math.exp(logarithms.mean()), float(logarithms.std()))
+
+
+def _subtract_quantiles(measured_s: list[float], modelled_s: NDArray[np.float64]) -> NDArray[np.float64]:
+    """Return the part of each measured quantile that the model does not explain."""
+    import numpy as np
+
+    probabilities = (np.arange(len(measured_s)) + 0.5) / len(measured_s)
+    return np.asarray(np.maximum(0.0, np.sort(measured_s) - np.quantile(modelled_s, probabilities)))
