@@ -87,7 +87,7 @@ class Design(Topology):
         name
             Name of the new machine.
         like
-            A machine to copy, including its failure rate.
+            A machine to copy, including its failure rate. It is converted for a site of another provider.
         **fields
             Spec keys, with units and with underscores for dashes: ``role``, ``site``, ``zone``, ``cores``,
             ``memory="128GiB"``, ``instance_type``, ``disks``, ``fails="0.1/y"``. ``address`` defaults to the
@@ -248,7 +248,8 @@ class Design(Topology):
         **fields
             Spec keys with units; None resets one. ``name`` renames it everywhere. ``instance_type`` also sets
             cores and memory. A workload's ``machines`` also set its replicas and Raft voters. A machine's
-            ``role`` also changes its etcd, service, group and load balancer memberships.
+            ``role`` also changes its etcd, service, group and load balancer memberships. A ``site`` or ``zone``
+            of another provider converts it, for example from an EC2 instance to a server; see `gaps` afterwards.
 
         Raises
         ------
@@ -339,7 +340,7 @@ class Design(Topology):
         return Components(self._validated_topology.machines).to_frame()
 
     def to_networkx(self, view: str = "network") -> nx.Graph[str]:
-        """Return the cluster as a new networkx graph.
+        """Return the cluster as a new networkx graph. Every view can be written as GraphML.
 
         Parameters
         ----------
@@ -347,7 +348,14 @@ class Design(Topology):
             ``"network"``: machines as nodes, with an edge where two reach each other directly. Edges have
             ``latency_ms`` (median, one way, including WireGuard; also ``weight``), ``bandwidth`` (bit/s, NaN if
             unknown), ``loss`` (0 to 1), ``link`` and ``tunnel``. KubeSpan does not relay, so it never uses a
-            path of several edges. ``"components"``: all components and their typed relations.
+            path of several edges.
+
+            ``"physical"``: machines, zones and sites, with each link once. Use it for cuts and flows. Edges also have
+            their bandwidth as ``capacity``; both are absent if it is unknown.
+
+            ``"dependencies"``: directed, from a workload or service to what it needs. Each edge has its ``source``.
+
+            ``"components"``: all components and their typed relations.
 
         Raises
         ------
@@ -362,15 +370,11 @@ class Design(Topology):
         >>> round(meshlab.reference().to_networkx().edges["worker-1", "master-1"]["latency_ms"], 1)
         4.1
         """
-        from meshlab.api.graph import build_network_graph
+        from meshlab.api.graph import VIEWS
 
-        if view not in ("network", "components"):
-            raise UnknownComponent(str(view), ("network", "components"), "view")
-        return (
-            build_network_graph(self._validated_topology)
-            if view == "network"
-            else self._validated_topology.graph.copy()
-        )
+        if not isinstance(view, str) or view not in VIEWS:
+            raise UnknownComponent(str(view), VIEWS, "view")
+        return VIEWS[view](self._validated_topology)
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw the diagram.

@@ -1,13 +1,14 @@
-"""A topology as a weighted networkx graph of its machines."""
+"""The views of a topology as networkx graphs. Their attributes are text, numbers and booleans, as GraphML requires."""
 
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 from itertools import combinations
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, cast
 
-from meshlab.model import InputError, Topology
-from meshlab.model.reachability import can_never_connect
+from meshlab.model import Component, InputError, Link, Machine, Topology, Zone
+from meshlab.model.serving import path_components
 from meshlab.planning.latency.all_pairs import NEIGHBOUR
 from meshlab.planning.latency.network import WIREGUARD_DELAY
 
@@ -23,24 +24,14 @@ def build_network_graph(topology: Topology) -> nx.Graph[str]:
 
     if len(topology.machines) > MAX_MACHINES:
         message = f"the network graph is limited to {MAX_MACHINES:,} machines, since it has an edge per pair"
-        raise InputError.single("to_networkx", message, "use to_networkx('components')")
+        raise InputError.single("to_networkx", message, "use to_networkx('physical')")
     graph: nx.Graph[str] = nx.Graph(name=topology.name)
     for machine in topology.machines:
-        sizes = {"cores": machine.cores or math.nan, "memory_gib": machine.memory / 2**30 or math.nan}
-        graph.add_node(
-            machine.name,
-            role=machine.role,
-            site=machine.site,
-            zone=machine.zone,
-            address=machine.address,
-            **sizes,
-        )
+        graph.add_node(machine.name, **_describe_machine(machine))
     tunnel_delay_s = WIREGUARD_DELAY.quantile(0.5) if topology.overlay else 0.0
     for source, destination in combinations(topology.machines, 2):
         link = topology.link_between(source.name, destination.name)
-        if can_never_connect(topology, source, destination) or (
-            link is None and source.site != destination.site
-        ):
+        if path_components(topology, source.name, destination.name) is None:
             continue
         # NEIGHBOUR is the default latency between unlinked machines of one site.
         latency_ms = 1000 * ((link.latency if link else NEIGHBOUR).quantile(0.5) + tunnel_delay_s)
@@ -56,3 +47,104 @@ def build_network_graph(topology: Topology) -> nx.Graph[str]:
             tunnel=topology.overlay is not None,
         )
     return graph
+
+
+def _describe_machine(machine: Machine) -> dict[str, Any]:
+    return {
+        "role": machine.role,
+        "site": machine.site,
+        "zone": machine.zone,
+        "address": machine.address,
+        "cores": machine.cores or math.nan,
+        "memory_gib": machine.memory / 2**30 or math.nan,
+    }
+
+
+def build_physical_graph(topology: Topology) -> nx.Graph[str]:
+    """Build the graph of machines, zones and sites, in which each link between two of them is one edge.
+
+    A link within one place is a switch: it gives each machine there its bandwidth and half of its latency.
+    """
+    import networkx as nx
+
+    graph: nx.Graph[str] = nx.Graph(name=topology.name)
+    local_links = {link.a: link for link in topology.links if link.a == link.b}
+    for place in (*topology.sites, *topology.zones):
+        local_link = local_links.get(place.name)
+        graph.add_node(place.name, kind=place.kind, link=local_link.name if local_link else "")
+    for zone in topology.zones:
+        graph.add_edge(zone.name, zone.site, **_describe_zone_attachment(topology, zone))
+    for machine in topology.machines:
+        graph.add_node(machine.name, kind=machine.kind, **_describe_machine(machine))
+        switch = local_links.get(machine.place) or local_links.get(machine.site)
+        rates_bps = (machine.network_rate, switch.bandwidth if switch else 0.0)
+        latency_s = switch.latency.quantile(0.5) / 2 if switch else 0.0
+        bandwidth_bps = min(filter(None, rates_bps), default=math.inf)
+        graph.add_edge(machine.name, machine.place, **_describe_edge(latency_s, bandwidth_bps))
+    for link in topology.links:
+        if link.a != link.b:
+            attributes = _describe_edge(link.latency.quantile(0.5), link.bandwidth or math.inf, link)
+            graph.add_edge(link.a, link.b, **attributes)
+    return graph
+
+
+def _describe_zone_attachment(topology: Topology, zone: Zone) -> dict[str, Any]:
+    """Describe the edge from a zone to its site, so that it is no shortcut past the links between the zones."""
+    siblings = {machine.place for machine in topology.machines_in(zone.site)} - {zone.name}
+    zone_links = [
+        link for link in topology.links if zone.name in (link.a, link.b) and {link.a, link.b} & siblings
+    ]
+    latency_s = max((link.latency.quantile(0.5) for link in zone_links), default=0.0) / 2
+    if not zone_links or len(zone_links) < len(siblings):
+        return _describe_edge(latency_s, math.inf)
+    # Only traffic to other sites needs this edge.
+    uplinks = (link for link in topology.links if link.a != link.b and zone.site in (link.a, link.b))
+    return _describe_edge(latency_s, math.fsum(link.bandwidth or math.inf for link in uplinks))
+
+
+def _describe_edge(latency_s: float, bandwidth_bps: float, link: Link | None = None) -> dict[str, Any]:
+    return {
+        "weight": 1000 * latency_s,
+        "latency_ms": 1000 * latency_s,
+        # networkx takes a missing capacity as unlimited.
+        **({"bandwidth": bandwidth_bps, "capacity": bandwidth_bps} if math.isfinite(bandwidth_bps) else {}),
+        "loss": link.loss if link else 0.0,
+        "link": link.name if link else "",
+    }
+
+
+class _NodeAttributes(dict[str, Any]):
+    """Attributes in which ``component`` can be looked up but is not listed, because GraphML cannot hold an object."""
+
+    component: Component | None = None
+
+    def __contains__(self, key: object) -> bool:
+        return super().__contains__(key) or (key == "component" and self.component is not None)
+
+    def __missing__(self, key: str) -> Component | None:
+        if key not in self:
+            raise KeyError(key)
+        return self.component
+
+    def get(self, key: str, default: Any = None) -> Any:
+        return self[key] if key in self else default  # noqa: SIM401 - this is `get`
+
+
+def build_component_graph(topology: Topology) -> nx.Graph[str]:
+    """Build the graph of all components and their typed relations."""
+    import networkx as nx
+
+    graph: Any = nx.MultiDiGraph(name=topology.name)
+    graph.node_attr_dict_factory = _NodeAttributes
+    for component in topology:
+        graph.add_node(component.name, kind=component.kind)
+        graph.nodes[component.name].component = component
+    graph.add_edges_from(topology.graph.edges(keys=True, data=True))
+    return cast("nx.Graph[str]", graph)
+
+
+VIEWS: dict[str, Callable[[Topology], nx.Graph[str]]] = {
+    "network": build_network_graph,
+    "physical": build_physical_graph,
+    "components": build_component_graph,
+}

@@ -1,0 +1,49 @@
+"""networkx gives the right answers on the views of `Cluster.to_networkx`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import networkx as nx
+import pytest
+
+import meshlab
+from meshlab.api.graph import VIEWS
+
+STARTER = meshlab.starter()
+
+
+@pytest.mark.parametrize("view", VIEWS)
+@pytest.mark.parametrize("cluster", [STARTER, meshlab.reference(), meshlab.new_cluster("bare")])
+def test_view_survives_graphml(cluster: meshlab.Cluster, view: str, tmp_path: Path) -> None:
+    graph = cluster.to_networkx(view)
+    nx.write_graphml(graph, tmp_path / "view.graphml")
+    loaded = nx.read_graphml(tmp_path / "view.graphml")
+    assert (set(loaded), loaded.number_of_edges()) == (set(graph), graph.number_of_edges())
+
+
+@pytest.mark.parametrize("ends", [("cp-1", "worker-1"), ("worker-2", "cp-3")])
+def test_minimum_cut_between_sites_is_the_wan(ends: tuple[str, str]) -> None:
+    graph = STARTER.to_networkx("physical")
+    bandwidth, sides = nx.minimum_cut(graph, *ends)
+    assert bandwidth == 1e9
+    assert [link for *_, link in nx.edge_boundary(graph, *sides, data="link")] == ["cloud--on-prem"]
+
+
+def test_paths_within_a_site_use_its_own_links() -> None:
+    graph = STARTER.to_networkx("physical")
+    assert nx.maximum_flow_value(graph, "worker-1", "worker-2", capacity="bandwidth") == 10e9
+    assert nx.dijkstra_path_length(graph, "worker-1", "worker-2") == pytest.approx(0.05)
+    assert nx.dijkstra_path_length(graph, "cp-1", "cp-2") == pytest.approx(0.4)
+    graph.remove_node("cloud")
+    assert nx.maximum_flow_value(graph, "cp-1", "cp-2") == 10e9
+
+
+def test_network_view_omits_pairs_whose_packets_exceed_the_mtu() -> None:
+    assert set(STARTER.update("cloud--on-prem", mtu=1300).to_networkx()["worker-1"]) == {"worker-2"}
+
+
+def test_component_view_gives_the_components() -> None:
+    graph = STARTER.to_networkx("components")
+    assert graph.nodes["db"]["component"] == graph.nodes["db"].get("component") == STARTER["db"]
+    assert nx.get_node_attributes(graph, "component") == {component.name: component for component in STARTER}
