@@ -11,6 +11,7 @@ import copy
 import ipaddress
 import os
 import re
+import warnings
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain
@@ -30,7 +31,9 @@ from meshlab.model.spec.schema import ApplicationSpec, WorkloadSpec
 from meshlab.model.spec.source_map import YamlSourceMap
 from meshlab.model.spec.talos_options import relocate_patch_paths
 from meshlab.model.spec.write import to_spec_dict
+from meshlab.planning.relocation import find_site, move_machine, needs_conversion, relocate
 from meshlab.planning.tables import find_table_files
+from meshlab.review.stale_gaps import SHARED_SITE_ASSUMPTION
 
 Entry = dict[str, Any]
 
@@ -43,6 +46,8 @@ _REFERENCE_KEYS = (
     *("voters", "members", "machines", "targets", "sources", "destinations"),
 )
 """Spec keys whose values name other components, and so follow a rename."""
+_USER_CALL_DEPTH = 5
+"""The stack level, from `set_fields`, of the code that calls a method of `Cluster`."""
 _RESERVED_ADDRESS_COUNT = 4
 """AWS reserves the first four addresses of a subnet; elsewhere gateways usually have them."""
 
@@ -144,6 +149,10 @@ def add_machine(topology: Topology, name: str, like: Machine | None, fields: Ent
     if str(name) in topology:
         raise InputError.single(context, f"the name is taken by a {topology[name].kind}", "choose another")
     entry = copy.deepcopy(_find_entry(spec, like.name)) if like else {"role": "worker"}
+    if like and needs_conversion(topology, like, place := _get_destination(topology, like, fields)):
+        entry = _find_entry(to_spec(topology.with_component(relocate(topology, like, place))), like.name)
+        fields = _without_place(fields)
+        like = None  # its memberships are those of another site
     for key in ("address", "other-addresses", "not-ready"):
         entry.pop(key, None)
     set_fields(entry, to_yaml_value(fields) | {"name": name or ""})
@@ -155,23 +164,22 @@ def add_machine(topology: Topology, name: str, like: Machine | None, fields: Ent
         _assign_address(topology, entry, context)
     spec["machines"].append(entry)
     _join_peers(topology, spec, entry, like)
+    _resolve_shared_site_gap(topology, spec, entry)
     return validate_spec(spec, context, topology.origin)
 
 
 def update(topology: Topology, name: str, fields: Entry) -> Topology:
     """Change fields of a component or of a settings section; a new name is applied to all references."""
     context = f"update({name!r})"
-    spec = to_spec(topology)
     if name not in topology:
-        changes = to_yaml_value(fields)
-        if name in SETTINGS_SECTIONS:
-            set_fields(spec.setdefault(SETTINGS_SECTIONS[name], {}), changes)
-        elif name == topology.name:
-            set_fields(spec, changes)
-        else:
-            raise UnknownComponent(name, [*(component.name for component in topology), *SETTINGS_SECTIONS])
-        return validate_spec(spec, context, topology.origin)
+        return _update_settings(topology, name, to_yaml_value(fields), context)
     component = topology[name]
+    if isinstance(component, Machine):
+        place = _get_destination(topology, component, fields)
+        if needs_conversion(topology, component, place):
+            topology = move_machine(topology, name, place)
+            fields = _without_place(fields)
+    spec = to_spec(topology)
     entry = _find_entry(spec, name)
     if isinstance(component, Application):  # its class also has the fields of Vault and blockchain nodes
         unused_keys = WorkloadSpec.model_fields.keys() - ApplicationSpec.model_fields.keys()
@@ -190,10 +198,12 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
     if has_moved and "address" not in changes:
         entry.pop("address", None)
         _assign_address(topology, entry, context)
+    if has_moved:
+        _resolve_shared_site_gap(topology, spec, entry)
     if component.kind == "workload" and isinstance(entry.get("machines"), list) and "machines" in changes:
         entry["replicas"] = changes.get("replicas", len(entry["machines"]))
         if str(entry.get("group")) in topology:
-            _find_entry(spec, entry["group"])["voters"] = list(entry["machines"])
+            set_fields(_find_entry(spec, entry["group"]), {"voters": list(entry["machines"])})
     if isinstance(component, Machine) and entry.get("role") != component.role:
         former_peers = {machine.name for machine in topology.machines if machine.role == component.role}
         former_peers_in_site = former_peers & {
@@ -209,6 +219,43 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
     if changes.get("name"):
         _rename_references(spec, name, changes["name"])
     return validate_spec(spec, context, topology.origin)
+
+
+def _update_settings(topology: Topology, name: str, changes: Entry, context: str) -> Topology:
+    """Change a settings section, or top-level keys if `name` is the cluster's."""
+    if name != topology.name and name not in SETTINGS_SECTIONS:
+        raise UnknownComponent(name, [*(component.name for component in topology), *SETTINGS_SECTIONS])
+    spec = to_spec(topology)
+    sections = (changes.get(section) for section in SETTINGS_SECTIONS.values())
+    stated_keys = set(changes) if name in SETTINGS_SECTIONS else changes.keys() & {"overlay"}
+    stated_keys.update(*(section for section in sections if isinstance(section, dict)))
+    # An import records its assumptions about the whole cluster on the API service, or else on the first site.
+    for entry in (*spec.get("services", ()), *spec["sites"]):
+        entry["gaps"] = [gap for gap in entry.get("gaps", ()) if gap.partition(":")[0] not in stated_keys]
+    set_fields(spec.setdefault(SETTINGS_SECTIONS[name], {}) if name in SETTINGS_SECTIONS else spec, changes)
+    return validate_spec(spec, context, topology.origin)
+
+
+def _get_destination(topology: Topology, machine: Machine, fields: Entry) -> str:
+    """Return the zone or site that the fields name. If they are invalid, it is the machine's own."""
+    site, zone = (to_yaml_value(fields.get(key)) for key in ("site", "zone"))
+    if zone:
+        matches = (z.name for z in topology.zones if z.name == zone and site in (None, z.site))
+    else:
+        matches = (s.name for s in topology.sites if s.name == site)
+    return next(matches, machine.place)
+
+
+def _without_place(fields: Entry) -> Entry:
+    return {key: value for key, value in fields.items() if key not in ("site", "zone")}
+
+
+def _resolve_shared_site_gap(topology: Topology, spec: Entry, machine: Entry) -> None:
+    """Drop the assumption that all machines share a site, once the user places one elsewhere."""
+    own_site = find_site(topology, machine.get("zone") or machine.get("site"))
+    for site in spec["sites"]:
+        if own_site and site["name"] != own_site.name:
+            site["gaps"] = [gap for gap in site.get("gaps", ()) if not gap.endswith(SHARED_SITE_ASSUMPTION)]
 
 
 def remove(topology: Topology, names: tuple[str, ...]) -> Topology:
@@ -261,9 +308,13 @@ def set_fields(entry: Entry, changes: Entry) -> None:
         )
     if {"site", "zone"} & changes.keys():
         implied_changes |= {"site": None, "zone": None}
+    unknown_sizes = []
+    if changes.get("public-address") is True and any(gap.startswith("nat:") for gap in entry.get("gaps", ())):
+        implied_changes["nat"] = None
     if changes.get("instance-type") not in (None, entry.get("instance-type")):
         size = get_instance_size(str(changes["instance-type"]))  # (cores, memory in bytes)
         implied_changes |= {"cores": size and size[0], "memory": size and f"{size[1]:.0f}B"}
+        unknown_sizes = [] if size else [key for key in ("cores", "memory") if key not in changes]
     if "machines" in changes and entry.get("leader") not in (changes["machines"] or ()):
         implied_changes["leader"] = None
     if "storage-driver" in changes:
@@ -282,6 +333,13 @@ def set_fields(entry: Entry, changes: Entry) -> None:
             entry.pop(key, None)
         else:
             entry[key] = [value] if key in ("machines", "voters") and isinstance(value, str) else value
+    if unknown_sizes:
+        reason = f"instance type {entry['instance-type']} is not in the catalogue"
+        entry["gaps"] = [*entry.get("gaps", ()), *(f"{key}: {reason}; left unknown" for key in unknown_sizes)]
+        message = (
+            f"{reason}, so its size is unknown; check the name, or also set {' and '.join(unknown_sizes)}"
+        )
+        warnings.warn(message, UserWarning, stacklevel=_USER_CALL_DEPTH)
 
 
 def _is_still_observed(marker: str, entry: Entry, changes: Entry) -> bool:
@@ -303,9 +361,9 @@ def _find_remaining_gaps(gap: str, entry: Entry, changes: Entry) -> list[str]:
 
     One gap can cover several fields ("cores: the design gives no cores or memory").
     """
-    words = re.findall(r"[\w-]+", gap.partition("gives no ")[2].partition(";")[0])
+    words = re.findall(r"[\w-]+", gap.partition("gives no ")[2].partition(";")[0].lower())
     covered_fields = dict.fromkeys(
-        [gap.partition(":")[0], *(word for word in words if word in entry and word != "name")]
+        [gap.partition(":")[0], *(word for word in words if word in entry | changes and word != "name")]
     )
     if not covered_fields.keys() & changes.keys():
         return [gap]

@@ -170,9 +170,10 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
         for m in behind_nat
         if all(is_specified(*field) for field in ((m, "nat"), *list_location_fields(topology, m)))
     ]
+    is_confirmed = len({machine.site for machine in confirmed_behind_nat}) > 1
     nat_pairs = [
         (source, target)
-        for source, target in combinations(confirmed_behind_nat, 2)
+        for source, target in combinations(confirmed_behind_nat if is_confirmed else behind_nat, 2)
         if source.site != target.site
     ]
     reason = (
@@ -183,9 +184,10 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
         sites = sorted({m.site for pair in nat_pairs for m in pair})
         yield Finding(
             "nat-peers-cannot-meet",
-            "error",
+            "error" if is_confirmed else "warning",
             tuple(sorted({m.name for pair in nat_pairs for m in pair})),
-            f"{len(nat_pairs)} node pairs in {join_names(sites)} cannot connect because both ends are behind NAT",
+            f"{len(nat_pairs)} node pairs in {join_names(sites)} cannot connect because both ends are behind NAT"
+            + ("" if is_confirmed else "; based on assumed values of `nat` or of their sites"),
             reason,
             "nat: true on both, in different sites: "
             + "; ".join(f"{source.name} - {target.name}" for source, target in nat_pairs[:4]),
@@ -195,9 +197,10 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
         return
     unreachable_pairs = [
         (source, target)
-        for source in confirmed_behind_nat
+        for source in behind_nat
         for target in topology.machines
-        if target.site != source.site
+        if is_specified(source, "nat")
+        and target.site != source.site
         and not target.nat
         and not target.public_address
         and _is_on_aws(topology, target)

@@ -20,6 +20,7 @@ from meshlab.review import (
     workloads,
 )
 from meshlab.review.interface import SEVERITY_ORDER, Finding, ReviewRule, Rule, RuleFunction
+from meshlab.review.stale_gaps import drop_stale_gaps
 
 RULES: tuple[Rule, ...] = (
     network.check_cilium_bypasses_kubespan,
@@ -120,6 +121,7 @@ def review(topology: Topology) -> tuple[Finding, ...]:
     >>> review(reference())[0].rule
     'asg-around-etcd'
     """
+    topology = drop_stale_gaps(topology)
     findings = [finding for rule in RULES for finding in _get_rule_function(rule)(topology)]
     return tuple(sorted(findings, key=lambda f: (SEVERITY_ORDER.index(f.severity), f.rule, f.components)))
 
