@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
 from typing import TYPE_CHECKING, Any
@@ -85,6 +85,18 @@ def resolve_request(topology: Topology, endpoints: Sequence[str], request: str |
     return name
 
 
+def resolve_leaders(topology: Topology, leaders: Mapping[str, str] | None) -> dict[str, str]:
+    """Check that each leader is a voter of its Raft group, and return their names."""
+    names = {}
+    for name, machine in arguments.check_mapping("leaders", leaders, "{'etcd': machine}").items():
+        group = topology.raft_group(arguments.get_name(name))
+        names[group.name] = leader = arguments.get_name(machine)
+        if leader not in group.voters:
+            hint = f"voters: {', '.join(group.voters)}"
+            raise InputError.single("leaders", f"{leader!r} is not a voter of {group.name}", hint)
+    return names
+
+
 def format_latency(seconds: float) -> str:
     """Format a percentile, which is infinite if it falls among the failed requests."""
     return "fails" if math.isinf(seconds) else units.humanize_duration(seconds)
@@ -143,6 +155,7 @@ class Latencies(Result):
         payload: Payload | None = None,
         timeout: Duration | None = None,
         observed: InitialClusterState | None = None,
+        leaders: Mapping[str, str] | None = None,
     ) -> None:
         failed_names = resolve_failure_targets(topology, () if fail is None else fail)
         self._options = build_options(load, payload, timeout, samples, seed)
@@ -152,7 +165,8 @@ class Latencies(Result):
         steady_state = SteadyState(topology, failed_names, observed)
         self._steady_state = steady_state
         self.down = steady_state.down
-        leaders = observed.leaders if observed else None
+        self._chosen_leaders = resolve_leaders(topology, leaders)
+        leaders = {**(observed.leaders if observed else {}), **self._chosen_leaders}
         self._state = SettledState(topology, self.down, steady_state.stopped, leaders, relayed=relayed)
         self._has_failures = bool(self.down or steady_state.stopped)
         if chosen_request is not None:
@@ -212,11 +226,20 @@ class Latencies(Result):
                 if latency.saturated
             ),
             *(self._observed.notes if self._observed else ()),
+            *self._describe_leaders(),
             *([_STEADY_STATE_NOTE] if self._has_failures else ()),
             *dict.fromkeys(note for latency in self.requests for note in latency.notes),
             *_list_general_notes(self._topology, self._options),
             UNUSED_FIELDS,
         )
+
+    def _describe_leaders(self) -> list[str]:
+        return [
+            f"{leader} leads {group}, as requested."
+            if self._state.can_lead(self._topology.raft_group(group), leader)
+            else f"{leader} cannot lead {group}: it is down or does not reach a quorum."
+            for group, leader in self._chosen_leaders.items()
+        ]
 
     def _explain_unavailable_workloads(self) -> dict[str, str]:
         """Return the explanation that `fail` gives for each workload, by the cause that a request would state."""

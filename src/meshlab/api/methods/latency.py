@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, overload
 
 from meshlab.api import arguments
@@ -49,6 +50,7 @@ class LatencyMethods(AnalysedDesign):
         payload: Payload | None = None,
         timeout: Duration | None = None,
         fail: Names = (),
+        leaders: Mapping[str, str] | None = None,
         scenario: Scenario | str | Path | None = None,
         replicates: int = 10,
         samples: int = 20_000,
@@ -76,6 +78,9 @@ class LatencyMethods(AnalysedDesign):
             The client's timeout. The default depends on the request, and is at most a minute.
         fail
             Components that are down, as for `fail`.
+        leaders
+            The leader of each Raft group, such as ``{"etcd": "cp-3"}``; in a scenario, the first one. By default it is
+            the observed leader, or each voter in turn.
         scenario, replicates
             A scenario as for `simulate`, and its number of runs. The result then covers one request (by default
             ``api-write``) over time.
@@ -96,7 +101,13 @@ class LatencyMethods(AnalysedDesign):
         >>> cluster.latency(request="api-read", fail=["master-1", "master-2"]).to_frame()["failed_fraction"].item()
         1.0
         """
-        from meshlab.api.analysis.latency import Latencies, ScenarioLatency, build_options, resolve_request
+        from meshlab.api.analysis.latency import (
+            Latencies,
+            ScenarioLatency,
+            build_options,
+            resolve_leaders,
+            resolve_request,
+        )
         from meshlab.api.analysis.simulation import build_scenario
 
         design = self._prepare_design()
@@ -114,10 +125,11 @@ class LatencyMethods(AnalysedDesign):
                 payload=payload,
                 timeout=timeout,
                 observed=observed,
+                leaders=leaders,
             )
         return ScenarioLatency(
             design,
-            build_scenario(design, scenario),
+            build_scenario(design, scenario, leaders=resolve_leaders(design, leaders)),
             resolve_request(design, endpoints, request),
             build_options(load, payload, timeout, samples, seed),
             replicates=replicates,

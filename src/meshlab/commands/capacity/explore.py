@@ -41,6 +41,7 @@ def explore(
 
     Leads with the cheapest change of worker count or size that keeps N+1 capacity until the horizon.
     Without `--vary`, a default set of the applicable dimensions is varied.
+    `--vary voters=all` compares the placements of the control plane across sites.
     """
     import time
 
@@ -75,8 +76,13 @@ def explore(
 
 
 def _format_exploration(title: str, exploration: Exploration) -> str:
-    from meshlab.planning.explore import formatting
+    from meshlab.planning.explore import formatting, voter_table
 
+    if exploration.compares_voters:
+        placements = table("", list(voter_table.HEADINGS), voter_table.format_rows(exploration))
+        return "\n".join(
+            [f"{voter_table.summarize(exploration)}.", placements, *voter_table.list_notes(exploration)]
+        )
     shortlist = formatting.select_displayed_designs(exploration)
     lines = [
         table(

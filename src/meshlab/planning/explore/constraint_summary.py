@@ -51,6 +51,8 @@ def summarise_constraints(exploration: Exploration) -> tuple[ConstraintSummary, 
         for violation in design.missed_limits
     ):
         descriptions["price"] = "the design adds no item with an unknown price"
+    if exploration.compares_voters:
+        descriptions["network"] = "every control-plane node reaches every machine"
     if exploration.load:
         for kind in exploration.today.measures.latency:
             descriptions[f"load {kind}"] = f"sustains {exploration.load:,g} requests per second"
@@ -71,6 +73,8 @@ def summarise_constraints(exploration: Exploration) -> tuple[ConstraintSummary, 
         violation.constraint == "n+1" for design in exploration.designs for violation in design.missed_limits
     ):
         descriptions["n+1"] = exploration.sizing.goal
+    for violation in exploration.ignored_limits:
+        descriptions.pop(violation.constraint, None)
     return tuple(
         _count_violations(exploration, constraint, text) for constraint, text in descriptions.items()
     )

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 
 from meshlab.model import InputError, MachineGroup, Problem, Topology
-from meshlab.planning.explore import control_plane, data_centre, regions, workers
+from meshlab.planning.explore import control_plane, data_centre, regions, voters, workers
 
 
 @dataclass(frozen=True)
@@ -116,6 +116,14 @@ DIMENSIONS = {
             "control-plane zones or regions",
         ),
         Dimension(
+            "voters",
+            (voters.ALL_PLACEMENTS,),
+            voters.get_placement,
+            voters.with_placement,
+            "site of each control-plane node, joined by +",
+            accepts=bool,  # `parse_placements` checks them against the sites
+        ),
+        Dimension(
             "disk", ("gp3", "io2"), _get_disk_type, control_plane.with_system_disk, "control-plane disk type"
         ),
         Dimension(
@@ -168,8 +176,9 @@ DIMENSIONS = {
 """In order of application: changes to machines come before changes that depend on all machines."""
 
 
-_DEFAULT_VALUE_COUNTS = {"spare-workers": 2, "uplink": 0, "worker-memory": 0}
+_DEFAULT_VALUE_COUNTS = {"spare-workers": 2, "uplink": 0, "worker-memory": 0, "voters": 0}
 """How many of a dimension's values are tried by default. With 0, it is only suggested in rejection messages."""
+_VOTERS_HINT = "it needs two or more sites, and an etcd voter on each control-plane node"
 
 
 def select_dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[str, tuple[str, ...]]:
@@ -190,12 +199,19 @@ def select_dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[st
             )
     for name in values_by_dimension:
         if DIMENSIONS[name].today(topology) is None:
-            hint = "omit this dimension from --vary"
+            hint = _VOTERS_HINT if name == "voters" else "omit this dimension from --vary"
             problems.append(
                 Problem(f"--vary {name}", 0, 0, f"this dimension does not apply to {topology.name}", hint)
             )
     if problems:
         raise InputError(problems)
+    if "voters" in values_by_dimension:
+        if values_by_dimension.keys() & {"masters", "zones"}:
+            hint = "a placement already gives the number of voters, and spreads them over zones"
+            raise InputError.single("--vary voters", "cannot be combined with masters or zones", hint)
+        values_by_dimension["voters"] = tuple(
+            voters.parse_placements(topology, values_by_dimension["voters"])
+        )
     if values_by_dimension:
         return {name: values_by_dimension[name] for name in DIMENSIONS if name in values_by_dimension}
     return {
@@ -225,6 +241,8 @@ def list_applicable_dimensions(topology: Topology) -> dict[str, tuple[str, ...]]
 
 
 def _list_values(dimension: Dimension, topology: Topology) -> tuple[str, ...]:
+    if dimension.name == "voters":
+        return voters.list_placements(topology)
     count = len(topology.workers)
     return (str(count), str(count + 1)) if dimension.name == "workers" else dimension.values
 
@@ -263,8 +281,9 @@ def _parse_vary_argument(argument: str, problems: list[Problem]) -> tuple[str, t
 
 
 def _has_dimension(topology: Topology, dimension: Dimension) -> bool:
-    # Only the worker count and size have `accepts`. They matter only if there are applications to schedule.
-    return dimension.today(topology) is not None and not (dimension.accepts and not topology.applications)
+    if dimension.name in ("worker-size", "workers") and not topology.applications:
+        return False  # there is nothing to schedule
+    return dimension.today(topology) is not None
 
 
 def supports_values(dimension: Dimension, values: Iterable[str], topology: Topology) -> bool:

@@ -31,6 +31,8 @@ from meshlab.planning.explore.measures import (
 from meshlab.planning.explore.pareto import compute_objectives, find_dominators
 from meshlab.planning.explore.recommendation import Recommendation, recommend
 from meshlab.planning.explore.sizing import Sizing, WorkerChange, count_unbilled_capacity, size_workers
+from meshlab.planning.explore.voters import VoterMetrics, list_unconnected_pairs, measure_voters
+from meshlab.planning.latency.trace import RequestOptions
 from meshlab.planning.progress import Progress, StepCounter, report_as_preparation
 from meshlab.planning.reference_date import today
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
@@ -52,6 +54,8 @@ class EvaluatedDesign:
     dominated_by: str | None
     worst: str
     downtime_minutes: float = 0.0
+    voters: VoterMetrics | None = None
+    """Measured only if the search varies the placement of the voters."""
 
     @property
     def rejected(self) -> ConstraintViolation | None:
@@ -95,6 +99,7 @@ class EvaluatedDesign:
             "dominated_by": self.dominated_by,
             "rejected": self.rejected.to_dict() if self.rejected else None,
             "missed": [entry.constraint for entry in self.missed_limits],
+            "voters": self.voters and self.voters.to_dict(),
         }
 
 
@@ -118,6 +123,8 @@ class Exploration:
     """The N+1 analysis: whether all pods fit after losing any one node, host or zone, and the possible fixes."""
     omitted_dimensions: tuple[str, ...] = ()
     """The default dimensions that were not varied, because the cluster is large."""
+    ignored_limits: tuple[ConstraintViolation, ...] = ()
+    """The capacity limits that the current design misses. They reject no design if only the voters are varied."""
 
     @property
     def today(self) -> EvaluatedDesign:
@@ -127,6 +134,11 @@ class Exploration:
     def base(self) -> EvaluatedDesign:
         """The baseline for comparisons: the current design, in its more detailed (refined) form if there is one."""
         return next((candidate for candidate in self.designs if candidate.design.refinement), self.today)
+
+    @property
+    def compares_voters(self) -> bool:
+        """Whether the search varies the placement of etcd's voters."""
+        return self.today.voters is not None
 
     def __getitem__(self, name: str) -> EvaluatedDesign:
         return next(candidate for candidate in self.designs if candidate.design.name == name)
@@ -139,6 +151,7 @@ class Exploration:
             "designs": [design.to_dict(self.limits.horizon) for design in self.designs],
             "compared_services": list(self.services),
             "omitted_dimensions": list(self.omitted_dimensions),
+            "ignored_limits": [violation.to_dict() for violation in self.ignored_limits],
             "compared_with": self.base.design.name,
             "limits": constraints,
             "load_per_s": self.load,
@@ -232,6 +245,7 @@ def explore(
     steps = StepCounter(len(designs), progress)
     design_metrics: list[DesignMetrics] = []
     violations = []
+    voter_metrics = {}
     correction = SamplingCorrection(precise_metrics, coarse_metrics)
     for design in designs:
         steps.begin(design.name)
@@ -244,14 +258,25 @@ def explore(
         }
         design_metrics.append(replace(metrics, unpriced=unpriced))
         _validate_latency_limits(design_metrics[-1], limits)
+        if "voters" in search.choices:
+            options = RequestOptions(load, samples=samples, seed=seed)
+            voter_metrics[design.name] = measure_voters(design.topology, options)
         violations.append(
             (
                 *find_lost_quorums(topology),
+                *(_find_missing_paths(design.topology) if voter_metrics else ()),
                 *find_violations(design.topology, design_metrics[-1], limits, allowed_metrics, day),
                 *sizing.find_violations(design.topology),
             )
         )
     steps.end()
+    ignored = tuple(
+        violation
+        for violation in violations[0]
+        if list(search.choices) == ["voters"] and violation.constraint in ("n+1", "horizon")
+    )
+    ignored_names = {violation.constraint for violation in ignored}
+    violations = [tuple(v for v in found if v.constraint not in ignored_names) for found in violations]
     baseline_index = next((i for i, design in enumerate(designs) if design.refinement), 0)
     services = (service,) if service else list_summed_services(topology)
     front, dominated_by = _find_pareto_front(designs, design_metrics, violations, services, baseline_index)
@@ -265,6 +290,7 @@ def explore(
             # Rounding keeps floating-point noise from choosing between equal services.
             max(services, key=lambda s: round(metrics.downtime[s].point, 14), default=""),
             MINUTES_PER_YEAR * sum(metrics.downtime[s].point for s in services),
+            voter_metrics.get(design.name),
         )
         for design, metrics, design_violations, on_front, name in zip(
             designs, design_metrics, violations, front, dominated_by, strict=True
@@ -278,8 +304,18 @@ def explore(
     if load:
         method += f"; p99 at {load:g} requests per second, one request type at a time"
     return Exploration(
-        evaluated_designs, services, limits, recommendation, method, load, sizing, search.omitted
+        evaluated_designs, services, limits, recommendation, method, load, sizing, search.omitted, ignored
     )
+
+
+def _find_missing_paths(topology: Topology) -> tuple[ConstraintViolation, ...]:
+    """Reject a placement in which a control-plane node cannot reach every machine."""
+    pairs = list_unconnected_pairs(topology)
+    if not pairs:
+        return ()
+    node, other = pairs[0]
+    reason = f"{node} has no network path to {other}"
+    return (ConstraintViolation("network", len(pairs), 0, reason, float("inf")),)
 
 
 def _allow_unpriced_fixes(

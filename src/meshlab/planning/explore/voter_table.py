@@ -1,0 +1,122 @@
+"""Present an exploration that compares placements of etcd's voters."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING
+
+from meshlab.model.scope import PARTIAL_RESULT, compute_scope
+from meshlab.planning.explore import formatting
+from meshlab.planning.explore.limits import MINUTES_PER_YEAR
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+    from meshlab.planning.explore.exploration import EvaluatedDesign, Exploration
+
+HEADINGS = ("design", "down, min/y", "write, ms", "timers, ms", "USD/month", "critical site", "verdict")
+_MAX_ROWS = 10
+
+
+def summarize(exploration: Exploration) -> str:
+    """Name the recommended placement, and say whether its quorum survives the loss of a site."""
+    recommendation = exploration.recommendation
+    name = recommendation.design or (recommendation.nearest and recommendation.nearest.design)
+    answer = "Recommended:" if recommendation.design else "No placement meets every limit. Closest:"
+    if not name or not (voters := exploration[name].voters):
+        return "No placement meets every limit"
+    design = exploration[name].design
+    label = f"{design.choices['voters']}, as today" if design.is_today else name.replace("voters=", "")
+    sites = " or ".join(voters.critical_sites)
+    survival = f"loses quorum if {sites} fails" if sites else "survives the loss of any site"
+    text = f"{answer} {label}; etcd {survival}"
+    return f"{PARTIAL_RESULT} {text}" if compute_scope(design.topology).missing else text
+
+
+def list_notes(exploration: Exploration) -> list[str]:
+    """Return the reason for the recommendation, the meaning of the columns, the assumptions and the rejections."""
+    recommendation = exploration.recommendation
+    services = exploration.services
+    scope = f"that of {services[0]}" if len(services) == 1 else f"summed over {len(services):,} services"
+    notes = [
+        *([f"Reason: {recommendation.why}."] if recommendation.design else []),
+        f"Downtime is {scope}. Write: p99 of etcd-put under the best / worst leader.",
+        "Timers: the heartbeat / election timeout that etcd needs. Critical site: its loss ends the quorum.",
+        "Assumed: a moved node keeps its pods, and has the NAT, failure rate and price of a machine at its new site.",
+    ]
+    if ignored := " and ".join(violation.constraint for violation in exploration.ignored_limits):
+        notes.append(
+            f"Not checked, because the current design misses it too: the {ignored} limit; see `capacity`."
+        )
+    if any(candidate.measures.unpriced for candidate in exploration.designs):
+        notes.append("A cost with + excludes items without a price; `cost` lists them.")
+    if len(exploration.designs) > _MAX_ROWS:
+        notes.append(
+            f"Shown: {_MAX_ROWS} of {len(exploration.designs)} designs. to_frame() and --json have all."
+        )
+    return [*notes, *formatting.format_rejections(exploration)]
+
+
+def format_rows(exploration: Exploration) -> list[list[str]]:
+    """Return the cells under `HEADINGS`: the current and the recommended design, then the least downtime first."""
+    recommended = exploration.recommendation.design
+    designs = sorted(
+        exploration.designs,
+        key=lambda c: (
+            not c.design.is_today,
+            c.design.name != recommended,
+            bool(c.rejected),
+            c.downtime_minutes,
+        ),
+    )
+    return [_format_row(candidate, recommended) for candidate in designs[:_MAX_ROWS]]
+
+
+def _format_row(candidate: EvaluatedDesign, recommended: str | None) -> list[str]:
+    voters = candidate.voters
+    assert voters is not None
+    verdict = "Pareto-optimal" if candidate.front else "dominated"
+    if candidate.rejected:
+        verdict = f"rejected: {candidate.rejected.constraint}"
+    return [
+        candidate.design.name.replace("voters=", ""),
+        formatting.format_minutes(candidate.downtime_minutes),
+        " / ".join(
+            "fails" if math.isinf(p99) else f"{1000 * p99:.1f}" for _, p99 in (voters.best, voters.worst)
+        ),
+        f"{1000 * voters.heartbeat_s:g} / {1000 * voters.election_timeout_s:g}",
+        f"{candidate.measures.cost_mid:,.0f}{'+' if candidate.measures.unpriced else ''}",
+        ", ".join(voters.critical_sites) or "none",
+        "recommended" if candidate.design.name == recommended else verdict,
+    ]
+
+
+def build_display_frame(exploration: Exploration) -> pd.DataFrame:
+    """Return `format_rows` as a DataFrame."""
+    import pandas as pd
+
+    return pd.DataFrame(format_rows(exploration), columns=list(HEADINGS)).set_index("design")
+
+
+def build_frame(exploration: Exploration) -> pd.DataFrame:
+    """Return the columns that a comparison of placements adds to that of other designs."""
+    import pandas as pd
+
+    [etcd, *_] = (
+        group.name for group in exploration.today.design.topology.raft_groups if group.engine == "etcd"
+    )
+    rows = {
+        candidate.design.name: {
+            "etcd_downtime_min_per_year": MINUTES_PER_YEAR * candidate.measures.downtime[etcd].point,
+            "best_leader": voters.best[0],
+            "best_leader_p99_ms": 1000 * voters.best[1],
+            "worst_leader": voters.worst[0],
+            "worst_leader_p99_ms": 1000 * voters.worst[1],
+            "heartbeat_ms": 1000 * voters.heartbeat_s,
+            "election_timeout_ms": 1000 * voters.election_timeout_s,
+            "critical_sites": ", ".join(voters.critical_sites),
+        }
+        for candidate in exploration.designs
+        if (voters := candidate.voters)
+    }
+    return pd.DataFrame.from_dict(rows, orient="index").rename_axis("design")
