@@ -20,6 +20,7 @@ from meshlab.model.errors import InputError, MeshlabError
 from meshlab.model.parsing import JSON_LIMITS, read_text
 from meshlab.model.snapshot.files import is_snapshot_source
 from meshlab.model.spec import data_file, parse, spec_file
+from meshlab.model.spec.talos_options import PRIVATE_FOLDER, save_private_patches
 from meshlab.model.topology import Topology
 from meshlab.planning.reference_date import today
 from meshlab.planning.sample_usage import SAMPLE_USAGE_FILE, format_sample_usage
@@ -137,7 +138,7 @@ def _create_project(
 def _choose_spec(destination: Path, sources: Sequence[str | Path]) -> tuple[str, Topology]:
     existing_text = read_text(destination) if os.path.lexists(destination) else None
     if sources:
-        text, topology = _read_sources(sources)
+        text, topology = _read_sources(sources, destination)
         if existing_text not in (None, text):
             raise _file_exists_error(destination)
         return text, topology
@@ -148,7 +149,7 @@ def _choose_spec(destination: Path, sources: Sequence[str | Path]) -> tuple[str,
     return text, parse(text, str(destination))
 
 
-def _read_sources(sources: Sequence[str | Path]) -> tuple[str, Topology]:
+def _read_sources(sources: Sequence[str | Path], destination: Path) -> tuple[str, Topology]:
     files = [Path(source) if os.path.lexists(source) else spec_file(source) for source in sources]
     for file in (file for file in files if not is_snapshot_source(file)):
         # A pipe can be read only once, and a folder is a Terraform configuration: both go to the importer.
@@ -156,9 +157,11 @@ def _read_sources(sources: Sequence[str | Path]) -> tuple[str, Topology]:
             if len(files) > 1:
                 raise InputError.single(file, "a spec cannot be merged with other files", "pass it alone")
             return text, parse(text, str(file))
-    text = dump_condensed_spec(
-        import_design(*files).topology, ", ".join(file.absolute().name for file in files)
-    )
+    topology = import_design(*files).topology
+    # An existing spec is accepted only if it is the same, and then its private patches exist too.
+    if not os.path.lexists(destination) or os.path.lexists(destination.parent / PRIVATE_FOLDER):
+        topology = save_private_patches(topology, destination.parent)
+    text = dump_condensed_spec(topology, ", ".join(file.absolute().name for file in files))
     return text, parse(text, SPEC_FILE)
 
 

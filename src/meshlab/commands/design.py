@@ -206,7 +206,12 @@ def import_(
     from meshlab.importers import import_design
     from meshlab.importers.summary import summarize_import
     from meshlab.model.spec import dump
-    from meshlab.model.spec.talos_options import with_relative_patch_paths
+    from meshlab.model.spec.talos_options import (
+        PRIVATE_FOLDER,
+        UNSAVED_PATCH,
+        save_private_patches,
+        with_relative_patch_paths,
+    )
 
     ensure_writable(output)
     if not designs and live is None:
@@ -222,7 +227,12 @@ def import_(
         from meshlab.provision.adopt import store_credentials
 
         store_credentials(live_cluster, imported.topology, live_target)
-    text = dump(with_relative_patch_paths(imported.topology, output.parent if output else Path()))
+    topology = with_relative_patch_paths(imported.topology, output.parent if output else Path())
+    text = dump(save_private_patches(topology, output.parent) if output else topology)
+    if UNSAVED_PATCH in text:
+        print_notice("patches that may contain secrets are not printed; pass -o FILE to save them")
+    elif output and f"{PRIVATE_FOLDER}/" in text:
+        print_notice(f"patches that may contain secrets are in {output.parent / PRIVATE_FOLDER}")
     if output:
         write_output(output, text)
         print_notice(f"wrote {output}")

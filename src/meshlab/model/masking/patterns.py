@@ -6,6 +6,7 @@ They cover:
 - tokens with a recognisable format (Vault, AWS, GitHub, age, JWT, bearer);
 - password, token and secret fields, as in Talos (siderolabs/talos pkg/machinery/config/types, `Redact`);
 - join tokens on kernel command lines, and passwords in URLs and pod environments;
+- credentials in connection strings, image names, URLs and quoted commands;
 - unseal key shares and the data of Kubernetes Secrets.
 """
 
@@ -17,12 +18,19 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple
 
+from meshlab.model.masking.commands import (
+    ARGUMENT_SEPARATOR,
+    ARGUMENT_VALUE,
+    find_client_passwords,
+    find_command_credentials,
+)
 from meshlab.model.masking.kubernetes import (
     BLOCK_SCALAR_HEADER,
     NEEDS_MORE_INPUT,
     Span,
     find_secret_value_spans,
 )
+from meshlab.model.masking.urls import URL_KEY_PREFILTER, find_url_keys
 
 __all__ = ["NEEDS_MORE_INPUT", "SECRET_LINE_PREFILTER", "SecretPattern", "Span", "find_secret_candidates"]
 
@@ -37,13 +45,15 @@ class SecretPattern(NamedTuple):
     label
         The type of secret, as listed in the incident manifest.
     keywords
-        Lowercase prefixes. Every match starts with one of them.
+        Lowercase prefixes. Every match starts with one of them, except that ``@`` follows the secret.
     prefilter
         A cheap lowercase regex for the text that follows the keyword on the same line.
     secret
         The full regex, matched at the keyword. Its ``secret`` group is masked. None for Kubernetes Secrets.
     confirm
         Returns False for a match that is a false positive.
+    narrow
+        Returns the parts of the ``secret`` group to mask, if not all of it is secret.
     """
 
     label: str
@@ -51,6 +61,7 @@ class SecretPattern(NamedTuple):
     prefilter: bytes
     secret: re.Pattern[bytes] | None = None
     confirm: Callable[[Match], bool] = lambda match: True
+    narrow: Callable[[Match], list[Span]] | None = None
 
     def find_spans(self, data: bytes, offset: int, has_more_input: bool) -> list[Span]:
         """Return the byte ranges to mask for the keyword at `offset`, or `NEEDS_MORE_INPUT`."""
@@ -63,6 +74,8 @@ class SecretPattern(NamedTuple):
             return NEEDS_MORE_INPUT
         if not match["secret"] or not self.confirm(match):
             return []
+        if self.narrow is not None:
+            return self.narrow(match)
         return (
             _find_yaml_scalar_spans(match, has_more_input)
             if _is_unquoted_yaml_entry(match)
@@ -86,6 +99,11 @@ _OBJECT_NAME_PATTERN = re.compile(
 )
 """A Kubernetes object name. `secret="kube-system/vault-tls"` is a reference and needs no masking."""
 _RANDOM_TOKEN_PATTERN = re.compile(rb"(?=[^\d]*\d)(?=[^A-Za-z]*[A-Za-z])[\w.~+/=:-]{12,}")
+_USER = rb"[^\s:\"']{1,200}:(?!//)"
+_DSN_HOST = rb"(?:(?:tcp[46]?|unix|cloudsql)?\(|/[a-z])"
+_BARE_HOST = rb"(?:[a-uw-z0-9]|v[a-z])[a-z0-9.-]*(?:/|:[0-9]{2,5}\b)"
+"""A host with a path or port. This excludes mail addresses, and Go modules such as ``client@v3.5.9/retry.go``."""
+_FLAG_PREFIX_PATTERN = re.compile(rb"(?:^|[\s\"'\[])(?:-[\w.-]*)?(?<!-initial-cluster)$")
 _YAML_KEY_PREFIX_PATTERN = re.compile(rb"[ \t-]*[\w.-]*$")
 
 
@@ -166,6 +184,11 @@ def _is_literal_value(match: Match) -> bool:
     return fills_line or _RANDOM_TOKEN_PATTERN.match(value) is not None
 
 
+def _is_flag_value(match: Match) -> bool:
+    """Return whether the keyword ends a flag such as ``--db-password``, and not the name of an object."""
+    return bool(_FLAG_PREFIX_PATTERN.search(_get_line_prefix(match)))
+
+
 def _is_passphrase(match: Match) -> bool:
     """Return whether the match is a password. Unquoted YAML passwords may contain spaces."""
     return _is_literal_value(match) or (
@@ -192,9 +215,50 @@ SECRET_PATTERNS = (
     ),
     SecretPattern(
         "password",
-        (b"--password ", b"--token ", b"-password ", b"--secret-key "),
-        rb"[^\s-]",
-        re.compile(rb"--?[\w-]+ (?P<secret>[^\s-]\S*)"),
+        (
+            b"-password",
+            b"-passwd",
+            b"-pass",
+            b"-requirepass",
+            b"-masterauth",
+            b"-token",
+            b"-secret-key",
+            b"-api-key",
+        ),
+        rb"(?: |\\*\",|\r?$)",
+        re.compile(rb"-[\w-]+" + ARGUMENT_SEPARATOR + ARGUMENT_VALUE),
+        _is_flag_value,
+    ),
+    SecretPattern(
+        "password",
+        (
+            b"mysql",
+            b"mariadb",
+            b"mongo",
+            b"redis-cli",
+            b"valkey-cli",
+            b"curl",
+            b"sshpass",
+            b"etcdctl",
+            b"ldap",
+        ),
+        rb"(?:.*[ \"]-(?:[apu]|-user)|.* -w |[a-z]*(?:\",)?\r?$)",
+        re.compile(
+            rb"[\w-]{1,20}+(?P<secret>(?:[ \\\"][^\n]{0,500})?(?:\r?\n +(?:- |\"(?!\w+\":))[^\n]{0,500}){0,20})"
+        ),
+        # etcdctl and curl take an output format after -w.
+        lambda match: not (match[0].startswith((b"etcdctl", b"curl")) and b"-u" not in match[0]),
+        find_client_passwords,
+    ),
+    SecretPattern(
+        "password",  # The kubelet quotes the command of a failed hook or probe.
+        (b"hook (", b"command ", b"command=", b"cmd="),
+        rb"\\*[\[\"']",
+        re.compile(
+            rb"\w+[ =]\(?(?=\\*[\[\"'])(?P<secret>[^\n]{1,2000}?)"
+            rb"(?=\]\) for |' exited with|\" timed out|[\]\"] \w+=|\n|\Z)"
+        ),
+        narrow=find_command_credentials,
     ),
     SecretPattern(
         "private key",
@@ -243,14 +307,43 @@ SECRET_PATTERNS = (
     SecretPattern(
         "password",
         (b"://",),
-        rb"[^ \t/:@\"']*:[^ \t/@\"']+@",
-        re.compile(rb"://[^\s/:@\"']*:(?P<secret>[^\s/@\"']+)@"),
+        rb"[^ \t/:@\"']*:[^ \t@\"']+@",
+        re.compile(
+            rb"://[^\s/:@\"'\[]*:(?!\d+[/,?])(?P<secret>[^\s@\"']{1,2000}(?:@[^\s/@\"',]+){0,5})@(?!sha256:)"
+        ),
+    ),
+    SecretPattern(
+        "token",
+        (b"://",),
+        rb"[\w.%+=-]+@",
+        re.compile(rb"(?:(?<=http)|(?<=https)|(?<=wss)|(?<=nats))://(?P<secret>[\w.%+=-]+)@"),
+    ),
+    SecretPattern(
+        "token",
+        (b"://",),
+        URL_KEY_PREFILTER,
+        re.compile(rb"://(?P<secret>(?:[^\s\"'\\<>]|\\u0026){1,2000})"),
+        narrow=find_url_keys,
+    ),
+    SecretPattern(
+        "password",  # user:password@tcp(host)/db
+        (b"@",),
+        _DSN_HOST,
+        re.compile(_USER + rb"(?P<secret>[^\s\"']{1,400}?)@" + _DSN_HOST),
+    ),
+    SecretPattern(
+        "password",  # user:password@registry/image
+        (b"@",),
+        _BARE_HOST,
+        re.compile(_USER + rb"(?P<secret>[^\s\"'/]{1,400})@(?!sha\d+:)" + _BARE_HOST),
     ),
     SecretPattern(
         "password",
-        (b"passwd", b"password", b"passphrase"),
+        (b"passwd", b"password", b"passphrase", b"_pass", b"_pwd", b";pwd", b"requirepass"),
         _KEY_SEPARATOR,
-        re.compile(rb"(?i:passwd|password|passphrase)" + _ASSIGNED_VALUE_PATTERN),
+        re.compile(
+            rb"(?i:passwd|password|passphrase|(?<!proxy)_pass|[_;]pwd|requirepass)" + _ASSIGNED_VALUE_PATTERN
+        ),
         _is_passphrase,
     ),
     SecretPattern(
@@ -262,10 +355,11 @@ SECRET_PATTERNS = (
     ),
     SecretPattern(
         "secret",
-        (b"api", b"access", b"account", b"encryption", b"preshared", b"private"),
+        (b"api", b"access", b"account", b"auth", b"encryption", b"preshared", b"private"),
         rb"[-_]?key" + _KEY_SEPARATOR,
         re.compile(
-            rb"(?i:api|access|account|encryption|preshared|private)(?i:[-_]?key)" + _ASSIGNED_VALUE_PATTERN
+            rb"(?i:api|access|account|auth|encryption|preshared|private)(?i:[-_]?key)"
+            + _ASSIGNED_VALUE_PATTERN
         ),
         _is_literal_value,
     ),
@@ -327,6 +421,11 @@ def find_secret_candidates(text: bytes) -> list[tuple[int, SecretPattern]]:
     for keyword, index in _INDEXED_KEYWORDS:
         offset = text.find(keyword)
         while offset >= 0:
-            hits.append((offset, index))
+            hits.append((_find_word_start(text, offset) if keyword == b"@" else offset, index))
             offset = text.find(keyword, offset + 1)
-    return [(offset, SECRET_PATTERNS[index]) for offset, index in sorted(hits)]
+    return [(offset, SECRET_PATTERNS[index]) for offset, index in sorted(set(hits))]
+
+
+def _find_word_start(text: bytes, offset: int) -> int:
+    earliest = max(offset - 600, 0)
+    return max(earliest, *(text.rfind(delimiter, earliest, offset) + 1 for delimiter in b" \t\n\"'"))

@@ -1,12 +1,28 @@
-"""Mask the secrets in a string."""
+"""Mask the secrets in a string, or more strictly in the arguments of a container."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable, Iterator
+from functools import lru_cache
 
+from meshlab.model.masking.commands import CREDENTIAL_NAME, CREDENTIAL_WORDS, SHORT_FLAGS
 from meshlab.model.masking.patterns import find_secret_candidates
 
 MASK = "********"
+CREDENTIAL_WORD_PATTERN = re.compile(CREDENTIAL_WORDS, re.IGNORECASE)
+
+_CREDENTIAL_FLAG_REGEX = rf"(?:-{CREDENTIAL_NAME}|{SHORT_FLAGS})"
+_SHELL_VALUE_REGEX = r"""(?:"[^"]*"|'[^']*'|\S+)"""
+_CREDENTIAL_FLAG = re.compile(_CREDENTIAL_FLAG_REGEX, re.IGNORECASE)
+_FLAG_ASSIGNMENT_PATTERN = re.compile(rf"{_CREDENTIAL_FLAG_REGEX}=", re.IGNORECASE)
+_INLINE_CREDENTIAL = re.compile(
+    rf"(?<![\w.-])({CREDENTIAL_NAME}(?:=|: +(?:(?:bearer|basic|token) +)?)"
+    rf"|{_CREDENTIAL_FLAG_REGEX} +(?!-)|-p(?=[^\s=]+(?:\s|$))){_SHELL_VALUE_REGEX}",
+    re.IGNORECASE,
+)
+_URL_USERINFO_PATTERN = re.compile(r"(?<=://)[^\s/]+(?=@)")
+_POSSIBLE_TOKEN_PATTERN = re.compile(r"[A-Za-z0-9+_]{20,}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 def mask_text(text: str) -> str:
@@ -24,3 +40,27 @@ def mask_text(text: str) -> str:
             # NUL bytes preserve the offsets of other spans. Each run of them becomes one mask below.
             masked[start:end] = bytes(end - start)
     return re.sub("\0+", MASK, masked.decode(errors="replace"))
+
+
+def mask_arguments(arguments: Iterable[str], previous: str = "") -> Iterator[str]:
+    """Mask each argument of a command that may be a credential. `previous` is the argument before the first."""
+    for argument in arguments:
+        is_value = _CREDENTIAL_FLAG.fullmatch(previous) and not argument.startswith("--")
+        yield MASK if is_value else mask_argument(argument)
+        previous = argument
+
+
+@lru_cache(4096)
+def mask_argument(argument: str) -> str:
+    """Mask one argument, which may be a whole shell script. Replicas repeat their arguments, hence the cache."""
+    if "\n" not in argument and (assignment := _FLAG_ASSIGNMENT_PATTERN.match(argument)):
+        return assignment[0] + MASK
+    argument = _INLINE_CREDENTIAL.sub(rf"\1{MASK}", argument)
+    argument = mask_text(argument)
+    argument = _URL_USERINFO_PATTERN.sub(MASK, argument)
+    return _POSSIBLE_TOKEN_PATTERN.sub(_mask_random_word, argument)
+
+
+def _mask_random_word(word: re.Match[str]) -> str:
+    """Mask a long word with digits, such as an API key in the path of an RPC URL."""
+    return MASK if any(character.isdigit() for character in word[0]) else word[0]

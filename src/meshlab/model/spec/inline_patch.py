@@ -8,6 +8,9 @@ from typing import Any, Self
 from meshlab.model.parsing import parse_yaml_documents
 from meshlab.model.spec.plain_yaml import dump_portable_yaml
 
+PRIVATE_HEADER = "# Imported by meshlab. This patch may contain secrets: do not commit it.\n"
+"""Starts a patch that is saved in a file of its own, and never in the text of a spec."""
+
 
 class InlinePatch(str):
     """An inline patch. Its string value is only a label, because `text` can contain secrets.

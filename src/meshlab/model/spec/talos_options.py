@@ -9,12 +9,17 @@ import copy
 import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from itertools import count
 from pathlib import Path
 from typing import Any
 
 from meshlab.model.components import Machine, MachineGroup
-from meshlab.model.spec.inline_patch import InlinePatch, iter_patch_owners
+from meshlab.model.errors import InputError
+from meshlab.model.spec.inline_patch import PRIVATE_HEADER, InlinePatch, iter_patch_owners
 from meshlab.model.topology import Topology
+
+PRIVATE_FOLDER = "private-patches"
+UNSAVED_PATCH = f"{PRIVATE_FOLDER}/not-saved.yaml"
 
 Scope = Topology | MachineGroup | Machine
 
@@ -78,6 +83,43 @@ def with_relative_patch_paths(topology: Topology, folder: Path) -> Topology:
         return os.path.relpath(Path(topology.origin).parent / Path(patch).expanduser(), folder)
 
     return _map_patches(topology, lambda patches: tuple(map(relocate, patches)))
+
+
+def without_private_patches(topology: Topology) -> Topology:
+    """Return a copy with `UNSAVED_PATCH` in place of each imported patch that may contain secrets."""
+    return _replace_private_patches(topology, lambda text: UNSAVED_PATCH)
+
+
+def save_private_patches(topology: Topology, folder: Path) -> Topology:
+    """Write the imported patches that may contain secrets below `folder`, and return a copy that names the files.
+
+    Only the owner can read them, Git ignores them, and no existing file is replaced.
+    """
+    private_folder = folder / PRIVATE_FOLDER
+
+    def save(text: str) -> str:
+        private_folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if not (private_folder / ".gitignore").exists():
+            (private_folder / ".gitignore").write_text("*\n", encoding="utf-8")
+        files = (private_folder / f"patch-{number}.yaml" for number in count(1))
+        file = next(file for file in files if not file.exists() or file.read_bytes() == text.encode())
+        file.touch(mode=0o600)
+        file.write_bytes(text.encode())
+        return f"{PRIVATE_FOLDER}/{file.name}"
+
+    try:
+        return _replace_private_patches(topology, save)
+    except OSError as error:
+        raise InputError.single(private_folder, f"cannot be written: {error.strerror}") from None
+
+
+def _replace_private_patches(topology: Topology, name_file: Callable[[str], str]) -> Topology:
+    def convert(patch: str) -> str:
+        if isinstance(patch, InlinePatch) and patch.text.startswith(PRIVATE_HEADER):
+            return name_file(patch.text)
+        return patch
+
+    return _map_patches(topology, lambda patches: tuple(map(convert, patches)))
 
 
 def _map_patches(topology: Topology, convert: Callable[[tuple[str, ...]], tuple[str, ...]]) -> Topology:

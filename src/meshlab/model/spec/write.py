@@ -13,6 +13,7 @@ from meshlab.model.platform.profiles import PlatformProfile, get_base_profile
 from meshlab.model.spec.block_layout import NOT_READY_HINT, iter_block_lines
 from meshlab.model.spec.compact import compact_lines
 from meshlab.model.spec.inline_patch import InlinePatch
+from meshlab.model.spec.talos_options import without_private_patches
 from meshlab.model.topology import Topology
 from meshlab.model.units import UNITS, Dimension
 
@@ -92,6 +93,8 @@ def to_spec_dict(topology: Topology) -> dict[str, Any]:
 def dump(topology: Topology, comments: Mapping[str, str] | None = None, *, compact: bool = False) -> str:
     """Return the spec as YAML that `parse` reads back to exactly the same values.
 
+    Imported patches that may contain secrets are left out. Call `save_private_patches` first to keep them.
+
     Parameters
     ----------
     topology
@@ -108,7 +111,7 @@ def dump(topology: Topology, comments: Mapping[str, str] | None = None, *, compa
     >>> parse(dump(reference(), compact=True)).components == reference().components
     True
     """
-    data = to_spec_dict(topology)
+    data = to_spec_dict(without_private_patches(topology))
     if compact:
         pinned_versions = {"talos": topology.versions.talos, "kubernetes": topology.versions.kubernetes}
         head = {key: data[key] for key in ("meshlab", "name")}

@@ -1,7 +1,7 @@
 """Carry the patches of a talconfig or an Omni template into the spec, so that a bring-up applies them.
 
 A patch file stays a file unless it must be rewritten. Secrets are not copied into the spec: an environment variable
-takes the place of each.
+takes the place of each secret setting, and a patch that may hold other secrets is saved as a private file.
 """
 
 from __future__ import annotations
@@ -14,11 +14,12 @@ from typing import Any
 
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.configs.talos.nodes import ConfiguredNode
+from meshlab.importers.configs.talos.private_patches import expands_secrets, may_contain_secrets
 from meshlab.importers.partial_spec import PartialComponent
 from meshlab.model.components import MachineGroup
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import YAML_LIMITS, parse_yaml_documents, read_text, strip_positions
-from meshlab.model.spec.inline_patch import InlinePatch
+from meshlab.model.spec.inline_patch import PRIVATE_HEADER, InlinePatch
 from meshlab.model.spec.plain_yaml import dump_portable_yaml
 
 CLUSTER, MACHINE = "cluster", "machine"
@@ -127,6 +128,8 @@ class PatchRetainer:
             self.notes.append(
                 f"{where}: the value of {', '.join(names)}; set it in the environment before `plan`"
             )
+        if may_contain_secrets(converted) or expands_secrets(list(documents), self.substitute):
+            text = PRIVATE_HEADER + text
         return [_build_patch(InlinePatch(text), scope, converted)] if converted else []
 
     def _has_template(self, documents: Sequence[Any]) -> bool:

@@ -1,0 +1,43 @@
+"""Locate the credentials in a command line, whether it is plain text or a JSON or YAML list of arguments."""
+
+from __future__ import annotations
+
+import re
+
+from meshlab.model.masking.kubernetes import Span
+
+CREDENTIAL_WORDS = (
+    r"pass|pwd|secret|token|key|credential|auth(?!orization-|entication-)|dsn|mnemonic|seed|webhook"
+)
+CREDENTIAL_NAME = rf"(?=[\w.-]{{0,80}}?(?:{CREDENTIAL_WORDS}))[\w.-]{{1,120}}"
+SHORT_FLAGS = r"-[apuw]|--user"
+"""The flags after which redis-cli, mysql, curl and ldapsearch take a password."""
+
+ARGUMENT_SEPARATOR = rb"(?: +|\\*\",\s*\\*\"|\r?\n +(?:- )?(?![\w ]{1,40}:\s))"
+"""Between two arguments in a shell, in JSON, and in YAML or `kubectl describe`."""
+ARGUMENT_VALUE = (
+    rb"(?!-)(?P<quote>\\*[\"'](?![\s,\]}]))?"
+    rb"(?P<secret>(?(quote)[^\"'\\\n]+|[^\s\"'\\]*[^\s\"'\\\])]))"
+)
+"""It excludes quotes and backslashes, so that masked JSON stays valid."""
+
+_START = rb"(?<![\w.-])"
+_SHORT_FLAG = rb"(?:%b)%b|--user=|-p(?![\w.-]*=[^=\s\"'\\\]])" % (SHORT_FLAGS.encode(), ARGUMENT_SEPARATOR)
+_NAME = rb"(?i:%b)" % CREDENTIAL_NAME.encode()
+_NAMED_FLAG = rb"-%b%b|%b(?:=|: +(?i:(?:bearer|basic|token) +)?)" % (_NAME, ARGUMENT_SEPARATOR, _NAME)
+_SHORT_FLAG_PATTERN = re.compile(rb"%b(?:%b)%b" % (_START, _SHORT_FLAG, ARGUMENT_VALUE))
+_ANY_FLAG_PATTERN = re.compile(rb"%b(?:%b|%b)%b" % (_START, _NAMED_FLAG, _SHORT_FLAG, ARGUMENT_VALUE))
+
+
+def find_client_passwords(command: re.Match[bytes]) -> list[Span]:
+    """Return the values of `SHORT_FLAGS` in the ``secret`` group, which follows the name of a known client."""
+    return _find_values(_SHORT_FLAG_PATTERN, command)
+
+
+def find_command_credentials(command: re.Match[bytes]) -> list[Span]:
+    """Return every value that may be a credential in the ``secret`` group, which is known to be a command."""
+    return _find_values(_ANY_FLAG_PATTERN, command)
+
+
+def _find_values(pattern: re.Pattern[bytes], command: re.Match[bytes]) -> list[Span]:
+    return [match.span("secret") for match in pattern.finditer(command.string, *command.span("secret"))]

@@ -1,0 +1,43 @@
+"""Locate API keys in the path and query of a URL, where RPC providers and webhooks put them."""
+
+from __future__ import annotations
+
+import re
+
+from meshlab.model.masking.kubernetes import Span
+
+_PARAMETER = (
+    rb"(?:[?&;]|\\u0026)(?:[\w-]*(?:key|signature|secret|credential)|k|sig|code|auth|pass|pwd|appid)="
+)
+_KEY_PREFIX = rb"(?:/v[0-9]|/(?:web)?hooks?|/keys?|/ping)/"
+_KEYED_HOSTS = (
+    rb"(?:infura\.io|alchemy(?:api)?\.(?:com|io)|quiknode\.pro|ankr\.com|chainstack\.com|getblock\.io|rpcpool\.com"
+    rb"|hooks\.slack\.com|discord(?:app)?\.com|api\.telegram\.org|hc-ping\.com)(?::[0-9]+)?/"
+)
+_MIXED_CASE = rb"[/=](?-i:[\w-]*(?:[A-Z][\w-]*[0-9]|[0-9][\w-]*[A-Z]))"
+URL_KEY_PREFILTER = rb"[^ \t\"']*(?:%b|%b[a-z]*[0-9]|%b|%b)" % (
+    _PARAMETER,
+    _KEY_PREFIX,
+    _KEYED_HOSTS,
+    _MIXED_CASE,
+)
+"""An RE2-compatible regex for what follows ``://`` in a URL that may have a key."""
+
+_KEY_PATTERNS = (
+    re.compile(_PARAMETER + rb"([^&#\\]*[^&#\\:,;.)\]])", re.IGNORECASE),
+    re.compile(_KEYED_HOSTS + rb"([\w/:-]*\w)"),
+    re.compile(_KEY_PREFIX + rb"((?=[a-z]*\d)(?=\d*[a-z])[a-z\d]{8,})/?(?![\w./-])"),
+    # Names of Kubernetes objects and images are in lower case.
+    re.compile(rb"(?<!/)[/=]((?=[\w-]*[A-Z])(?=[\w-]*[a-z])(?=[\w-]*\d)[\w-]{8,}+)(?!\.\w|[%=])"),
+)
+_REGISTRY_PATH_PATTERN = re.compile(rb"/v2/[^?]+/(?:manifests|blobs)/[^?]*")
+
+
+def find_url_keys(url: re.Match[bytes]) -> list[Span]:
+    """Return the keys in the ``secret`` group, which is a URL without its scheme."""
+    start, end = url.span("secret")
+    if image := _REGISTRY_PATH_PATTERN.search(url.string, start, end):
+        start = image.end()  # A tag can look like a key, and may be why a pull failed.
+    return sorted(
+        {key.span(1) for pattern in _KEY_PATTERNS for key in pattern.finditer(url.string, start, end)}
+    )
