@@ -21,6 +21,7 @@ from hypothesis import strategies as st
 from meshlab.incident.collect.files import EVIDENCE_LIMITS, open_evidence, store, unpacker
 from meshlab.model import InputError
 from meshlab.model.parsing import Limits
+from meshlab.model.snapshot.files import read_snapshot
 
 LOG = b"".join(b"2026-01-12T16:40:%02dZ etcd: %d\n" % (n % 60, n * n) for n in range(4_000))
 
@@ -151,14 +152,29 @@ def test_overlapping_zip_bomb_is_rejected(
 
 def test_archive_nesting_is_limited(input_folder: Path, read: Callable) -> None:
     data = b"deep"
-    for number in range(4):
+    for number in range(6):
         data = make_zip(
             {f"{number}.zip" if number else "x.log": data, f"beside-{number}.log": b"%d" % number}
         )
     (input_folder / "top.zip").write_bytes(data)
     result = read(input_folder)
-    assert result.texts == {"top.zip/beside-3.log": "3", "top.zip/3.zip/beside-2.log": "2"}
-    assert result.why == {"top.zip/3.zip/2.zip": "is nested inside 2 archives: unpack it and pass the folder"}
+    assert sorted(result.texts.values()) == ["2", "3", "4", "5"]
+    assert result.why == {
+        "top.zip/5.zip/4.zip/3.zip/2.zip": "is nested inside 4 archives: unpack it and pass the folder"
+    }
+
+
+@pytest.mark.parametrize("layers", ["ggg", "zzzz", "ggzggzgg"])
+def test_snapshots_and_incidents_unpack_the_same_layers(
+    layers: str, input_folder: Path, read: Callable
+) -> None:
+    text = "NAME   STATUS   ROLES    AGE   VERSION\ncp-1   Ready    <none>   1d    v1.34.1\n"
+    data = text.encode()
+    for layer in layers:
+        data = gzip.compress(data) if layer == "g" else make_zip({"nodes.txt": data})
+    (input_folder / "nodes").write_bytes(data)
+    assert list(read(input_folder).texts.values()) == [text]
+    assert [record.name for record in read_snapshot(input_folder / "nodes")] == ["cp-1"]
 
 
 def test_compression_layers_are_limited(input_folder: Path, read: Callable) -> None:
@@ -166,7 +182,7 @@ def test_compression_layers_are_limited(input_folder: Path, read: Callable) -> N
     for _ in range(5):
         data = gzip.compress(data)
     (input_folder / "x.gz").write_bytes(data)
-    assert "is compressed more than 2 times" in read(input_folder).why["x.gz"]
+    assert "is compressed more than 4 times" in read(input_folder).why["x.gz"]
 
 
 def test_duplicate_member_names_are_numbered(input_folder: Path, read: Callable) -> None:

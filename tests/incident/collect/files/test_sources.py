@@ -189,6 +189,19 @@ def test_duplicate_file_is_skipped(input_folder: Path, read: Callable) -> None:
     assert result.why == {"etcd.log": "is identical to etcd copy.log"}
 
 
+def test_identical_logs_of_two_pods_are_kept(input_folder: Path, read: Callable) -> None:
+    names = ["api-6f7b8c9d54-c5d7f.log", "api-6f7b8c9d54-k2m4x.log", "db-0.log", "db-1.log"]
+    for name in names:
+        (input_folder / name).write_bytes(LINE)
+    assert list(read(input_folder).texts) == names
+
+
+def test_custom_resource_definitions_are_not_evidence(input_folder: Path, read: Callable) -> None:
+    files = {"cluster-resources/custom-resource-definitions.json": b'{"description": "error"}', "a.log": LINE}
+    (input_folder / "bundle.zip").write_bytes(make_zip(files))
+    assert list(read(input_folder).texts) == ["bundle.zip/a.log"]
+
+
 def test_identical_files_from_two_machines_are_kept(input_folder: Path, read: Callable) -> None:
     same = {f"10.20.{n}.11/summary": b"Tag: v1.12.1\n" for n in (1, 2)}
     (input_folder / "support.zip").write_bytes(make_zip(same))

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from meshlab.model.parsing.archives.members import UNPACK_HINT
-from meshlab.model.parsing.streams import ByteStream
+from meshlab.model.parsing.archives.walker import ZERO_RUN_PATTERN
 
 HEAD_BYTES = 4096
 """The length of the prefix used for detection."""
@@ -49,9 +49,6 @@ _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
 _CONTROL_BYTE_PATTERN = re.compile(rb"[\0-\x06\x0e-\x1a\x1c-\x1f]")
-_ZERO_RUN_PATTERN = re.compile(rb"\0{16,}")
-"""A power loss can leave runs of zero bytes in text logs."""
-_MAX_LEADING_ZEROS = 4 << 30
 _JOURNAL_EXPORT_PATTERN = re.compile(rb"__CURSOR=|__REALTIME_TIMESTAMP=")
 """`journalctl -o export` writes text with the lengths of some fields in binary."""
 
@@ -65,23 +62,12 @@ def find_rejection_reason(head: bytes) -> str:
         return "is meshlab incident metadata"
     if detect_wide_encoding(head):
         return ""
-    text = _ZERO_RUN_PATTERN.sub(b"", head)
+    text = ZERO_RUN_PATTERN.sub(b"", head)
     # Text may contain about 3 % control bytes, and a journal export 25 % because of its binary lengths.
     max_control_bytes = len(text) // 4 if _JOURNAL_EXPORT_PATTERN.match(head) else len(text) // 32 + 4
     return (
         "is a binary file" if not text or len(_CONTROL_BYTE_PATTERN.findall(text)) > max_control_bytes else ""
     )
-
-
-def skip_leading_zeros(stream: ByteStream) -> None:
-    """Skip the zero bytes that appear when a log is truncated while its writer keeps the old offset."""
-    while (
-        stream.bytes_read < _MAX_LEADING_ZEROS and (head := stream.peek(HEAD_BYTES)) and not head.strip(b"\0")
-    ):
-        stream.take(len(head))
-    zeros = _ZERO_RUN_PATTERN.match(stream.peek(HEAD_BYTES))
-    if zeros:
-        stream.take(zeros.end())
 
 
 def detect_wide_encoding(head: bytes) -> str:

@@ -192,6 +192,13 @@ def infer_origin(name: str) -> tuple[Mapping[str, str], bool]:
     return {}, False
 
 
+def infer_pod_name(name: str) -> str:
+    """Return the pod of a log, also if the path only looks like the name of a replica; empty if there is none."""
+    replicas = _REPLICA_NAME_PATTERN.findall(name[-MAX_NAME_LENGTH:]) if "log" in name else []
+    return infer_origin(name)[0].get("pod") or (replicas[-1] if replicas else "")
+
+
+_REPLICA_NAME_PATTERN = re.compile(rf"[a-z][a-z\d-]*-(?:\d{{1,3}}|{_GENERATED_NAME_CHAR}{{5}})(?![a-z\d])")
 _NODE_FOLDER_MARKERS = ("service-logs", "talosResources", "machined.state")
 """Entries that identify a node's folder in a Talos support bundle, whatever the node is called."""
 _NODE_SUBFOLDER_PATTERN = re.compile(
@@ -203,8 +210,9 @@ _MACHINE_FOLDER_PATTERN = re.compile(
 EXCLUDED_FILE_PATTERN = re.compile(
     r"/(?:r|talosR)esources/(?:(?:manifests\.kubernetes|etcfilespecs\.files|\w+\.secrets)\.talos"
     r"|\w+\.meta\.cosi)\.dev\.yaml$|/dependencies\.dot$"
+    r"|(?:^|/)(?:custom-?resource-?definitions?(?:\.json$|\.yaml$|/)|cluster-resources/image-pull-secrets/)"
 )
-"""Files of a Talos support bundle without logs or status. Some hold credentials as byte lists, which masking misses."""
+"""Files of a support bundle without logs or status. Some hold credentials as byte lists, which masking misses."""
 
 
 def find_node_folders(names: Iterable[str]) -> set[str]:

@@ -14,19 +14,20 @@ from meshlab.incident.collect.files.content_types import (
     find_rejection_reason,
     normalize_line_endings,
 )
-from meshlab.incident.collect.files.layouts import EXCLUDED_FILE_PATTERN, infer_origin
+from meshlab.incident.collect.files.layouts import EXCLUDED_FILE_PATTERN, infer_origin, infer_pod_name
 from meshlab.incident.collect.files.manifest import MANIFEST_PATTERN, list_missing_evidence
 from meshlab.incident.collect.files.masking.stream import mask_secrets
 from meshlab.incident.collect.files.names import make_printable, sanitize_path
 from meshlab.incident.collect.files.source import EvidenceFile, LimitExceeded, UnreadFile
 from meshlab.incident.collect.files.store import EvidenceFileStore
-from meshlab.incident.collect.files.unpacker import StreamedFile, Unpacker
+from meshlab.incident.collect.files.unpacker import Unpacker
 from meshlab.incident.collect.files.walk import InputFile, walk_input
 from meshlab.model import InputError
 from meshlab.model.parsing import Limits, iter_file_chunks
+from meshlab.model.parsing.archives.walker import MAX_LAYERS, SkippedFile, StreamedFile, UnpackedFiles
 from meshlab.model.parsing.streams import ByteStream, CorruptStreamError
 
-EVIDENCE_LIMITS = Limits(size=20 * 2.0**30, depth=2, values=100_000, time=600)
+EVIDENCE_LIMITS = Limits(size=20 * 2.0**30, depth=MAX_LAYERS, values=100_000, time=600)
 """Limits on total text bytes, archive nesting, file count and seconds spent waiting for a pipe."""
 
 
@@ -112,7 +113,7 @@ class EvidenceImporter:
                         self._record_unread(str(path), f"exceeds the limit of {max_files:,} files: {hint}")
                         return
                     self._file_count += 1
-                    if isinstance(entry, UnreadFile):
+                    if isinstance(entry, SkippedFile):
                         self._record_unread(*entry)
                     elif EXCLUDED_FILE_PATTERN.search(entry.names[0]):
                         self._skipped_names.append(entry.names[0])
@@ -121,14 +122,14 @@ class EvidenceImporter:
             except LimitExceeded as error:
                 self._record_unread(file.names[0], str(error))
 
-    def _unpack(self, file: InputFile) -> Iterator[StreamedFile | UnreadFile]:
+    def _unpack(self, file: InputFile) -> UnpackedFiles:
         """Yield the members of an archive, or the file itself if it is not one."""
         if file.skip_reason:
-            yield UnreadFile(file.names[0], file.skip_reason)
+            yield SkippedFile(file.names[0], file.skip_reason)
             return
         stream = ByteStream(_read_chunks(file.path, self._limits))
         if not stream.peek(1) and stream.damage:
-            yield UnreadFile(file.names[0], stream.damage)
+            yield SkippedFile(file.names[0], stream.damage)
             return
         size = _get_file_size(file.path)
         unpacker = Unpacker(self._store, self._limits.depth, lambda: size or stream.bytes_read)
@@ -167,7 +168,8 @@ class EvidenceImporter:
         source = EvidenceFile(name, path, digest, size, origin, dict(secret_counts))
         for other, other_tool_generated in self._sources_by_digest.setdefault(digest, []):
             # Two machines can produce identical output, but assume a duplicate unless a tool wrote both paths.
-            if other.origin == origin or not (tool_generated and other_tool_generated):
+            is_distinct = other.origin != origin and tool_generated and other_tool_generated
+            if not is_distinct and not _are_logs_of_different_pods(source, other):
                 self._store.drop(source)
                 self._record_unread(name, f"is identical to {other.name}")
                 return None
@@ -179,6 +181,12 @@ class EvidenceImporter:
 
     def _record_unread(self, name: str, reason: str) -> None:
         self.not_read.append(UnreadFile(make_printable(name), reason))
+
+
+def _are_logs_of_different_pods(first: EvidenceFile, second: EvidenceFile) -> bool:
+    """Replicas that fail at start write the same lines, and each needs its own log to be explained."""
+    first_pod, second_pod = infer_pod_name(first.name), infer_pod_name(second.name)
+    return bool(first_pod and second_pod) and first_pod != second_pod
 
 
 def _get_file_size(path: Path) -> int | None:

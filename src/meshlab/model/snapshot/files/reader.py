@@ -8,6 +8,7 @@ from pathlib import Path
 
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import JSON_LIMITS, decode_text, make_limit_error
+from meshlab.model.parsing.archives.walker import is_archive
 from meshlab.model.parsing.limits import format_size_limit
 from meshlab.model.parsing.streams import ByteStream
 from meshlab.model.snapshot import storage
@@ -15,7 +16,7 @@ from meshlab.model.snapshot.files.bundle import Bundle
 from meshlab.model.snapshot.files.export import EXPORT_HINT, Export, kind_of_file
 from meshlab.model.snapshot.files.inference import snapshot_from_exports
 from meshlab.model.snapshot.files.kubectl import has_objects, parse_export
-from meshlab.model.snapshot.files.walk import AGE_HEADER, SnapshotFileWalker, is_archive
+from meshlab.model.snapshot.files.walk import AGE_HEADER, SnapshotFileWalker
 from meshlab.model.snapshot.records import Record
 from meshlab.model.snapshot.snapshot import Snapshot
 
