@@ -14,6 +14,7 @@ from typing import Any
 
 from meshlab.model.masking.text import CREDENTIAL_WORD_PATTERN, MASK, mask_argument, mask_arguments, mask_text
 from meshlab.model.parsing.coercion import as_mappings
+from meshlab.model.snapshot.addresses import record_addresses
 
 KEPT_ANNOTATIONS = frozenset(
     {
@@ -31,15 +32,6 @@ KEPT_ANNOTATIONS = frozenset(
 
 _PLAIN_VALUE_PATTERN = re.compile(r"[a-z\d./-]*|[A-Za-z]*|[\d:.TZ-]*|[a-z-]+://[\da-f]*")
 """Names, enumerations, times and container IDs. They are most of a snapshot, and are not searched for secrets."""
-_ADDRESS_VARIABLE_PATTERN = re.compile(
-    r"(?:^|_)(?:ADDR|ADDRESS|ENDPOINT|HOST|SERVER|URI|URL)$", re.IGNORECASE
-)
-_DNS_LABEL_REGEX = r"[a-z][a-z0-9-]{0,62}"
-_SERVICE_ADDRESS_PATTERN = re.compile(
-    rf"(?:[a-z+:]{{2,20}}//)?(?P<address>{_DNS_LABEL_REGEX}(?:\.{_DNS_LABEL_REGEX}\.svc(?:\.cluster\.local)?)?"
-    r"(?::[0-9]{1,5})?)(?:/[^@]*)?"
-)
-_POSSIBLE_RANDOM_PATTERN = re.compile(r"[a-z][0-9]+[a-z]+[0-9]|[0-9]{6}")
 _OPTION_MAPS = ("parameters", "volumeAttributes", "options")
 _STRING_MAPS = frozenset({"labels", "matchLabels", "nodeSelector", "selector", "requests", "limits"})
 """Users choose the keys of these maps, so a key such as ``env`` has no special meaning in them."""
@@ -87,8 +79,8 @@ def _redact_list(key: str, items: list[Any], parent: dict[str, Any]) -> None:
     if key in ("env", "httpHeaders"):
         for item in as_mappings(items):
             if item.get("value"):
-                if address := _extract_service_address(str(item.get("name")), str(item["value"])):
-                    item["address"] = address
+                if key == "env":
+                    record_addresses(item)
                 item["value"] = MASK
         redact(items)
     elif key in ("command", "args", "mountOptions"):
@@ -97,14 +89,6 @@ def _redact_list(key: str, items: list[Any], parent: dict[str, Any]) -> None:
         items[:] = mask_arguments(map(str, items), previous)
     else:
         redact(items)
-
-
-def _extract_service_address(name: str, value: str) -> str:
-    """Return the ``host[:port]`` of a variable that points to a Service. A value with user information has none."""
-    if not _ADDRESS_VARIABLE_PATTERN.search(name) or CREDENTIAL_WORD_PATTERN.search(name):
-        return ""
-    match = _SERVICE_ADDRESS_PATTERN.fullmatch(value)
-    return match["address"] if match and not _POSSIBLE_RANDOM_PATTERN.search(match["address"]) else ""
 
 
 @lru_cache(16384)

@@ -80,6 +80,8 @@ def to_spec_dict(topology: Topology) -> dict[str, Any]:
             data[section] = entries[0] if section in _SINGLETON_SECTIONS else entries
     if topology.drawn:
         data["drawn"] = [dump_fields(edge) for edge in topology.drawn]
+    if topology.demand:
+        data["demand"] = [dump_fields(step) for step in topology.demand]
     for key, table in vars(topology.tables).items():
         if table:
             data[key] = table if isinstance(table, str) else [dict(row) for row in table]
@@ -145,6 +147,12 @@ def _dump_component(topology: Topology, component: components.Component) -> dict
                 entry["zones"] = zones
         case components.Machine() if component.zone:
             entry.pop("site")
+        case components.Workload():
+            # Removing a component can leave these references without a target.
+            nodes = ("", *component.machines)
+            for key, known in (("optional-needs", topology), ("not-ready", nodes), ("not-started", nodes)):
+                if key in entry:
+                    entry[key] = [name for name in entry[key] if name in known]
         case components.Link():
             ends = [entry.pop("a"), entry.pop("b")]
             name_field = {} if component.name == f"{ends[0]}--{ends[1]}" else {"name": component.name}
@@ -252,6 +260,7 @@ def dump_value(name: str, value: Any) -> Any:
         return _format_seconds(value)
     if name in (
         "memory",
+        "max_memory",
         "reserved_memory",
         "size",
         "database_size",
@@ -267,7 +276,9 @@ def dump_value(name: str, value: Any) -> Any:
     if name == "patches":
         return [patch.text if isinstance(patch, InlinePatch) else patch for patch in value]
     # `versions.images` has pairs, whereas the `images` of a profile are patterns.
-    if name == "labels" or (name == "images" and any(isinstance(item, tuple) for item in value)):
+    if name in ("labels", "inferred_from") or (
+        name == "images" and any(isinstance(item, tuple) for item in value)
+    ):
         return dict(value)
     if name == "extended_resources":
         return {key: int(amount) if amount == int(amount) else amount for key, amount in value}
