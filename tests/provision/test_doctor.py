@@ -15,8 +15,10 @@ from meshlab.live.talos.disks import read_disks
 from meshlab.live.talos.settings import UserVolume
 from meshlab.model import InputError, MeshlabError
 from meshlab.provision.bringup import destroy, plan_bringup
-from meshlab.provision.doctor.preflight import PreflightFailed, approve_more_wipes, preflight
+from meshlab.provision.doctor.preflight import PreflightFailed, preflight
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.run.attach import RunHandle
+from meshlab.provision.run.start import PauseOptions, start_if_new
 from meshlab.provision.state.approval import NotApproved, format_approval_phrase
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.state.records import Outcome
@@ -243,7 +245,8 @@ def test_wipe_approval_survives_crashes_until_run_ends(
     lab: DoctorLab, fake_runner: tuple[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     live, plan = run_until_occupied_disk(lab)
-    approve_more_wipes(plan, lab.target, f"{format_approval_phrase(plan)} wipe {WIPE}")
+    phrase = f"{format_approval_phrase(plan)} wipe {WIPE}"
+    assert not start_if_new(RunHandle(plan, live, lab.target), None, PauseOptions(), offered_phrase=phrase)
     with open_context(lab.target, "shop") as context:
         (marks := lab.folder / "killed").mkdir()
         monkeypatch.setenv(

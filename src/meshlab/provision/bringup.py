@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from meshlab.live.aws.errors import ErrorKind
 from meshlab.live.target import Target
-from meshlab.model import Topology
+from meshlab.model import InputError, Topology
 from meshlab.model.reachability import cannot_join_cluster
 from meshlab.provision.adopt import (
     add_adopted_cluster_steps,
@@ -19,6 +19,7 @@ from meshlab.provision.adopt import (
     is_adopted,
     require_created_by_meshlab,
 )
+from meshlab.provision.doctor.checklist import Checklist, check_plan, check_unplannable
 from meshlab.provision.maintenance.config_rollout import (
     Rollout,
     add_rollout,
@@ -175,6 +176,28 @@ def _require_explicit_addresses(builder: PlanBuilder) -> None:
             f"the addresses of {join_names(hostnames)} were assumed on import and may belong to other hosts: set each"
             " machine's `address` in the spec and delete its `gap` note"
         )
+
+
+def doctor(topology: Topology, target: Target, mode: Mode | None = None) -> Checklist:
+    """Check whether a bring-up can finish on a target. No live system is changed.
+
+    Raises
+    ------
+    CannotPlan
+        The cluster was not created by meshlab, or was created in the other mode.
+    """
+    if is_adopted(topology, target):
+        raise CannotPlan(
+            f"meshlab did not create {topology.name}, so there is no bring-up to check: use status or drift"
+        )
+    with observe_cluster(topology, target) as observed:
+        builder = PlanBuilder(topology, target, mode=observed.resolve_mode(mode))
+        context = observed.context
+        try:
+            plan = plan_bringup(topology, target, builder.mode, fresh=True, compare_live=False)
+        except (CannotPlan, InputError) as error:
+            return check_unplannable(error, context, builder)
+        return check_plan(plan, topology, context)
 
 
 def destroy(

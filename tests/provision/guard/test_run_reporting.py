@@ -26,7 +26,6 @@ from meshlab.provision.guard.guard import GuardVerdict
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.preview import build_step_rows, summarize_plan
-from meshlab.provision.run import interactive as driving
 from meshlab.provision.run.approval_summary import format_approval_summary
 from meshlab.provision.run.attach import ProgressEvent, _write_run_directory
 from meshlab.provision.run.progress import ProgressReporter
@@ -233,7 +232,7 @@ def test_approval_prompt_follows_plan_summary(
 
         def require_safe(self, plan: Plan) -> None: ...
 
-    monkeypatch.setattr(driving, "open_live_guard", lambda *_: Guard())
+    monkeypatch.setattr("meshlab.provision.run.start.open_live_guard", lambda *_: Guard())
     monkeypatch.setattr(sys, "stdin", type("Terminal", (), {"isatty": lambda self: True})())
     seen: list[str] = []
 

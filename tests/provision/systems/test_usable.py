@@ -27,7 +27,7 @@ from meshlab.provision.manifests import probe
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.run.attempt import StepAttempt, VerificationFailed
-from meshlab.provision.run.interactive import PauseOptions, start_if_new
+from meshlab.provision.run.start import PauseOptions, start_if_new
 from meshlab.provision.state.approval import approve, consume, format_approval_phrase
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.context import OperationContext

@@ -9,6 +9,7 @@ from meshlab.api.provisioning.options import build_request
 from meshlab.api.result import Result, build_frame
 from meshlab.live.target import Target
 from meshlab.model import Topology
+from meshlab.provision import bringup
 from meshlab.provision.doctor import checklist
 from meshlab.provision.plan.builder import Mode
 from meshlab.provision.state.hung_writer import protect_this_process
@@ -73,4 +74,4 @@ def run_doctor(topology: Topology, target: Target, mode: Mode | None = None) -> 
     """Run the checklist; see `Cluster.doctor`."""
     build_request(topology, {"mode": mode})  # rejects an unknown mode
     protect_this_process(Workspace.locate(target, topology.name).journal)
-    return DoctorReport(checklist.doctor(topology, target, mode))
+    return DoctorReport(bringup.doctor(topology, target, mode))

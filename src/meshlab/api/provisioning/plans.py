@@ -22,7 +22,6 @@ from meshlab.live.clients import Clients, describe_unbound
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import Topology
 from meshlab.provision import notices
-from meshlab.provision.doctor.preflight import approve_more_wipes, preflight
 from meshlab.provision.drain_preview import preview_drains
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.live_membership import evaluate_plan
@@ -35,10 +34,10 @@ from meshlab.provision.protection.prediction import predict_interruptions
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.run.approval_summary import format_cautions, format_change_count
 from meshlab.provision.run.attach import RunHandle, attach
-from meshlab.provision.run.interactive import PauseOptions, start_if_new
-from meshlab.provision.run.stops import check_stop, find_critical_sequences, find_step, is_irreversible
+from meshlab.provision.run.start import PauseOptions, start_if_new
+from meshlab.provision.run.stops import find_critical_sequences, find_step, is_irreversible
 from meshlab.provision.run.timelines import estimate_remaining_s
-from meshlab.provision.state.approval import NotApproved, format_approval_phrase, split_phrase
+from meshlab.provision.state.approval import NotApproved, format_approval_phrase
 from meshlab.provision.state.client_requirements import find_missing_clients
 from meshlab.provision.state.hung_writer import protect_this_process
 from meshlab.provision.state.records import Outcome
@@ -272,27 +271,24 @@ class ClusterPlan(Result):
         'paused'
         """
         handle = RunHandle(self.plan, self.topology, self._require_target())
-        check_stop(self.plan, until, step)
-        needs_phrase = not self.empty and (approve is not None or not handle.started)
-        given_phrase, wipes = split_phrase(str(approve))
-        if needs_phrase and given_phrase != self.approval:
-            raise NotApproved(f"this plan is not approved: review it, then pass approve={self.approval!r}")
-        preflight_result = preflight(self.plan, self.topology, handle.target, skip_checks)
-        preflight_result.require(wipes)
-        for line in preflight_result.warnings if progress else ():
-            print(line, flush=True)
-        approve_more_wipes(self.plan, handle.target, str(approve))
+
+        def report(line: str) -> None:
+            if progress:
+                print(line, flush=True)
+
+        def refuse_without_phrase(phrase: str) -> str:
+            raise NotApproved(f"this plan is not approved: review it, then pass approve={phrase!r}")
 
         def start() -> None:
-            pause_options = PauseOptions(until, step, bool(pause_before_irreversible))
-            override_phrase = None if override is None else str(override)
             if not start_if_new(
                 handle,
-                lambda _: str(approve),
-                pause_options,
-                override=override_phrase,
+                refuse_without_phrase,
+                PauseOptions(until, step, bool(pause_before_irreversible)),
+                offered_phrase=None if approve is None else str(approve),
+                override=None if override is None else str(override),
+                skip_checks=skip_checks,
                 replace_paused=replace,
-                offered_phrase=given_phrase,
+                report=report,
             ):
                 handle.reattach(until, pause_before_irreversible, step=step)
 

@@ -34,13 +34,13 @@ def doctor(
 
     Changes nothing. Each check is pass, fail or unknown; exits with 1 if any fails. `apply` runs the same checks.
     """
-    from meshlab.provision.doctor import checklist
+    from meshlab.provision import bringup
 
     require_modules("boto3", "grpc")
     topology = load_topology(spec)
     live_target = resolve_target(target, topology)
     with show_activity(f"checking {live_target.name}"):
-        report = checklist.doctor(topology, live_target, mode)
+        report = bringup.doctor(topology, live_target, mode)
     # Problems are not table cells, which would break a disk name or a command across lines.
     lines = [report.summary]
     for result in report.filter_by_status("fail", "unknown"):

@@ -8,6 +8,7 @@ them from ``locals()``.
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
 from dataclasses import asdict, fields
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -36,11 +37,10 @@ from meshlab.model.errors import InputError
 if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
-    from meshlab.provision.doctor.preflight import Preflight
     from meshlab.provision.guard.rule import GuardVerdict
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.run.attach import RunHandle
-    from meshlab.provision.run.interactive import PauseOptions
+    from meshlab.provision.run.start import PauseOptions
 
 
 def plan(
@@ -203,8 +203,7 @@ def apply(
     A new bring-up first runs the checks of `meshlab doctor`. To install over an occupied disk, add `wipe DISK` to the
     phrase, with the name that `doctor` prints; `--yes` never does that.
     """
-    from meshlab.provision.doctor.preflight import approve_more_wipes, preflight
-    from meshlab.provision.run.interactive import PauseOptions
+    from meshlab.provision.run.start import PauseOptions
     from meshlab.provision.systems.verify import format_verdict
 
     request = _build_request(locals())
@@ -215,14 +214,8 @@ def apply(
     for line in plan_text.format_approval_notices(run_plan, topology):
         print_notice(line)
     pause_options = PauseOptions(until, step, pause_before_irreversible)
-    with show_activity("running the preflight checks"):
-        preflight_result = preflight(run_plan, topology, live_target, skip_check or ())
-    for line in preflight_result.warnings:
-        print_notice(line)
-    preflight_result.require(preflight_result.checklist.wipes)  # occupied disks are decided by the approval
-    approve_more_wipes(run_plan, live_target, approve or "")
     run = _execute_plan(
-        run_plan, topology, live_target, approve, yes, override, pause_options, verbose, preflight_result
+        run_plan, topology, live_target, approve, yes, override, pause_options, verbose, skip_check or ()
     )
     verification = format_verdict(run.results())
     message = f"done: {len(run.plan)} steps"
@@ -262,7 +255,7 @@ def destroy(
     In direct mode, bare-metal user volumes are kept. Asks for confirmation first, and verifies the removal.
     """
     from meshlab.provision.notices import describe_remaining_resources
-    from meshlab.provision.run.interactive import PauseOptions
+    from meshlab.provision.run.start import PauseOptions
 
     request = PlanRequest(destroy=True, leave_out=tuple(leave_out or ()), aws_only=aws_only)
     topology = load_topology(spec)
@@ -360,41 +353,28 @@ def _execute_plan(
     override: str | None = None,
     pause_options: PauseOptions | None = None,
     verbose: bool = False,
-    preflight_result: Preflight | None = None,
+    skip_checks: Sequence[str] = (),
 ) -> RunHandle:
     """Get approval from ``--approve``, ``--yes`` or a prompt, and run the plan."""
     from meshlab.provision.run.approval_summary import format_approval_summary
     from meshlab.provision.run.interactive import run_interactively
-    from meshlab.provision.state.approval import split_phrase
-
-    def request_approval(required_phrase: str) -> str:
-        if preflight_result and not yes:
-            for disk_check in preflight_result.blocking:
-                print_notice(f"{disk_check.subject}: {disk_check.detail if given_phrase else disk_check}")
-        phrase = _get_approval_phrase(run_plan, target, given_phrase, yes, required_phrase)
-        if preflight_result:
-            preflight_result.require(split_phrase(phrase)[1])  # the disks that the phrase allows wiping
-        return phrase
 
     return run_interactively(
         run_plan,
         topology,
         target,
-        request_approval,
+        lambda phrase: _ask_for_approval(run_plan, target, yes, phrase),
         print_notice,
         override=override,
         show_verdicts=lambda verdicts: print_notice(format_approval_summary(run_plan, verdicts)),
         pause_options=pause_options,
         draw_status=None if verbose else update_status_line,
         offered_phrase=given_phrase,
+        skip_checks=skip_checks,
     )
 
 
-def _get_approval_phrase(
-    run_plan: Plan, target: Target, given_phrase: str | None, yes: bool, required_phrase: str
-) -> str:
-    if given_phrase is not None:
-        return given_phrase
+def _ask_for_approval(run_plan: Plan, target: Target, yes: bool, required_phrase: str) -> str:
     if yes:
         if target.real:
             raise InputError.single(

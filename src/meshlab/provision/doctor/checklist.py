@@ -13,14 +13,10 @@ from functools import partial
 from typing import Any
 
 from meshlab.live.checks import CheckResult, Status, check_version
-from meshlab.live.target import Target
-from meshlab.model import InputError, MeshlabError, Topology
-from meshlab.provision.adopt import is_adopted
-from meshlab.provision.bringup import plan_bringup
+from meshlab.model import MeshlabError, Topology
 from meshlab.provision.doctor.machines import check_bare_metal_machine, check_user_volumes
 from meshlab.provision.doctor.versions import check_chain_clients, check_table_age
-from meshlab.provision.observed_state import observe_cluster
-from meshlab.provision.plan.builder import CannotPlan, Mode, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.systems.aws.preflight import run_aws_checks
@@ -88,33 +84,14 @@ class Checklist:
         }
 
 
-def doctor(topology: Topology, target: Target, mode: Mode | None = None) -> Checklist:
-    """Check whether a bring-up can finish on a target. No live system is changed.
-
-    Raises
-    ------
-    CannotPlan
-        The cluster was not created by meshlab, or was created in the other mode.
-    """
-    if is_adopted(topology, target):
-        raise CannotPlan(
-            f"meshlab did not create {topology.name}, so there is no bring-up to check: use status or drift"
-        )
-    with observe_cluster(topology, target) as observed:
-        builder = PlanBuilder(topology, target, mode=observed.resolve_mode(mode))
-        context = observed.context
-        try:
-            plan = plan_bringup(topology, target, builder.mode, fresh=True, compare_live=False)
-        except (CannotPlan, InputError) as error:
-            skip_message = "AWS, Omni and the machines were not checked"
-            planning_results = [
-                CheckResult("spec.plan", "fail", str(error), "correct the spec or the target file"),
-                CheckResult("live.unchecked", "unknown", skip_message, "fix spec.plan first"),
-            ]
-            return Checklist.from_results(
-                [*planning_results, *_run_check_groups(_SPEC_CHECKS, context, builder)]
-            )
-        return check_plan(plan, topology, context)
+def check_unplannable(error: MeshlabError, context: OperationContext, builder: PlanBuilder) -> Checklist:
+    """Report why a bring-up cannot be planned, with the checks that need no plan."""
+    skip_message = "AWS, Omni and the machines were not checked"
+    planning_results = [
+        CheckResult("spec.plan", "fail", str(error), "correct the spec or the target file"),
+        CheckResult("live.unchecked", "unknown", skip_message, "fix spec.plan first"),
+    ]
+    return Checklist.from_results([*planning_results, *_run_check_groups(_SPEC_CHECKS, context, builder)])
 
 
 def check_plan(plan: Plan, topology: Topology, context: OperationContext) -> Checklist:

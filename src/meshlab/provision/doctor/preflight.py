@@ -1,7 +1,4 @@
-"""Run the `meshlab doctor` checklist before a bring-up starts, and decide which failures block it.
-
-The command line, the Python API and the web panel all use this module.
-"""
+"""Run the `meshlab doctor` checklist before a bring-up starts, and decide which failures block it."""
 
 from __future__ import annotations
 
@@ -14,9 +11,7 @@ from meshlab.model import CheckFailed, InputError, Topology
 from meshlab.model.suggestions import suggest_names
 from meshlab.provision.doctor.checklist import Checklist, check_plan, cluster_exists
 from meshlab.provision.plan.plan import Action, Plan
-from meshlab.provision.state.approval import approve, consume, split_phrase
 from meshlab.provision.state.client_requirements import find_missing_clients
-from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.disks import OccupiedDisk
 
@@ -110,18 +105,3 @@ def preflight(plan: Plan, topology: Topology, target: Target, skip: Collection[s
 
 def _get_skip_names(result: CheckResult) -> set[str]:
     return {result.id, result.id.partition("/")[0]}
-
-
-def approve_more_wipes(plan: Plan, target: Target, phrase: str) -> None:
-    """Approve wiping more disks in a run that has already started, since a machine may join Omni mid-run.
-
-    Raises
-    ------
-    NotApproved
-        The phrase is for another plan.
-    """
-    # The second part of the approval phrase lists the disks to wipe.
-    if split_phrase(phrase)[1]:
-        with Workspace.locate(target, plan.cluster).open_journal() as journal:
-            if journal.run(plan.run):
-                consume(approve(plan, phrase, journal), plan, journal, plan.run)

@@ -153,7 +153,7 @@ class RunHandle:
     ) -> None:
         self.plan = plan
         self.topology = topology
-        self._runner = tuple(runner)
+        self.runner_command = tuple(runner)
         """The command that starts a detached runner process."""
         self._workspace = Workspace.locate(target, plan.cluster)
         self._directory = self._workspace.run(plan.run)
@@ -352,7 +352,7 @@ class RunHandle:
         """Start a detached runner and return a thread that lives as long as it does."""
         with self._directory.log.open("ab") as log:
             process = subprocess.Popen(
-                [*self._runner, str(self._directory.path)],
+                [*self.runner_command, str(self._directory.path)],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

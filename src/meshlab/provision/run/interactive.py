@@ -2,34 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection
 from contextlib import nullcontext
-from dataclasses import dataclass
 
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, LiveError, MeshlabError, Topology
-from meshlab.provision.guard.live_membership import open_live_guard
-from meshlab.provision.guard.rule import GuardVerdict, Refused
+from meshlab.provision.guard.rule import Refused
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.attach import RunHandle, attach, list_open_runs, start_or_attach
+from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.run.progress import PhaseReporter, ProgressReporter
+from meshlab.provision.run.start import LineReporter, PauseOptions, VerdictReporter, start_if_new
 from meshlab.provision.run.status import COMPLETED_STATES, RunStatus, compute_step_states
 from meshlab.provision.run.stops import check_stop
-from meshlab.provision.state.approval import approve, consume, format_approval_phrase
+from meshlab.provision.state.approval import format_approval_phrase
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
-
-LineReporter = Callable[[str], None]
-
-
-@dataclass(frozen=True)
-class PauseOptions:
-    """How far one command or call takes a run; see `start_or_attach`. The default is the whole plan."""
-
-    until: str | None = None
-    step: bool = False
-    pause_before_irreversible: bool = False
 
 
 def run_interactively(
@@ -40,30 +28,24 @@ def run_interactively(
     report: LineReporter,
     *,
     override: str | None = None,
-    show_verdicts: Callable[[Mapping[str, GuardVerdict]], None] | None = None,
+    show_verdicts: VerdictReporter | None = None,
     pause_options: PauseOptions | None = None,
     draw_status: LineReporter | None = None,
     offered_phrase: str | None = None,
+    skip_checks: Collection[str] = (),
 ) -> RunHandle:
     """Start or resume a plan's run, and follow it until it ends or reaches a stop point.
 
     Parameters
     ----------
-    prompt
-        Receives the approval phrase and returns the user's input. Not called if the run is already approved or
-        the plan changes nothing.
-    show_verdicts
-        Receives the guard's verdict on each step, just before `prompt` is called.
-    override
-        The phrase that the user typed to override the guard, if any.
+    prompt, offered_phrase, override, skip_checks, show_verdicts
+        As for `start_if_new`.
     report
         Receives each progress line.
     pause_options
         Where to pause. It replaces the stop points of a run that has already started.
     draw_status
         Redraws a progress line. If given, `report` receives only phases, problems and slow steps.
-    offered_phrase
-        An approval phrase supplied in advance. It allows a plan without changes to run its probe pods.
 
     Raises
     ------
@@ -88,6 +70,8 @@ def run_interactively(
             override=override,
             show_verdicts=show_verdicts,
             offered_phrase=offered_phrase,
+            skip_checks=skip_checks,
+            report=report,
         ):
             return
         run_status = handle.read_status()
@@ -104,58 +88,6 @@ def run_interactively(
 
     watch(handle, report, advance, "run the same command to continue", draw_status=draw_status)
     return handle
-
-
-def start_if_new(
-    handle: RunHandle,
-    prompt: Callable[[str], str],
-    pause_options: PauseOptions,
-    *,
-    override: str | None = None,
-    show_verdicts: Callable[[Mapping[str, GuardVerdict]], None] | None = None,
-    replace_paused: bool = False,
-    offered_phrase: str | None = None,
-) -> bool:
-    """Approve and start a plan's run, and return True. If the run exists, only record the override.
-
-    With `replace_paused`, a paused run of another plan is stopped once this one has passed the guard and is
-    approved. The other parameters are those of `run_interactively`.
-    """
-    plan = handle.plan
-    topology = handle.topology
-    target = handle.target
-    approval = override_approval = None
-    with Workspace.locate(target, plan.cluster).open_journal() as journal:
-        if override is not None:
-            override_approval = approve(plan, override, journal, purpose="override")
-        if journal.run(plan.run) is not None:
-            if override_approval is not None:
-                consume(override_approval, plan, journal, plan.run)
-            return False
-        if plan.changes:
-            with open_live_guard(topology, target) as guard:
-                if show_verdicts is not None:
-                    show_verdicts({verdict.step: verdict for verdict in guard.verdicts(plan)})
-                if override_approval is None:
-                    guard.require_safe(plan)
-            approval = approve(plan, prompt(format_approval_phrase(plan)), journal)
-        elif offered_phrase == format_approval_phrase(plan):
-            approval = approve(plan, format_approval_phrase(plan), journal)
-    for run in list_open_runs(target, plan.cluster) if replace_paused else ():
-        other_handle = attach(target, plan.cluster, run)
-        if other_handle.paused:
-            other_handle.end()
-    start_or_attach(
-        plan,
-        topology,
-        target,
-        approval,
-        override=override_approval,
-        until=pause_options.until,
-        step=pause_options.step,
-        pause_before_irreversible=pause_options.pause_before_irreversible,
-    )
-    return True
 
 
 def watch(

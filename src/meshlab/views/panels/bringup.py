@@ -14,16 +14,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import MeshlabError, State, Topology
-from meshlab.provision.doctor.preflight import approve_more_wipes, preflight
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import summarize_plan
 from meshlab.provision.run import remote_runs
-from meshlab.provision.run.attach import RUNNER_COMMAND, RunHandle, attach, start_or_attach
+from meshlab.provision.run.attach import RUNNER_COMMAND, RunHandle, attach
 from meshlab.provision.run.progress import format_step_status
+from meshlab.provision.run.start import PauseOptions, start_if_new
 from meshlab.provision.run.status import RunStatus
 from meshlab.provision.run.stops import is_irreversible
-from meshlab.provision.state.approval import approve, format_approval_phrase, split_phrase
+from meshlab.provision.state.approval import format_approval_phrase, split_phrase
 from meshlab.provision.state.records import Outcome, Record
 from meshlab.provision.state.workspace import Workspace
 from meshlab.views.panels.components.background import LatestRequestWorker
@@ -151,24 +151,28 @@ class BringUpPanel(Panel):
                 if journal.run(self.plan.run) is not None:
                     self.run = RunHandle(self.plan, self.topology, self.target, self._runner)
 
-    def _start(self, approval_phrase: str, **pause_options: Any) -> None:
-        approval = None
-        if self.plan.changes:
-            with self._workspace.open_journal() as journal:
-                approval = approve(self.plan, approval_phrase, journal)
-            preflight_result = preflight(self.plan, self.topology, self.target, self._skip_checks)
-            preflight_result.require(approval.wipes)
-            self._warnings = preflight_result.warnings
-        self.run = start_or_attach(
-            self.plan, self.topology, self.target, approval, runner=self._runner, **pause_options
+    def _start_if_new(self, typed: str, pause_options: PauseOptions) -> bool:
+        handle = self.run or RunHandle(self.plan, self.topology, self.target, self._runner)
+        warnings: list[str] = []
+        is_new = start_if_new(
+            handle,
+            None,
+            pause_options,
+            offered_phrase=typed.strip() or None,
+            skip_checks=self._skip_checks,
+            report=warnings.append,
         )
+        self._warnings += warnings
+        self.run = handle
+        return is_new
 
-    def _advance(self, proceed: Callable[[RunHandle], None], **pause_options: Any) -> None:
+    def _advance(
+        self, proceed: Callable[[RunHandle], None], until: str | None = None, step: bool = False
+    ) -> None:
         """Continue the run, or start it with the typed approval. Either way it pauses before irreversible steps."""
-        if self.run is None:
-            self._start(self._approval_input.value, pause_before_irreversible=True, **pause_options)
-        else:
-            approve_more_wipes(self.plan, self.target, self._approval_input.value)
+        pause_options = PauseOptions(until, step, pause_before_irreversible=True)
+        if not self._start_if_new(self._approval_input.value, pause_options):
+            assert self.run is not None
             self.run.pause_before_irreversible = True
             proceed(self.run)
         self._follow()
@@ -189,7 +193,7 @@ class BringUpPanel(Panel):
             A preflight check failed.
         """
         if self.run is None:
-            self._start(typed)
+            self._start_if_new(typed, PauseOptions())
         self._follow()
 
     @synchronized
@@ -486,8 +490,8 @@ class BringUpPanel(Panel):
         elif self._run_status and (step := self._run_status.next_step) and step.id != self._stopped_step_id:
             self._stopped_step_id = self._steps.chosen = step.id
         set_if_changed(self._prompt, f'<div class="meshlab-words">{self._render_approval_prompt()}</div>')
-        if self._state == "needs-you" and self.plan.purpose == "bring-up":
-            self._approval_input.disabled = False  # for a phrase that names a disk to wipe
+        if self._state == "needs-you":
+            self._approval_input.disabled = False  # for a phrase that names data to wipe
         elif self.run is not None or not self.plan.changes:
             self._approval_input.value = ""
             self._approval_input.disabled = True

@@ -1,0 +1,152 @@
+"""The one way to start a run, shared by the Python API, the command line and the notebook panel."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import asdict, dataclass
+
+from meshlab.provision.doctor.preflight import preflight
+from meshlab.provision.guard.live_membership import open_live_guard
+from meshlab.provision.guard.rule import GuardVerdict
+from meshlab.provision.run.attach import RunHandle, attach, list_open_runs, start_or_attach
+from meshlab.provision.run.stops import check_stop
+from meshlab.provision.state.approval import (
+    NotApproved,
+    approve,
+    consume,
+    format_approval_phrase,
+    split_phrase,
+)
+from meshlab.provision.state.workspace import Workspace
+
+LineReporter = Callable[[str], None]
+VerdictReporter = Callable[[Mapping[str, GuardVerdict]], None]
+
+
+@dataclass(frozen=True)
+class PauseOptions:
+    """How far one command or call takes a run; see `start_or_attach`. The default is the whole plan."""
+
+    until: str | None = None
+    step: bool = False
+    pause_before_irreversible: bool = False
+
+
+def _discard(message: object) -> None:
+    """Report nothing."""
+
+
+def start_if_new(
+    handle: RunHandle,
+    prompt: Callable[[str], str] | None,
+    pause_options: PauseOptions,
+    *,
+    offered_phrase: str | None = None,
+    override: str | None = None,
+    skip_checks: Collection[str] = (),
+    replace_paused: bool = False,
+    report: LineReporter = _discard,
+    show_verdicts: VerdictReporter | None = None,
+) -> bool:
+    """Check, approve and start a plan's run, and return True. If the run exists, only record further consent.
+
+    The order is: stop point, phrases given in advance, preflight checks, quorum guard, prompt, and consent to
+    lose data. No approval is recorded until all of them have passed.
+
+    Parameters
+    ----------
+    prompt
+        Receives the plan's phrase and returns the user's input. Called only if a phrase is needed and not offered.
+    offered_phrase
+        The approval phrase, with any ``wipe NAME`` pairs. It allows a plan without changes to run its probe pods.
+    override
+        The phrase that overrides the guard.
+    skip_checks
+        Ids of preflight checks whose failure only warns.
+    replace_paused
+        Stop a paused run of another plan, once this one is approved.
+    report
+        Receives each preflight warning.
+    show_verdicts
+        Receives the guard's verdict on each step, before the prompt.
+
+    Raises
+    ------
+    InputError, NotApproved, PreflightFailed, Refused, CannotPlan, RunStillOpen
+        Nothing was started.
+    """
+    plan = handle.plan
+    check_stop(plan, pause_options.until, pause_options.step)
+    is_new = not handle.started
+    phrase = offered_phrase
+    if plan.empty and split_phrase(phrase or "")[0] != format_approval_phrase(plan):
+        phrase = None  # a repeated command still carries the phrase of the plan that did the work
+    if phrase is not None or (is_new and plan.changes and prompt is None):
+        _require_phrase(split_phrase(phrase or "")[0], format_approval_phrase(plan))
+    if override is not None:
+        _require_phrase(override, format_approval_phrase(plan, "override"))
+    if not is_new:
+        _extend_consent(handle, phrase, override)
+        return False
+    if plan.changes:
+        checks = preflight(plan, handle.topology, handle.target, skip_checks)
+        for line in checks.warnings:
+            report(line)
+        checks.require(checks.checklist.wipes)  # the phrase decides about occupied disks
+        with open_live_guard(handle.topology, handle.target) as guard:
+            if show_verdicts is not None:
+                show_verdicts({verdict.step: verdict for verdict in guard.verdicts(plan)})
+            if override is None:
+                guard.require_safe(plan)
+        for disk in checks.blocking:
+            report(f"{disk.subject}: {disk.detail if phrase else disk}")
+        if phrase is None and prompt is not None:
+            phrase = prompt(format_approval_phrase(plan))
+        typed, wipes = split_phrase(phrase or "")
+        _require_phrase(typed, format_approval_phrase(plan))
+        checks.require(wipes)
+    if replace_paused:
+        _end_paused_runs(handle)
+    _approve_and_start(handle, phrase, override, pause_options)
+    return True
+
+
+def _require_phrase(typed: str, expected: str) -> None:
+    if typed.split() != expected.split():
+        verb = "override" if expected.startswith("override") else "apply"
+        raise NotApproved(f"to {verb} this plan, type exactly: {expected}")
+
+
+def _extend_consent(handle: RunHandle, phrase: str | None, override: str | None) -> None:
+    """Record an override or more wipes for a started run, which may have found data that the plan did not show."""
+    plan = handle.plan
+    with Workspace.locate(handle.target, plan.cluster).open_journal() as journal:
+        if phrase is not None and split_phrase(phrase)[1]:
+            consume(approve(plan, phrase, journal), plan, journal, plan.run)
+        if override is not None:
+            consume(approve(plan, override, journal, purpose="override"), plan, journal, plan.run)
+
+
+def _end_paused_runs(handle: RunHandle) -> None:
+    for run in list_open_runs(handle.target, handle.plan.cluster):
+        other_handle = attach(handle.target, handle.plan.cluster, run)
+        if other_handle.paused:
+            other_handle.end()
+
+
+def _approve_and_start(
+    handle: RunHandle, phrase: str | None, override: str | None, pause_options: PauseOptions
+) -> None:
+    plan = handle.plan
+    with Workspace.locate(handle.target, plan.cluster).open_journal() as journal:
+        approval = None if phrase is None else approve(plan, phrase, journal)
+        override_approval = None if override is None else approve(plan, override, journal, purpose="override")
+    start_or_attach(
+        plan,
+        handle.topology,
+        handle.target,
+        approval,
+        override=override_approval,
+        runner=handle.runner_command,
+        **asdict(pause_options),
+    )
