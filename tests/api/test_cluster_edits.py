@@ -7,6 +7,7 @@ import pytest
 
 import meshlab
 from meshlab.model import spec
+from meshlab.planning.reference_date import resolve_date
 from meshlab.review.interface import is_specified
 
 CLUSTER = meshlab.reference()
@@ -175,3 +176,15 @@ def test_role_change_updates_firewall_membership():
     cluster = meshlab.reference().add_machine("extra", like="master-1")
     assert firewalls(cluster)
     assert not firewalls(cluster.update("extra", role="worker"))
+
+
+def test_demand_follows_its_workloads() -> None:
+    cluster = meshlab.starter().add_demand(at="2030-06-01", scale=2, workloads="web")
+    assert cluster.update("web", name="shop").demand[0].workloads == ("shop",)
+    assert not cluster.remove("web").demand
+
+
+def test_future_workload_gets_a_date_and_needs_no_machine() -> None:
+    cluster = meshlab.starter().add_workload("sol", role="solana", starts="30d")
+    loaded = meshlab.load(cluster.to_dict())["sol"]
+    assert (loaded.starts, loaded.replicas) == (resolve_date("30d", "starts").isoformat(), 1)

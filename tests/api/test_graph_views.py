@@ -47,3 +47,17 @@ def test_component_view_gives_the_components() -> None:
     graph = STARTER.to_networkx("components")
     assert graph.nodes["db"]["component"] == graph.nodes["db"].get("component") == STARTER["db"]
     assert nx.get_node_attributes(graph, "component") == {component.name: component for component in STARTER}
+
+
+def test_ancestors_are_what_depends_on_a_component() -> None:
+    graph = STARTER.to_networkx("dependencies")
+    assert nx.ancestors(graph, "db") == {"api", "jobs", "web"}
+    assert graph.edges["api", "db"] == {"source": "spec", "optional": False}
+
+
+def test_source_of_an_edge_follows_a_rename_and_ends_with_the_edge() -> None:
+    cluster = STARTER.update("api", inferred_from={"db": "env DB_HOST"}, optional_needs=["db"])
+    graph = cluster.update("db", name="pg").to_networkx("dependencies")
+    assert graph.edges["api", "pg"] == {"source": "env DB_HOST", "optional": True}
+    assert not cluster.remove("db")["api"].inferred_from
+    assert not cluster.update("api", needs=[], optional_needs=[])["api"].inferred_from

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import fields as dataclass_fields
 from dataclasses import replace
+from datetime import date
 from functools import cached_property
 from html import escape
 from pathlib import Path
@@ -15,6 +16,7 @@ from meshlab.api.listings import Components, Records
 from meshlab.api.result import finish_plot, format_name_list, raise_missing_attribute, shorten
 from meshlab.model import Component, InputError, Topology, UnknownComponent
 from meshlab.model.topology import C
+from meshlab.planning.reference_date import resolve_date
 from meshlab.planning.tables import find_table_files
 
 if TYPE_CHECKING:
@@ -184,7 +186,8 @@ class Design(Topology):
         **fields
             Spec keys: ``role`` (``"vault"``, ``"solana"``, ``"ethereum"`` or ``"tron"``), ``cores``,
             ``memory="48GiB"``, ``storage="2TiB"``, ``replicas``, ``node_selector``, ``needs``. Without a role it is an
-            application, which every analysis covers but `plan` does not deploy.
+            application, which every analysis covers but `plan` does not deploy. With ``starts="12mo"`` or a date,
+            capacity plans count it from then.
 
         Raises
         ------
@@ -213,6 +216,40 @@ class Design(Topology):
         return self._with_topology(
             edits.add(self.topology, section, entry, template.name if template else None, call)
         )
+
+    def add_demand(
+        self, *, at: date | arguments.Duration, scale: float, workloads: arguments.Names = ()
+    ) -> Self:
+        """Return the cluster with an expected change in demand, which capacity plans count from its date.
+
+        Parameters
+        ----------
+        at
+            A date, or a duration from today such as ``"12mo"``.
+        scale
+            The factor by which demand changes.
+        workloads
+            The workloads that it affects; by default all Deployments and StatefulSets.
+
+        Raises
+        ------
+        InputError
+            The date or the factor is invalid.
+        UnknownComponent
+            A workload does not exist.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.starter().add_demand(at="2030-06-01", scale=2).to_dict()["demand"][0]["at"]
+        '2030-06-01'
+        """
+        step = {
+            "at": resolve_date(at, "at"),
+            "scale": scale,
+            "workloads": arguments.resolve_names(self, workloads),
+        }
+        return self._with_topology(edits.add(self.topology, "demand", step, None, "add_demand()"))
 
     def with_profiles(self, profiles: str | Path | Iterable[Mapping[str, Any]]) -> Self:
         """Return the cluster with your own profiles of platform software. They replace yours of the same name.

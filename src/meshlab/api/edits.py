@@ -31,6 +31,7 @@ from meshlab.model.spec.schema import ApplicationSpec, WorkloadSpec
 from meshlab.model.spec.source_map import YamlSourceMap
 from meshlab.model.spec.talos_options import relocate_patch_paths
 from meshlab.model.spec.write import to_spec_dict
+from meshlab.planning.reference_date import resolve_date
 from meshlab.planning.relocation import find_site, move_machine, needs_conversion, relocate
 from meshlab.planning.tables import find_table_files
 from meshlab.review.stale_gaps import SHARED_SITE_ASSUMPTION
@@ -40,10 +41,11 @@ Entry = dict[str, Any]
 SETTINGS_SECTIONS = {"versions": "versions", "networks": "networks", "settings": "control-plane"}
 """Sections that are not components, by the name of their `Topology` attribute."""
 TABLE_KEYS = ("prices", "growth", "requirements")
-_SECTIONS_WITHOUT_COMPONENTS = ("drawn", "left-out", "profiles", "patches", "extensions")
+_SECTIONS_WITHOUT_COMPONENTS = ("drawn", "left-out", "profiles", "patches", "extensions", "demand")
 _REFERENCE_KEYS = (
     *("site", "zone", "host", "between", "discovery", "within", "group", "needs", "leader", "part-of"),
     *("voters", "members", "machines", "targets", "sources", "destinations"),
+    *("optional-needs", "not-ready", "not-started"),
 )
 """Spec keys whose values name other components, and so follow a rename."""
 _USER_CALL_DEPTH = 5
@@ -76,10 +78,16 @@ def to_spec(topology: Topology) -> Entry:
         for key in ("discovery", "within", "group", "part-of"):
             if key in entry and entry[key] not in topology:
                 del entry[key]
-        if "needs" in entry:
-            entry["needs"] = [name for name in entry["needs"] if name in topology]
+        for key in entry.keys() & {"needs", "optional-needs"}:
+            entry[key] = [name for name in entry[key] if name in topology]
+        _drop_unused_sources(entry)
+    for step in list(spec.get("demand", ())):
+        if step.get("workloads"):
+            step["workloads"] = [name for name in step["workloads"] if name in topology]
+            if not step["workloads"]:  # an empty list would mean all of them
+                spec["demand"].remove(step)
     for workload in spec.get("workloads", ()):
-        if workload.get("role"):
+        if workload.get("role") and (workload.get("machines") or not workload.get("starts")):
             workload["replicas"] = min(workload.get("replicas", 1), len(workload.get("machines", ())))
     for firewall in spec.get("firewalls", ()):
         for rules_key, peers_key in (("rules", "sources"), ("egress", "destinations")):
@@ -90,6 +98,14 @@ def to_spec(topology: Topology) -> Entry:
             if rules_key == "rules" and rules_key in firewall:
                 firewall[rules_key] = [rule for rule in firewall[rules_key] if rule[peers_key]]
     return spec
+
+
+def _drop_unused_sources(entry: Entry) -> None:
+    """Forget where a dependency was inferred from, once it has been removed."""
+    if isinstance(sources := entry.get("inferred-from"), dict):
+        lists = (entry.get(key) for key in ("needs", "optional-needs"))
+        needed = [name for names in lists if isinstance(names, list) for name in names]
+        entry["inferred-from"] = {name: source for name, source in sources.items() if name in needed}
 
 
 def relocate_files(topology: Topology, folder: Path) -> Entry:
@@ -115,7 +131,7 @@ def _get_relative_name(file: Path, folder: Path) -> str:
 
 
 def add(topology: Topology, section: str, fields: Entry, template_name: str | None, context: str) -> Topology:
-    """Add a site, link, workload or application, optionally starting from a copy of another."""
+    """Add a site, link, workload, application or demand step, optionally starting from a copy of another."""
     spec = to_spec(topology)
     entry = copy.deepcopy(_find_entry(spec, template_name)) if template_name else {}
     set_fields(entry, to_yaml_value(fields))
@@ -317,6 +333,10 @@ def set_fields(entry: Entry, changes: Entry) -> None:
         unknown_sizes = [] if size else [key for key in ("cores", "memory") if key not in changes]
     if "machines" in changes and entry.get("leader") not in (changes["machines"] or ()):
         implied_changes["leader"] = None
+    if changes.get("machines", entry.get("machines")) != entry.get("machines"):
+        implied_changes |= {"not-ready": None, "not-started": None}
+    if changes.get("starts"):
+        changes = changes | {"starts": resolve_date(changes["starts"], "starts").isoformat()}
     if "storage-driver" in changes:
         implied_changes["volume"] = None
     changes = implied_changes | changes
@@ -333,6 +353,7 @@ def set_fields(entry: Entry, changes: Entry) -> None:
             entry.pop(key, None)
         else:
             entry[key] = [value] if key in ("machines", "voters") and isinstance(value, str) else value
+    _drop_unused_sources(entry)
     if unknown_sizes:
         reason = f"instance type {entry['instance-type']} is not in the catalogue"
         entry["gaps"] = [*entry.get("gaps", ()), *(f"{key}: {reason}; left unknown" for key in unknown_sizes)]
@@ -408,12 +429,15 @@ def _join_peers(topology: Topology, spec: Entry, entry: Entry, template: Machine
 
 def _rename_references(spec: Entry, old: str, new: str) -> None:
     edges = [(edge, ("source", "target")) for edge in spec.get("drawn", ())]
+    steps = [(step, ("workloads",)) for step in spec.get("demand", ())]
     entries_and_rules = (
         item
         for component in _iter_entries(spec)
         for item in (component, *component.get("rules", ()), *component.get("egress", ()))
     )
-    for entry, keys in chain(edges, ((item, _REFERENCE_KEYS) for item in entries_and_rules)):
+    for entry, keys in chain(edges, steps, ((item, _REFERENCE_KEYS) for item in entries_and_rules)):
+        if old in entry.get("inferred-from", ()):
+            entry["inferred-from"][str(new)] = entry["inferred-from"].pop(old)
         for key in entry.keys() & set(keys):
             if isinstance(entry[key], list):
                 entry[key] = [new if name == old else name for name in entry[key]]

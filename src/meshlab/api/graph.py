@@ -8,6 +8,7 @@ from itertools import combinations
 from typing import TYPE_CHECKING, Any, cast
 
 from meshlab.model import Component, InputError, Link, Machine, Topology, Zone
+from meshlab.model.dependencies.edges import list_dependencies, list_dependency_notes
 from meshlab.model.serving import path_components
 from meshlab.planning.latency.all_pairs import NEIGHBOUR
 from meshlab.planning.latency.network import WIREGUARD_DELAY
@@ -113,6 +114,18 @@ def _describe_edge(latency_s: float, bandwidth_bps: float, link: Link | None = N
     }
 
 
+def build_dependency_graph(topology: Topology) -> nx.DiGraph[str]:
+    """Build the graph with an edge from each workload or service to what it needs."""
+    import networkx as nx
+
+    graph: nx.DiGraph[str] = nx.DiGraph(name=topology.name, note=" ".join(list_dependency_notes(topology)))
+    for component in (*topology.raft_groups, *topology.services, *topology.all_workloads):
+        graph.add_node(component.name, kind=component.kind)
+    for edge in list_dependencies(topology):
+        graph.add_edge(edge.client, edge.service, source=edge.source, optional=edge.optional)
+    return graph
+
+
 class _NodeAttributes(dict[str, Any]):
     """Attributes in which ``component`` can be looked up but is not listed, because GraphML cannot hold an object."""
 
@@ -146,5 +159,6 @@ def build_component_graph(topology: Topology) -> nx.Graph[str]:
 VIEWS: dict[str, Callable[[Topology], nx.Graph[str]]] = {
     "network": build_network_graph,
     "physical": build_physical_graph,
+    "dependencies": build_dependency_graph,
     "components": build_component_graph,
 }
