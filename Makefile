@@ -9,7 +9,7 @@ READY := $(VENV)/.ready
 # Always cache bytecode: these commands start many Python processes.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo docs compiled test test-all test-busy test-long test-vendor test-talos crash-matrix lab bench field incidents fuzz lint lint-platforms lock wheel-check clean
+.PHONY: demo docs compiled test test-all test-busy test-cluster test-long test-vendor test-talos crash-matrix lab bench field incidents fuzz lint lint-platforms lock wheel-check clean
 
 # --no-compile: most installed modules are never imported.
 PIP = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps
@@ -74,6 +74,12 @@ crash-matrix: $(READY)
 test-long: $(READY)
 	@$(PYTEST) -m long
 
+# Tests on real kubelets (docs/contributing.md). They need root, and download their programs into build/cluster.
+# Each worker starts a cluster. They run apart from the other tests, because a worker moves into its cluster's network.
+CLUSTER_WHICH ?= not nightly
+test-cluster: $(READY)
+	@$(BIN)/python -m pytest -q -n 2 --dist loadfile --durations=$(SLOWEST) -m "$(CLUSTER_WHICH)" $(or $(ONLY),tests/cluster)
+
 # Check generated configuration and the emulators against the vendors' programs, which docs/contributing.md lists:
 # make test-vendor MESHLAB_TALOSCTL=/path/to/talosctl.
 test-vendor: $(READY)
@@ -81,7 +87,7 @@ test-vendor: $(READY)
 
 # Every test, including nightly and vendor tests. Run it before a release.
 test-all: $(READY)
-	@status=0; $(PYTEST) -m "not vendor" || status=$$?; $(MAKE) --no-print-directory test-vendor && exit $$status
+	@status=0; $(PYTEST) -m "not vendor" || status=$$?; $(MAKE) --no-print-directory -k test-vendor test-cluster CLUSTER_WHICH= && exit $$status
 
 # WIPES the machines in SPEC, after listing their disks and asking for consent (docs/bring-up.md).
 test-talos: $(READY)

@@ -51,7 +51,7 @@ def test_missing_programs_install_independently(
     assert apt_log.read_text().splitlines() == expected
 
 
-@pytest.mark.parametrize("failing", ["lint", "test", "compiled", "create"])
+@pytest.mark.parametrize("failing", ["lint", "test", "test-cluster", "compiled", "create"])
 def test_any_failed_stage_fails_the_run(failing: str, tmp_path: Path) -> None:
     for program in ("make", "micromamba"):
         (tmp_path / program).write_text(f'#!/bin/sh\n[ "$1" != {failing} ] || exit 7\n')
@@ -65,8 +65,11 @@ def test_any_failed_stage_fails_the_run(failing: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("arguments", "expected"),
     [
-        ([], ["test WHICH=not nightly and not vendor"]),
-        (["nightly"], ["test WHICH=nightly and not vendor", "test-vendor"]),
+        ([], ["test WHICH=not nightly and not vendor", "test-cluster"]),
+        (
+            ["nightly"],
+            ["test WHICH=nightly and not vendor", "test-vendor", "test-cluster CLUSTER_WHICH=nightly"],
+        ),
     ],
 )
 def test_ci_and_nightly_runs_cover_every_marker(

@@ -41,6 +41,8 @@ REMOVED_PREFIXES = (
 """Variables that lead to the user's own systems and files, whatever the home is."""
 CLIENT_FILES = (".kube/config", ".talos/config", ".aws/config", ".aws/credentials", ".vault-token")
 TOOL_FOLDERS = {"__pycache__", ".hypothesis", ".pytest_cache", ".grimp_cache", ".import_linter_cache"}
+TEST_CLUSTER_PREFIX = "meshlab-test-cluster-"
+"""How the names of a test cluster's own folder and cgroups begin."""
 WRITTEN_ARGUMENTS = {
     "open": (0,),
     "os.chmod": (0,),
@@ -147,6 +149,8 @@ class Isolation:
         except (OSError, ValueError, RuntimeError):  # the call itself reports an invalid path
             return
         if "\0" in path.name or TOOL_FOLDERS.intersection(path.parts):
+            return
+        if any(part.startswith(TEST_CLUSTER_PREFIX) for part in path.parts):
             return
         innermost = next(folder for folder in (path, *path.parents) if folder in self._writable)
         if not self._writable[innermost]:

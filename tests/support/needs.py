@@ -34,6 +34,7 @@ NEEDS = {
     "make": "apt install make",
     "a git checkout": "git clone",
     "root": "run the tests as root",
+    "a test cluster": "root on Linux with cgroup v1",
     "OpenBao": "pip install '.[emulate]'",
     "HashiCorp Vault": "conda install -c conda-forge vault",
     "kube-apiserver": "conda install -c conda-forge kubernetes-server",

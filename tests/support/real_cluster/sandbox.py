@@ -1,0 +1,148 @@
+"""The folder, cgroups and network namespace that contain a test cluster."""
+
+from __future__ import annotations
+
+import ctypes
+import fcntl
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from support.clock import until
+from support.isolation import TEST_CLUSTER_PREFIX
+
+PARENT = Path("/tmp")
+"""Not TMPDIR, which could be below the /var or /run that each node replaces."""
+REQUIRED_CONTROLLERS = {"cpu", "cpuacct", "cpuset", "memory", "devices", "freezer", "pids"}
+NAMESPACES = ("--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup")
+_CLONE_NEWNET = 0x40000000
+
+
+def explain_missing_support() -> str | None:
+    """Return why this user or kernel cannot run the cluster, or None if it can."""
+    if sys.platform != "linux":
+        return "this system is not Linux"
+    if os.geteuid() != 0:
+        return "this user is not root"
+    cgroups = _find_own_cgroups()
+    writable = {
+        name for names, path in cgroups.items() if os.access(path, os.W_OK) for name in names.split(",")
+    }
+    if missing := REQUIRED_CONTROLLERS - writable:
+        return f"no writable cgroup v1 hierarchy has {', '.join(sorted(missing))}"
+    if "overlay" not in Path("/proc/filesystems").read_text().split():
+        return "the kernel has not loaded overlayfs"
+    trial = subprocess.run(["unshare", *NAMESPACES, "--fork", "true"], capture_output=True, text=True)
+    return trial.stderr.strip() if trial.returncode else None
+
+
+def _find_own_cgroups() -> dict[str, Path]:
+    """Return this process's cgroup in each v1 hierarchy, by the hierarchy's controllers."""
+    rows = [line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines()]
+    return {
+        controllers: Path("/sys/fs/cgroup", controllers.removeprefix("name="), path.lstrip("/"))
+        for _, controllers, path in rows
+        if controllers
+    }
+
+
+def read_cgroups(folder: Path) -> dict[str, Path]:
+    """Return the cgroups of the sandbox in a folder."""
+    return {name: Path(path) for name, path in json.loads((folder / "cgroups.json").read_text()).items()}
+
+
+def create_cgroup(path: Path) -> None:
+    path.mkdir(exist_ok=True)
+    for name in ("cpuset.cpus", "cpuset.mems"):  # a new cpuset is empty and accepts no process
+        if (path / name).exists():
+            (path / name).write_text((path.parent / name).read_text())
+
+
+def remove_cgroups(roots: list[Path]) -> None:
+    """Kill every process in these cgroups and below them, and remove the cgroups."""
+
+    def try_removal() -> bool:
+        for root in roots:
+            for name, _, _ in os.walk(root, topdown=False):
+                with suppress(OSError):  # busy until its processes have exited
+                    _empty_cgroup(Path(name))
+                    Path(name).rmdir()
+        return not any(root.exists() for root in roots)
+
+    until(try_removal, f"the removal of {roots[0]}", pause_s=0.1)
+
+
+def _empty_cgroup(cgroup: Path) -> None:
+    for pid in map(int, (cgroup / "cgroup.procs").read_text().split()):
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+    if (
+        cgroup / "freezer.state"
+    ).exists():  # runc freezes a container briefly, and a frozen process cannot exit
+        (cgroup / "freezer.state").write_text("THAWED")
+
+
+def _remove(folder: Path) -> None:
+    remove_cgroups(list(read_cgroups(folder).values()))
+    shutil.rmtree(folder)
+
+
+def remove_abandoned() -> None:
+    """Remove the sandboxes of killed runs. A run that is alive holds the lock of its sandbox."""
+    for record in PARENT.glob(f"{TEST_CLUSTER_PREFIX}*/cgroups.json"):
+        with suppress(BlockingIOError, FileNotFoundError):
+            if record.parent.lstat().st_uid != os.geteuid():
+                continue
+            with (record.parent / "lock").open() as lock:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                _remove(record.parent)
+
+
+@contextmanager
+def create_sandbox() -> Iterator[Path]:
+    """Create a folder and cgroups. The cgroups are below the caller's, so that its limits still apply."""
+    remove_abandoned()
+    folder = Path(tempfile.mkdtemp(prefix=TEST_CLUSTER_PREFIX, dir=PARENT))
+    cgroups = {name: path / folder.name for name, path in _find_own_cgroups().items()}
+    with (folder / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        (folder / "cgroups.json").write_text(json.dumps(cgroups, default=str))
+        try:
+            for path in cgroups.values():
+                create_cgroup(path)
+                if (path / "cpu.shares").exists():  # other tests must not starve the kubelets
+                    (path / "cpu.shares").write_text("4096")
+            yield folder
+        finally:
+            _remove(folder)
+
+
+@contextmanager
+def enter_network(pid: int | None = None) -> Iterator[None]:
+    """Move this thread into the network namespace of a process, or into a new and empty one.
+
+    Threads and processes that it starts meanwhile inherit the namespace.
+    """
+    with Path("/proc/thread-self/ns/net").open() as original:
+        if pid is None:
+            _call_libc("unshare", _CLONE_NEWNET)
+        else:
+            with Path(f"/proc/{pid}/ns/net").open() as target:
+                _call_libc("setns", target.fileno(), _CLONE_NEWNET)
+        try:
+            yield
+        finally:
+            _call_libc("setns", original.fileno(), _CLONE_NEWNET)
+
+
+def _call_libc(function: str, *arguments: int) -> None:
+    """Call a function that the os module has only since Python 3.12."""
+    if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments):
+        raise OSError(ctypes.get_errno(), f"{function}: {os.strerror(ctypes.get_errno())}")
