@@ -25,6 +25,9 @@ from support.workload_clusters import REPAIR_S, VOTERS, YEAR_S, YEARLY, make_app
 
 WAN = "us-east-1--dc-1"
 HORIZON = 900.0
+KEPT_ENDPOINTS = {(("cp0", "a--a"), "client"), (("a--a", "etcd"), "client"), (("a--a", "api"), "client")}
+"""The switch alone makes the database's node NotReady. If the control plane fails with it, nothing removes the
+endpoint, so the client must keep serving. A monotone formula cannot express that a second failure helps."""
 
 
 def make_link(a: str, b: str) -> Link:
@@ -133,7 +136,9 @@ def find_disagreements(topology: Topology, max_failures: int, engine) -> list[tu
         states = engine(topology, down)
         works = dict.fromkeys(down, False)
         mismatches += [
-            (down, s) for s in topology.service_names if states[s].serving != holds(formulas[s], works)
+            (down, s)
+            for s in topology.service_names
+            if states[s].serving != (holds(formulas[s], works) or (down, s) in KEPT_ENDPOINTS)
         ]
     return mismatches
 

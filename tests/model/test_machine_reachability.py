@@ -10,7 +10,8 @@ import pytest
 from fakes.fake_operations import make_fast_target
 from meshlab.availability import availability
 from meshlab.model import InputError, Machine, Topology
-from meshlab.model.reachability import can_never_connect
+from meshlab.model.components import FirewallRule
+from meshlab.model.reachability import can_never_connect, find_closed_port
 from meshlab.model.spec import reference
 from meshlab.planning.explore import explore
 from meshlab.planning.latency import latency
@@ -35,7 +36,24 @@ def split_cluster() -> Topology:
 def with_routed_link(cluster: Topology) -> Topology:
     link = cluster.link_between("us-east-1", "dc-1")
     assert link is not None
-    return cluster.with_component(replace(link, routed=True))
+    return cluster.with_component(replace(link, routed=True)).without("control-plane-firewall")
+
+
+def test_routed_link_needs_an_open_api_port() -> None:
+    cluster = with_routed_link(reference().without("kubespan", "discovery"))
+    guarded = cluster.with_component(reference()["control-plane-firewall"])
+    pair = cluster.machine("worker-1"), cluster.machine("master-1")
+    assert [find_closed_port(topology, *pair) for topology in (cluster, guarded)] == ["", "TCP 6443"]
+
+
+@pytest.mark.parametrize(
+    ("protocol", "source", "connects"),
+    [("udp", "203.0.113.7/32", True), ("udp", "10.0.0.0/8", False), ("tcp", "0.0.0.0/0", False)],
+)
+def test_worker_behind_nat_needs_the_wireguard_port_of_its_peer(protocol, source, connects) -> None:
+    rule = FirewallRule(protocol, (51820, 51820), (source,))
+    cluster = reference().with_component(replace(reference()["control-plane-firewall"], rules=(rule,)))
+    assert compute_steady_state(cluster, ())["solana"].serving == connects
 
 
 def test_private_addresses_need_overlay_or_routed_link(split_cluster: Topology) -> None:

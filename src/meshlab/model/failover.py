@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Collection
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, Workload
@@ -27,7 +28,9 @@ __all__ = [
     "failover_assumptions",
     "find_failover_blocker",
     "initial_placement",
+    "list_unready_members",
     "required_pods",
+    "with_ready_pods",
 ]
 
 _SIZE_FIELDS = ("cores", "memory")
@@ -53,6 +56,24 @@ def initial_placement(topology: Topology) -> Placement:
 def required_pods(workload: Workload, replicas: int) -> int:
     """Return how many of `replicas` pods must be ready. A DaemonSet that selects no node needs none."""
     return 0 if workload.controller == "daemonset" and not replicas else workload.min_ready
+
+
+def list_unready_members(topology: Topology) -> list[tuple[str, str]]:
+    """Return the service and the machine of each pod of Vault or a blockchain that is not Ready."""
+    return [
+        (workload.group or workload.name, machine)
+        for workload in topology.workloads
+        for machine in (*workload.not_ready, *workload.not_started)
+        if machine in workload.machines
+    ]
+
+
+def with_ready_pods(topology: Topology, names: Collection[str] | None = None) -> Topology:
+    """Return the topology once the unready pods of these workloads, by default of all, have recovered."""
+    for workload in topology.all_workloads:
+        if workload.unready_replicas and (names is None or workload.name in names):
+            topology = topology.with_component(replace(workload, not_ready=(), not_started=()))
+    return topology
 
 
 class Failover:
@@ -114,7 +135,8 @@ class Failover:
                 node
                 for member in group.members
                 if member.name not in failed
-                for node in scheduler.where[scheduler.cluster.workload_index[member.name]]
+                for replica, node in enumerate(scheduler.where[scheduler.cluster.workload_index[member.name]])
+                if replica not in member.unready_replicas
             )
             if sum(node >= 0 and bool(scheduler.open[node]) for node in nodes) < group.min_ready:
                 down_servers.add(server.name)
@@ -183,6 +205,16 @@ def failover_assumptions(topology: Topology) -> tuple[str, ...]:
     ]
     if assumed_fields:
         notes.append(f"Assumed by the import (see `gaps` in the spec): {join_truncated(assumed_fields, 5)}.")
+    if stranded := [
+        template.workload.name
+        for template in placement.cluster.templates
+        if template.workload.machines
+        and template.workload.controller in ("deployment", "statefulset")
+        and not template.eligible_node_count
+    ]:
+        notes.append(
+            f"No node would accept a new pod of {join_truncated(stranded)}: check selectors and taints."
+        )
     if placement.pending:
         notes.append(f"Pending even with no failures: {join_truncated(map(str, placement.pending), 3)}.")
     return tuple(notes)

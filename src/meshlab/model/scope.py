@@ -44,6 +44,7 @@ class Scope:
     not_ready: tuple[str, ...]
     imported: bool
     gaps: tuple[tuple[str, str], ...]
+    unready_workloads: tuple[str, ...] = ()
 
     def reasons(self, *keys: str) -> tuple[str, ...]:
         """Return the reasons of the gaps with these keys."""
@@ -73,8 +74,13 @@ class Scope:
         return tuple(notes)
 
     def not_ready_notes(self, treatment: str = "counted as failed") -> tuple[str, ...]:
-        """Return a sentence on how a result treats the NotReady nodes, if there are any."""
-        return (f"NotReady and {treatment}: {join_truncated(self.not_ready, 5)}.",) if self.not_ready else ()
+        """Say how a result treats the NotReady nodes and the unready pods, if there are any."""
+        subjects = {"NotReady": self.not_ready, "Pods not Ready": self.unready_workloads}
+        return tuple(
+            f"{subject} and {treatment}: {join_truncated(names, 5)}."
+            for subject, names in subjects.items()
+            if names
+        )
 
     def to_dict(self) -> dict[str, Any]:
         """Return the ``coverage`` value of JSON results."""
@@ -121,6 +127,9 @@ def compute_scope(topology: Topology) -> Scope:
         not_ready=topology.not_ready,
         imported=any(m.observed or (m.gaps and topology.applications) for m in topology.machines),
         gaps=tuple(dict.fromkeys(gaps)),
+        unready_workloads=tuple(
+            workload.name for workload in topology.all_workloads if workload.unready_replicas
+        ),
     )
 
 

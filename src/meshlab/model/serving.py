@@ -2,26 +2,36 @@
 
 The rules are written against the abstract `Conditions`. Evaluated with booleans, they decide one state of the
 cluster. Evaluated with symbolic formulas, they yield the structure function: availability as a Boolean function
-of the components' states. Every rule is monotone: a further failure never restores a service.
+of the components' states. The formulas are monotone: a further failure never restores a service.
 """
 
 from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Hashable, Iterable, Sequence
-from functools import cache
-from itertools import islice
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cache, cached_property
+from itertools import combinations, islice
 from typing import Generic, TypeVar
 
 from meshlab.model.components import Component, Link, LoadBalancer, Machine, RaftGroup, Service, Workload
+from meshlab.model.dependencies.edges import list_required_services
+from meshlab.model.dependencies.firewalls import get_firewalls
+from meshlab.model.dependencies.paths import Instance, PodPaths
 from meshlab.model.platform.platform import ReplicatedStorage, ServingGroup
-from meshlab.model.reachability import can_never_connect, cannot_join_cluster, is_publicly_reachable
+from meshlab.model.reachability import (
+    API_PORT,
+    can_never_connect,
+    cannot_join_cluster,
+    describe_obstacle,
+    find_closed_pod_port,
+    is_publicly_reachable,
+)
 from meshlab.model.topology import Topology
 
 T = TypeVar("T")
 
-API_PORT = 6443
 WIREGUARD_OVERHEAD = 60
 """Bytes that WireGuard adds to an IPv4 packet: 20 for IP, 8 for UDP and 32 for WireGuard."""
 
@@ -84,6 +94,94 @@ class Conditions(ABC, Generic[T]):
         """The machine, if it is down, failed long enough ago for an operator to have replaced the group's leader."""
         return self.all_of(())
 
+    def votes(self, group: RaftGroup, member: str) -> T:
+        """The member's process serves, provided that its machine is running."""
+        return self.all_of(())
+
+    def pod_path(self, a: str, b: str) -> T:
+        """Pods on two machines can exchange packets."""
+        if a == b:
+            return self.all_of(())
+        key = self.network_class[a], self.network_class[b]
+        if key not in self._class_paths:
+            topology = self.topology
+            is_closed = find_closed_pod_port(topology, topology.machine(a), topology.machine(b))
+            self._class_paths[key] = self.any_of(()) if is_closed else self.path(a, b)
+        return self._class_paths[key]
+
+    @cached_property
+    def _class_paths(self) -> dict[tuple[int, int], T]:
+        return {}
+
+    @cached_property
+    def network_class(self) -> dict[str, int]:
+        """The position of each machine's class in `network_classes`."""
+        classes = network_classes(self.topology, self.topology.machines, self.get_partition_sides)
+        return {machine.name: index for index, members in enumerate(classes) for machine in members}
+
+    def get_partition_sides(self, machine: str) -> Hashable:
+        """Return a key that is equal for machines that every partition treats alike."""
+        return None
+
+    @cached_property
+    def network_is_intact(self) -> bool:
+        """Whether pods on any two machines are certain to reach each other."""
+        classes: dict[int, list[str]] = {}
+        for machine, index in self.network_class.items():
+            classes.setdefault(index, []).append(machine)
+        sample = [machine for members in classes.values() for machine in members[:2]]
+        return all(self.pod_path(a, b) == self.all_of(()) for a, b in combinations(sample, 2))
+
+    def list_instances(self, component: Component) -> Sequence[Instance[T]]:
+        """Return the pods of a workload's group, the members of a Raft group or the servers of an API."""
+        match component:
+            case Workload():
+                members = self.topology.platform.get_group(component).members
+                return [pod for member in members for pod in self.list_pods(member)]
+            case RaftGroup():
+                return [
+                    Instance(node, node, _follows_leader(self, component, node)) for node in component.voters
+                ]
+            case Service(role="api"):
+                return [
+                    Instance(node, node, api_available(self, component, [node])) for node in component.members
+                ]
+        return ()
+
+    def list_pods(self, workload: Workload) -> list[Instance[T]]:
+        """Return the pods of one workload that have a machine."""
+        return [
+            Instance((workload.name, replica), node, self.all_of([self.works(workload), self.running(node)]))
+            for replica, node in enumerate(self.nodes_of(workload))
+            if node
+        ]
+
+    def find_primary(self, group: ServingGroup) -> str:
+        """Return the machine of a group's primary. Engines add promotions."""
+        return group.find_leader_node(
+            node for member in group.members for node in self.initial_nodes_of(member)
+        )
+
+    def is_endpoint(self, client_node: str, pod: Instance[T]) -> bool:
+        """Return whether kube-proxy on a machine lists a pod among the endpoints of its Service.
+
+        The pods of a NotReady node are removed. A node that cannot reach the API keeps the endpoints that it had.
+        """
+        return True
+
+    def is_isolated(self, machine: str) -> bool:
+        """Return whether partitions separate a machine from all others, including some in its own site."""
+        return False
+
+    @cached_property
+    def pod_paths(self) -> PodPaths[T]:
+        """Which pods reach what they need."""
+        return PodPaths(self)
+
+    def is_connected(self, service: str) -> T:
+        """Enough of a service's ready pods reach what they need."""
+        return self.all_of(()) if self.network_is_intact else self.pod_paths.is_connected(service)
+
 
 class BooleanConditions(Conditions[bool]):
     """Conditions in one known state of the cluster."""
@@ -93,6 +191,23 @@ class BooleanConditions(Conditions[bool]):
 
     def at_least(self, k: int, parts: Iterable[bool]) -> bool:
         return sum(islice(filter(None, parts), k)) == k
+
+
+@dataclass
+class HealthyCluster(BooleanConditions):
+    """A cluster in which nothing has failed. `pod_nodes` has the machine of each pod, by workload."""
+
+    topology: Topology
+    pod_nodes: Mapping[str, Sequence[str]]
+
+    def works(self, component: Component) -> bool:
+        return True
+
+    def running(self, machine: str) -> bool:
+        return True
+
+    def nodes_of(self, component: Component) -> Sequence[str]:
+        return self.pod_nodes.get(component.name) or super().nodes_of(component)
 
 
 def exceeds_mtu(topology: Topology, link: Link) -> bool:
@@ -118,6 +233,21 @@ def path_components(topology: Topology, a: str, b: str) -> tuple[Component, ...]
     return links if overlay is None or (same_site and overlay.allow_down_peer_bypass) else (*links, overlay)
 
 
+def describe_missing_path(topology: Topology, a: str, b: str) -> str:
+    """Return why pods on two machines cannot communicate even when nothing has failed; empty if they can."""
+    if a == b:
+        return ""
+    machines = topology.machine(a), topology.machine(b)
+    if obstacle := describe_obstacle(topology, *machines):
+        return obstacle
+    if port := find_closed_pod_port(topology, *machines):
+        return f"a firewall blocks {port} between {a} and {b}"
+    if path_components(topology, a, b) is not None:
+        return ""
+    link = topology.link_between(a, b)
+    return f"the tunnel's packets exceed the MTU of {link.name}" if link else f"no link joins {a} and {b}"
+
+
 def network_classes(
     topology: Topology, machines: Iterable[Machine], key: Callable[[str], Hashable] | None = None
 ) -> list[list[Machine]]:
@@ -127,10 +257,13 @@ def network_classes(
     """
     link_ends = {end for link in topology.links for end in (link.a, link.b)}
     classes: dict[Hashable, list[Machine]] = {}
+    firewalls = get_firewalls(topology)
     for machine in machines:
         place = machine.name if machine.name in link_ends else machine.place
         exposure = machine.nat if topology.overlay else is_publicly_reachable(machine)
-        classes.setdefault((place, exposure, key(machine.name) if key else None), []).append(machine)
+        classes.setdefault(
+            (place, exposure, firewalls.classify(machine), key(machine.name) if key else None), []
+        ).append(machine)
     return list(classes.values())
 
 
@@ -142,15 +275,33 @@ def raft_available(conditions: Conditions[T], group: RaftGroup) -> T:
 
 def can_lead(conditions: Conditions[T], group: RaftGroup, voter: str) -> T:
     """The voter is running and directly reaches enough other running voters for a quorum."""
-    followers = (_follows(conditions, other, voter) for other in group.voters if other != voter)
+    followers = (
+        conditions.all_of([_follows(conditions, other, voter), conditions.votes(group, other)])
+        for other in group.voters
+        if other != voter
+    )
     votes_needed = max(0, group.quorum - group.voters.count(voter))
-    return conditions.all_of([conditions.running(voter), conditions.at_least(votes_needed, followers)])
+    return conditions.all_of(
+        [
+            conditions.running(voter),
+            conditions.votes(group, voter),
+            conditions.at_least(votes_needed, followers),
+        ]
+    )
 
 
 def _follows(conditions: Conditions[T], member: str, leader: str) -> T:
     return conditions.all_of(
         [] if member == leader else [conditions.running(member), conditions.path(leader, member)]
     )
+
+
+def _follows_leader(conditions: Conditions[T], group: RaftGroup, member: str) -> T:
+    leaders = (
+        conditions.all_of([can_lead(conditions, group, leader), _follows(conditions, member, leader)])
+        for leader in group.voters
+    )
+    return conditions.all_of([conditions.votes(group, member), conditions.any_of(leaders)])
 
 
 def _raft_software_works(conditions: Conditions[T], group: RaftGroup) -> T:
@@ -337,45 +488,17 @@ def serving_machines(topology: Topology, component: Component) -> Sequence[str]:
 
 
 def list_dependency_edges(topology: Topology, workload: Workload) -> list[tuple[str, str]]:
-    """Return each (client, service) pair that a workload depends on, directly or through other workloads.
-
-    Vault's pods stand for their Raft group and a controller for the Kubernetes API. Jobs are not services.
-    """
-    edges: dict[tuple[str, str], None] = {}
+    """Return each (client, service) pair that a workload depends on, directly or through other workloads."""
+    edges = []
     clients = [workload]
     seen = {workload.name}
     for client in clients:
-        for dependency in (topology[name] for name in topology.dependencies_of(client) if name in topology):
-            if isinstance(dependency, Service) and dependency.role == "controller":
-                if api := kubernetes_api(topology):
-                    edges[client.name, api.name] = None
-            elif not isinstance(dependency, Workload):
-                edges[client.name, dependency.name] = None
-            elif dependency.controller != "job":
-                edges[client.name, dependency.group or dependency.name] = None
-                if not dependency.group and dependency.name not in seen:
-                    seen.add(dependency.name)
-                    clients.append(dependency)
-    return list(edges)
-
-
-def reaches(conditions: Conditions[T], clients: Iterable[str], servers: Iterable[str]) -> T:
-    """The two sets of machines share a site, or a network path between them works."""
-    client_machines, server_machines = (
-        [conditions.topology.machine(name) for name in names if name] for names in (clients, servers)
-    )
-    if (
-        not client_machines
-        or not server_machines
-        or not {m.site for m in client_machines}.isdisjoint(m.site for m in server_machines)
-    ):
-        return conditions.all_of(())
-    client_classes, server_classes = (
-        network_classes(conditions.topology, machines) for machines in (client_machines, server_machines)
-    )
-    return conditions.any_of(
-        conditions.path(a[0].name, b[0].name) for a in client_classes for b in server_classes
-    )
+        for name in list_required_services(topology, client):
+            edges.append((client.name, name))
+            if name not in seen and name in topology and isinstance(dependency := topology[name], Workload):
+                seen.add(name)
+                clients.append(dependency)
+    return edges
 
 
 def workers_by_site(topology: Topology, key: Callable[[str], Hashable] | None = None) -> list[list[str]]:
@@ -425,6 +548,7 @@ def services_available(
 ) -> dict[str, T]:
     """Return the availability condition of every service, or `only` of some. `key` is as for `network_classes`."""
     topology = conditions.topology
+    is_connected = cache(conditions.is_connected)
 
     @cache
     def available_in_isolation(name: str) -> T:
@@ -465,9 +589,7 @@ def services_available(
         )
         if is_daemonset and all(service_nodes) and set(service_nodes).issuperset(client_nodes):
             return conditions.works(dependency)
-        return conditions.all_of(
-            [available_in_isolation(service), reaches(conditions, client_nodes, service_nodes)]
-        )
+        return conditions.all_of([available_in_isolation(service), is_connected(service)])
 
     if only is None:
         services = {*topology.service_names, *(w.name for w in topology.workloads if not w.group)}
@@ -483,6 +605,6 @@ def services_available(
         component = topology[name]
         edges = list_dependency_edges(topology, component) if isinstance(component, Workload) else ()
         availability[name] = conditions.all_of(
-            [available_in_isolation(name), *(dependency_met(*edge) for edge in edges)]
+            [available_in_isolation(name), *(dependency_met(*edge) for edge in edges), is_connected(name)]
         )
     return availability

@@ -91,6 +91,14 @@ class Rescheduling:
         )
         return all_of([ready, *map(self._build_no_failure_condition, preempting_failures)])
 
+    def pod_present(self, workload: Workload, node: str) -> Formula:
+        """Return the condition that a pod runs on its node, or that there was time to replace it."""
+        running = self._conditions.running(node)
+        if find_failover_blocker(workload):
+            return running
+        delay_elapsed = self._build_delay_condition(node, replacement_seconds(workload))
+        return any_of([running, all_of([self._control_plane, delay_elapsed])])
+
     def _build_webhook_condition(self, server: str, waiting: frozenset[str]) -> Formula:
         """Return the condition that a pod of a webhook's server is ready."""
         # Only the webhook servers among the waiting workloads can change the result.

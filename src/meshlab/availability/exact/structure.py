@@ -8,11 +8,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 
+from meshlab.availability.exact.relocation import correct_single_failures, list_involved_services
 from meshlab.availability.exact.rescheduling import Rescheduling
 from meshlab.availability.trees.delays import promotion_event, promotion_seconds
 from meshlab.availability.trees.formula import AllOf, Formula, Works, all_of, any_of, at_least
 from meshlab.model import Component, MachineGroup, Overlay, RaftGroup, Service, Topology, Workload
 from meshlab.model.components import LoadBalancer
+from meshlab.model.dependencies.paths import Instance
+from meshlab.model.failover import with_ready_pods
 from meshlab.model.platform.platform import ServingGroup
 from meshlab.model.serving import (
     Conditions,
@@ -21,17 +24,22 @@ from meshlab.model.serving import (
     services_available,
     workload_available,
 )
+from meshlab.simulate.run.steady_state import PermanentFailures
 
+_MAX_COMBINED_NODES = 12
+"""Combining link failures with those of more nodes than this makes a decision diagram too large."""
 _COMMON_CAUSES = (LoadBalancer, MachineGroup, Overlay, RaftGroup, Service, Workload)
 
 
 class _FormulaBuilder(Conditions[Formula]):
     def __init__(self, topology: Topology, complete: bool = False) -> None:
         """Initialise the builder. With `complete`, formulas include common causes that have no failure rate."""
-        self.topology = topology
+        self.topology = with_ready_pods(topology)
+        self.healthy = PermanentFailures(self.topology, (), [])
         self._complete = complete
         groups = (group for group in topology.get_components(MachineGroup) if complete or group.reliability)
         self._groups = {group.name: frozenset(group.machines) for group in groups}
+        self._formulas: dict[Formula, Formula] = {}
         self._running: dict[str, Formula] = {}
 
     def works(self, component: Component) -> Formula:
@@ -80,11 +88,59 @@ class _FormulaBuilder(Conditions[Formula]):
             any_of([Works(name), Works(promotion_event(name, seconds))]) for name in fallible_domains
         )
 
+    def list_pods(self, workload: Workload) -> list[Instance[Formula]]:
+        return [
+            Instance(
+                pod.replica,
+                pod.node,
+                all_of([self.works(workload), self._rescheduling.pod_present(workload, pod.node)]),
+                pod.since,
+            )
+            for pod in self.healthy.list_pods(workload)
+        ]
+
+    def find_primary(self, group: ServingGroup) -> str:
+        return self.healthy.find_primary(group)
+
+    def is_endpoint(self, client_node: str, pod: Instance[Formula]) -> bool:
+        return self.healthy.is_endpoint(client_node, Instance(pod.replica, pod.node, True, pod.since))
+
+    def is_connected(self, service: str) -> Formula:
+        topology = self.topology
+        services = list_involved_services(topology, service)
+        if not services or self.network_is_intact:
+            return AllOf(())
+        nodes = {pod.node for name in services for pod in self.healthy.pod_paths.get_instances(name)}
+        # Links between sites fail far more often than those within one.
+        spans_sites = len({topology.machine(node).site for node in nodes}) > 1
+        is_small = len(nodes if spans_sites else topology.machines) <= _MAX_COMBINED_NODES
+        return (self if is_small else self._network_only).pod_paths.is_connected(service)
+
+    @cached_property
+    def _network_only(self) -> _FormulaBuilder:
+        return _NetworkFormulaBuilder(self.topology, self._complete)
+
     def all_of(self, parts: Iterable[Formula]) -> Formula:
-        return all_of(parts)
+        return self._share(all_of(parts))
 
     def at_least(self, k: int, parts: Iterable[Formula]) -> Formula:
-        return at_least(k, parts)
+        return self._share(at_least(k, parts))
+
+    def _share(self, formula: Formula) -> Formula:
+        """Return one object for equal formulas. Comparing copies takes exponential time in their depth."""
+        return self._formulas.setdefault(formula, formula)
+
+
+class _NetworkFormulaBuilder(_FormulaBuilder):
+    """Builds the path conditions of a cluster in which only links and the overlay fail."""
+
+    def running(self, machine: str) -> Formula:
+        return AllOf(())
+
+    def list_pods(self, workload: Workload) -> list[Instance[Formula]]:
+        return [
+            Instance(pod.replica, pod.node, AllOf(()), pod.since) for pod in self.healthy.list_pods(workload)
+        ]
 
 
 def structure(
@@ -113,7 +169,8 @@ def structure(
     >>> holds(structure(reference())["mesh"], {"us-east-1--dc-1": False})
     False
     """
-    return services_available(_FormulaBuilder(topology, complete), only=only)
+    builder = _FormulaBuilder(topology, complete)
+    return correct_single_failures(builder.healthy, services_available(builder, only=only))
 
 
 def control_plane_formula(topology: Topology) -> Formula:

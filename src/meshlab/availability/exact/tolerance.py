@@ -18,8 +18,10 @@ from meshlab.availability.trees.formula import (
     list_events,
 )
 from meshlab.model import Topology
+from meshlab.model.dependencies.edges import list_required_services
+from meshlab.model.failover import list_unready_members
 from meshlab.model.platform.platform import ServingGroup
-from meshlab.model.serving import list_dependency_edges
+from meshlab.model.serving import BooleanConditions, list_dependency_edges
 
 _ALWAYS = AllOf(())
 _NEVER = AnyOf(())
@@ -52,7 +54,7 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
     >>> [tolerance(reference(), down)["etcd"] for down in ([], ["us-east-1a"], ["us-east-1"])]
     [1, 0, None]
     """
-    from meshlab.simulate.run.steady_state import compute_workload_states
+    from meshlab.simulate.run.steady_state import PermanentFailures, compute_workload_states
 
     failed_components = {topology[name].name for name in ([down] if isinstance(down, str) else down)}
     stopped_machines = {machine.name for name in failed_components for machine in topology.machines_in(name)}
@@ -72,10 +74,11 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
         name: True for formula in formulas.values() for name in list_events(formula) if name not in topology
     }
     cache: dict[Formula, float] = {_ALWAYS: math.inf, _NEVER: 0}
-    direct_cut_sizes = {
-        name: _find_min_cut_size(_restrict(formula, known_states), cache)
-        for name, formula in formulas.items()
-    }
+    direct_cut_sizes = {}
+    for name, formula in formulas.items():
+        unready = {machine: False for service, machine in list_unready_members(topology) if service == name}
+        direct_cut_sizes[name] = _find_min_cut_size(_restrict(formula, known_states | unready), cache)
+    failures = PermanentFailures(topology, failed_components, [])
     group_cut_sizes: dict[str, int] = {}
     for name, status in application_statuses.items():
         group = topology.platform.get_group(name)
@@ -88,6 +91,8 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
             ]
             group_cut_sizes[group.name] = _find_group_cut_size(topology, group, nodes, stopped_machines)
         direct_cut_sizes[name] = group_cut_sizes[group.name] if status.state.serving else 0
+        if not failures.network_is_intact:
+            direct_cut_sizes[name] = min(direct_cut_sizes[name], _find_path_cut_size(failures, name))
     cut_sizes = {name: direct_cut_sizes[name] for name in topology.service_names}
     for name in application_statuses:
         dependency_cut_sizes = (
@@ -99,6 +104,17 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
         name: int(min(cut_size - 1, len(running_machines))) if cut_size else None
         for name, cut_size in cut_sizes.items()
     }
+
+
+def _find_path_cut_size(conditions: BooleanConditions, name: str) -> int:
+    """Return a lower bound on the further machine failures that leave a workload too few pods with working paths."""
+    topology, paths = conditions.topology, conditions.pod_paths
+    nodes = [pod.node for pod in paths.get_instances(name) if pod.ready and paths.needs_met(name, pod.node)]
+    cut_sizes = [_find_group_cut_size(topology, topology.platform.get_group(name), nodes, set())]
+    for service in list_required_services(topology, topology.workload(name)):
+        if paths.get_instances(service):
+            cut_sizes += [len(set(paths.list_usable_nodes(node, service))) for node in set(nodes)]
+    return min(cut_sizes)
 
 
 def _find_group_cut_size(topology: Topology, group: ServingGroup, nodes: list[str], stopped: set[str]) -> int:

@@ -82,11 +82,16 @@ def delay_shares(topology: Topology) -> dict[str, tuple[float, float]]:
     promotion_delays = _list_promotion_delays(topology)
     for component in topology if delays or promotion_delays else ():
         machine_count = len(topology.machines_in(component.name))
-        if machine_count and component.reliability and (repair := component.reliability.repair).mean > 0:
+        can_cut_off_nodes = machine_count or component.kind == "link"
+        if can_cut_off_nodes and component.reliability and (repair := component.reliability.repair).mean > 0:
             zone_count = len({machine.place for machine in topology.machines_in(component.name)})
             # Evictions are rate-limited per zone. On average a node waits behind half of the others in its
             # zone.
-            mean_queue_wait_s = (machine_count / zone_count - 1) / 2 / _get_default_mean("node.eviction-rate")
+            mean_queue_wait_s = (
+                (machine_count / zone_count - 1 if zone_count else 0)
+                / 2
+                / _get_default_mean("node.eviction-rate")
+            )
             for seconds in delays:
                 shares[delay_event(component.name, seconds)] = (
                     _compute_delay_share(repair, seconds + mean_queue_wait_s),

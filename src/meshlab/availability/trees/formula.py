@@ -82,15 +82,20 @@ def any_of(parts: Iterable[Formula]) -> Formula:
 
 def holds(formula: Formula, works: Mapping[str, bool]) -> bool:
     """Evaluate a formula. Components missing from `works` are assumed to work."""
-    match formula:
-        case Works(name):
-            return works.get(name, True)
-        case AllOf(parts):
-            return all(holds(part, works) for part in parts)
-        case AnyOf(parts):
-            return any(holds(part, works) for part in parts)
-        case AtLeast(k, parts):
-            return sum(holds(part, works) for part in parts) >= k
+    gates: dict[int, bool] = {}
+
+    def evaluate(node: Formula) -> bool:
+        if isinstance(node, Works):
+            return works.get(node.name, True)
+        if id(node) not in gates:
+            values = map(evaluate, node.parts)
+            if isinstance(node, AtLeast):
+                gates[id(node)] = sum(values) >= node.k
+            else:
+                gates[id(node)] = all(values) if isinstance(node, AllOf) else any(values)
+        return gates[id(node)]
+
+    return evaluate(formula)
 
 
 def list_events(formula: Formula) -> tuple[str, ...]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from meshlab.model.components import Workload
+from meshlab.model.components import Service, Workload
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
 
@@ -52,10 +52,27 @@ def _iter_workload_dependencies(topology: Topology, workload: Workload) -> Itera
         yield Dependency(workload.name, name, source, name in workload.optional_needs)
 
 
+def list_required_services(topology: Topology, workload: Workload) -> list[str]:
+    """Return the services that a workload needs directly.
+
+    Vault's pods stand for their Raft group and a controller for the Kubernetes API. Jobs are not services.
+    """
+    names = []
+    for dependency in (topology[name] for name in topology.dependencies_of(workload) if name in topology):
+        if isinstance(dependency, Service) and dependency.role == "controller":
+            names += [service.name for service in topology.services if service.role == "api"][:1]
+        elif not isinstance(dependency, Workload):
+            names.append(dependency.name)
+        elif dependency.controller != "job":
+            names.append(dependency.group or dependency.name)
+    return list(dict.fromkeys(names))
+
+
 def list_dependency_notes(topology: Topology) -> list[str]:
     """Say which dependencies were inferred, or that none is known."""
     workloads = topology.all_workloads
-    if topology.applications and not any(workload.needs or workload.optional_needs for workload in workloads):
+    has_dependencies = any(workload.needs or workload.optional_needs for workload in workloads)
+    if topology.applications and len(workloads) > 1 and not has_dependencies:
         return [UNKNOWN_DEPENDENCIES]
     inferred = [
         f"{workload.name} needs {name} ({source})"

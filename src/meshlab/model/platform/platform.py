@@ -64,6 +64,18 @@ class ServingGroup:
         return self.has_leader and self.profile is not None and bool(self.profile.operator)
 
     @property
+    def needs_peers(self) -> bool:
+        """Whether a pod serves only while it reaches a quorum of the group."""
+        return self.profile is not None and self.profile.quorum != "one" and self.min_ready > 1
+
+    @property
+    def has_primary(self) -> bool:
+        """Whether clients must reach one particular pod. The members of a quorum forward requests instead."""
+        return self.needs_promotion or (
+            bool(self.stated_leader) and not (self.has_leader or self.needs_peers)
+        )
+
+    @property
     def stated_leader(self) -> str:
         """The machine of the leading pod; empty if the spec does not say."""
         leaders = (member.leader for member in self.members if member.leader in member.machines)

@@ -8,7 +8,7 @@ A track is a value over time, together with the cause of each change.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cache
 from typing import TYPE_CHECKING
@@ -17,8 +17,6 @@ from meshlab.model.components import Component, Workload
 from meshlab.model.serving import (
     BooleanConditions,
     list_dependency_edges,
-    reaches,
-    serving_machines,
     storage_available,
 )
 from meshlab.model.states import State
@@ -30,30 +28,7 @@ from meshlab.simulate.tracks import Track, collect_change_times, union_tracks
 if TYPE_CHECKING:
     from meshlab.model.platform.platform import ReplicatedStorage
     from meshlab.model.topology import Topology
-    from meshlab.simulate.layers.overlay import OverlayHistory
-
-
-@dataclass
-class _NetworkInstant(BooleanConditions):
-    """The network at one instant, regardless of which machines are running."""
-
-    topology: Topology
-    overlay: OverlayHistory
-    now: float
-
-    def works(self, component: Component) -> bool:
-        return component is not self.topology.overlay or not self.overlay.mesh_down.at(self.now)
-
-    def running(self, machine: str) -> bool:
-        return True
-
-    def path(self, a: str, b: str) -> bool:
-        underlay = self.overlay.underlay
-        return (
-            super().path(a, b)
-            and underlay.get_path(a, b).at(self.now)
-            and underlay.get_path(b, a).at(self.now)
-        )
+    from meshlab.simulate.layers.pod_network import PodNetwork
 
 
 @dataclass
@@ -97,39 +72,22 @@ def _build_storage_outage(topology: Topology, storage: ReplicatedStorage, faults
     return track
 
 
-def apply_dependencies(
-    intervals: Sequence[Interval],
-    topology: Topology,
-    overlay: OverlayHistory,
-    faults: FaultTracks,
-    pod_nodes: Callable[[Workload], Track[tuple[str, ...]]] | None,
-    horizon: float,
-) -> list[Interval]:
+def apply_dependencies(intervals: Sequence[Interval], network: PodNetwork, horizon: float) -> list[Interval]:
     """Return all intervals, with the outages of each workload's dependencies added to its own."""
+    topology, faults = network.infrastructure.topology, network.infrastructure.faults
     services = set(topology.service_names)
     platform = topology.platform
     dependents = {}
     for workload in topology.all_workloads:
         if workload.name in services:
             edges = list_dependency_edges(topology, workload)
-            if edges or platform.list_storage(workload):
-                dependents[workload.name] = edges
+            if edges or platform.list_storage(workload) or not (workload.is_managed or network.is_intact):
+                dependents[workload.name] = list(dict.fromkeys(server for _, server in edges))
     states: dict[str, Track[State]] = {}
     for interval in intervals if dependents else ():
         states.setdefault(interval.component, Track(State.UP)).set(
             interval.start, interval.state, interval.cause
         )
-
-    @cache
-    def get_nodes(name: str) -> Track[tuple[str, ...]]:
-        component = topology[name]
-        if not pod_nodes or not isinstance(component, Workload) or component.is_managed:
-            return Track(tuple(serving_machines(topology, component)))
-        member_tracks = [pod_nodes(member) for member in platform.get_group(component).members]
-        track: Track[tuple[str, ...]] = Track(())
-        for now in collect_change_times(member_tracks):
-            track.set(now, tuple(node for member_track in member_tracks for node in member_track.at(now)))
-        return track
 
     @cache
     def get_storage_outage(storage: ReplicatedStorage) -> Track[bool]:
@@ -142,42 +100,30 @@ def apply_dependencies(
         return union_tracks(Track(False), *map(get_storage_outage, storage))
 
     @cache
-    def build_unmet_track(client: str, server: str) -> Track[bool]:
+    def build_unmet_track(server: str) -> Track[bool]:
         state = states.get(server, Track(State.DOWN, "it has no replicas"))
-        client_nodes = get_nodes(client)
-        server_nodes = get_nodes(server)
         volume_outage = build_volume_outage(server)
         track = Track(False)
-        for now in sorted(
-            {
-                *state.times,
-                *volume_outage.times,
-                *collect_change_times([client_nodes, server_nodes]),
-                *overlay.underlay.times,
-                *overlay.mesh_down.times,
-            }
-        ):
+        for now in sorted({*state.times, *volume_outage.times}):
             if not state.at(now).serving:
                 track.set(now, True, f"needs {server}, which is unavailable: {state.cause_at(now)}")
             elif volume_outage.at(now):
                 track.set(now, True, f"needs {server}, which is unavailable: {volume_outage.cause_at(now)}")
             else:
-                connected = reaches(
-                    _NetworkInstant(topology, overlay, now), client_nodes.at(now), server_nodes.at(now)
-                )
-                track.set(now, not connected, f"{client} has no network path to {server}")
+                track.set(now, False)
         return track
 
     result = [interval for interval in intervals if interval.component not in dependents]
-    for name, edges in dependents.items():
+    for name, servers in dependents.items():
         own_state = states[name]
-        has_unmet_dependency = union_tracks(
-            build_volume_outage(name), *(build_unmet_track(*edge) for edge in edges)
-        )
+        has_unmet_dependency = union_tracks(build_volume_outage(name), *map(build_unmet_track, servers))
+        paths = network.build_state_track(name, servers)
         builder = IntervalBuilder(name)
-        for now in sorted({*own_state.times, *has_unmet_dependency.times}):
+        for now in sorted({*own_state.times, *has_unmet_dependency.times, *paths.times}):
             if own_state.at(now).serving and has_unmet_dependency.at(now):
                 builder.set_state(now, State.DOWN, has_unmet_dependency.cause_at(now))
+            elif own_state.at(now).serving and paths.at(now).severity > own_state.at(now).severity:
+                builder.set_state(now, paths.at(now), paths.cause_at(now))
             else:
                 builder.set_state(
                     now,

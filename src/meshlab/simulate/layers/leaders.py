@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import groupby
 from typing import TYPE_CHECKING
 
@@ -17,7 +17,7 @@ from meshlab.model.timeline import Interval, IntervalBuilder
 from meshlab.simulate.layers.faults import windows_to_track
 from meshlab.simulate.layers.nodes import find_all_true_time
 from meshlab.simulate.scenario.scenario import FOREVER
-from meshlab.simulate.tracks import Track, collect_change_times, union_tracks
+from meshlab.simulate.tracks import Track, collect_change_times, subtract_track, union_tracks
 
 if TYPE_CHECKING:
     from meshlab.model.platform.platform import ServingGroup
@@ -43,6 +43,8 @@ class GroupSimulation:
     control_plane: ControlPlaneHistory
     streams: RandomStreams
     horizon: float
+    primaries: dict[str, Track[int]] = field(default_factory=dict)
+    """The replica that leads each group. `build_intervals` fills it in."""
 
     def build_intervals(self) -> list[Interval]:
         """Return the states of every ordinary service, without regard to its dependencies."""
@@ -61,6 +63,13 @@ class GroupSimulation:
             intervals += [replace(i, component=workload.name) for i in intervals_by_group[group.name]]
         return intervals
 
+    def find_primary(self, group: ServingGroup, now: float) -> str:
+        """Return the machine of a group's primary; empty while there is none."""
+        if group.name not in self.primaries:
+            return group.stated_leader
+        periods = self._list_replicas(group)[self.primaries[group.name].at(now)]
+        return next((period.machine for period in periods if period.start <= now < period.end), "")
+
     def _list_replicas(self, group: ServingGroup) -> Replicas:
         return [periods for member in group.members for periods in self.pods.list_ready_periods(member)]
 
@@ -73,9 +82,8 @@ class GroupSimulation:
         builder = IntervalBuilder(group.name)
         for now in sorted({*ready_count.times, *leaderless.times}):
             count = ready_count.at(now)
-            cause = (
-                f"{count} of {len(replicas)} pods ready: {ready_count.cause_at(now) or 'pods are Pending'}"
-            )
+            reason = ready_count.cause_at(now) or "pods are Pending or not Ready"
+            cause = f"{count} of {len(replicas)} pods ready: {reason}"
             if count < group.count_required_pods(len(replicas)):
                 builder.set_state(now, State.DOWN, cause)
             elif leaderless.at(now):
@@ -93,10 +101,32 @@ class GroupSimulation:
             return
         ready = [_build_ready_track(periods) for periods in replicas]
         can_promote = self._build_promotion_track(group)
+        primary = self.primaries[group.name] = Track(leader)
+        cut_off = [
+            self._build_cut_off_track(periods) if group.needs_promotion else Track(False)
+            for periods in replicas
+        ]
+        reachable = list(map(subtract_track, ready, cut_off))
         leads_from = 0.0
-        while (lost_at := ready[leader].next_at(leads_from, False)) < self.horizon:
-            period = max((p for p in replicas[leader] if p.end <= lost_at), key=lambda p: p.end)
+        while True:
             others = [replica for replica in range(len(replicas)) if replica != leader]
+            lost_at = ready[leader].next_at(leads_from, False)
+            deposed_at = find_all_true_time(
+                leads_from,
+                cut_off[leader],
+                self._build_cut_off_track(replicas[leader], once_noticed=True),
+                can_promote,
+                union_tracks(Track(False), *(reachable[replica] for replica in others)),
+            )
+            if min(lost_at, deposed_at) >= self.horizon:
+                return
+            if deposed_at < lost_at:
+                leader = next(replica for replica in others if reachable[replica].at(deposed_at))
+                leads_from = deposed_at + profile.failover
+                primary.set(deposed_at, leader)
+                yield deposed_at, leads_from, "no leader: the primary's node is NotReady"
+                continue
+            period = max((p for p in replicas[leader] if p.end <= lost_at), key=lambda p: p.end)
             has_candidate = union_tracks(Track(False), *(ready[replica] for replica in others))
             noticed_at = self._find_detection_time(period) if group.needs_promotion else lost_at
             starts_at = find_all_true_time(max(noticed_at, lost_at), can_promote, has_candidate)
@@ -106,12 +136,31 @@ class GroupSimulation:
             if returns_at <= starts_at + (0.0 if group.needs_promotion else duration):
                 leads_from = returns_at
             else:
-                leader = next(replica for replica in others if ready[replica].at(starts_at))
+                leader = next(
+                    replica
+                    for tracks in (reachable, ready)
+                    for replica in others
+                    if tracks[replica].at(starts_at)
+                )
+                primary.set(starts_at, leader)
                 leads_from = starts_at + duration
             waits = " until the operator can promote a replica" if starts_at > noticed_at else ""
             yield lost_at, leads_from, f"no leader{waits}: {period.cause}"
             if leads_from == FOREVER:
                 return
+
+    def _build_cut_off_track(self, periods: Sequence[ReadyPeriod], once_noticed: bool = False) -> Track[bool]:
+        """Return when a replica is ready on a node that has lost contact with the control plane."""
+        windows = (
+            (
+                max(period.start, outage.unknown_at if once_noticed else outage.start),
+                min(period.end, outage.end),
+            )
+            for period in periods
+            for outage in self.control_plane.node_outages
+            if outage.machine == period.machine
+        )
+        return windows_to_track([(start, end, "") for start, end in windows if start < end])
 
     def _choose_first_leader(self, group: ServingGroup, replicas: Replicas) -> int | None:
         """Return the replica that leads at the start; None if no pod runs. An elected one is drawn at random."""

@@ -13,7 +13,7 @@ The rules follow WireGuard's timers and the Talos peer state machine:
 - A cross-site pair may then stay down until its next change (Talos issue 13160). The probability,
   `kubespan.stuck-pair`, is unknown and defaults to 0.
 - With `allow-down-peer-bypass`, down peers in one site use the direct, unencrypted path.
-- Two peers behind NAT at different sites never connect.
+- Two peers behind NAT at different sites never connect, nor do two whose firewalls block the port.
 - If the tunnel MTU (1420) plus 60 bytes of overhead exceeds the path MTU, only small packets pass. Talos reports the
   peers as up, but TLS connections hang.
 - After an outage longer than the 30 min record TTL, discovery may return no peers, which drops the whole mesh.
@@ -25,7 +25,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from meshlab.model.reachability import can_never_connect
+from meshlab.model.reachability import can_never_connect, describe_obstacle
 from meshlab.model.serving import WIREGUARD_OVERHEAD, exceeds_mtu
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
@@ -123,12 +123,8 @@ class OverlayHistory:
         if self.is_always_up(a, b):
             return _ALWAYS_OPEN, _ALWAYS_OPEN
         if self._cannot_connect(a, b):
-            reason = (
-                "are both behind NAT at different sites"
-                if self.topology.overlay
-                else "have no network path to each other"
-            )
-            closed: Track[bool] = Track(False, f"{a} and {b} {reason}")
+            reason = describe_obstacle(self.topology, self.topology.machine(a), self.topology.machine(b))
+            closed: Track[bool] = Track(False, reason)
             return closed, closed
         black_hole_cause = self._find_black_hole(a, b) if self._has_black_holes else ""
         if black_hole_cause:

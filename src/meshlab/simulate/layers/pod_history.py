@@ -107,10 +107,13 @@ class PodHistory:
         workload_id = self._cluster.workload_index[workload.name]
         return [(workload_id, replica) for replica in range(len(self._state.where[workload_id]))]
 
+    def _stays_unready(self, pod: Pod) -> bool:
+        return pod[1] in self._cluster.workloads[pod[0]].unready_replicas
+
     def build_ready_track(self, pod: Pod) -> Track[bool]:
         """Return when a replica's current pod is ready and has not been deleted."""
         bindings = self.get_bindings(pod)
-        if not bindings or bindings[-1].deleted_at < FOREVER:
+        if not bindings or bindings[-1].deleted_at < FOREVER or self._stays_unready(pod):
             return Track(False)
         periods = self._iter_ready_periods(self._cluster.workloads[pod[0]], bindings[-1])
         return windows_to_track(list(periods))
@@ -132,26 +135,11 @@ class PodHistory:
         unknown = [(o.unknown_at, o.end, "") for o in self._control.node_outages if o.machine == machine]
         return subtract_track(union_tracks(is_ready, windows_to_track(stale)), windows_to_track(unknown))
 
-    def build_node_track(self, workload: Workload) -> Track[tuple[str, ...]]:
-        """Return the machines on which a workload's pods were last ready."""
-        workload_id = self._cluster.workload_index[workload.name]
-        nodes = list(self._initial_placement.nodes[workload.name])
-        track = Track(tuple(nodes))
-        moves = (
-            (binding.ready_at, i, binding.machine)
-            for i in range(len(nodes))
-            for binding in self._bindings.get((workload_id, i), ())
-        )
-        for time, replica, machine in sorted(moves):
-            nodes[replica] = machine
-            track.set(time, tuple(nodes))
-        return track
-
     def build_intervals(self, workload: Workload) -> list[Interval]:
         """Return a workload's states, without regard to its dependencies."""
         workload_id = self._cluster.workload_index[workload.name]
         initial_nodes = self._initial_placement.nodes[workload.name]
-        has_failed = workload.name in self._faults.broken
+        has_failed = workload.name in self._faults.broken or bool(workload.unready_replicas)
         is_fully_placed = all(initial_nodes) and len(initial_nodes) >= workload.min_ready
         if (
             is_fully_placed
@@ -182,7 +170,7 @@ class PodHistory:
             builder.set_state(
                 now,
                 state,
-                f"{ready_count} of {len(initial_nodes)} pods ready: {first_cause or 'pods are Pending'}",
+                f"{ready_count} of {len(initial_nodes)} pods ready: {first_cause or 'pods are Pending or not Ready'}",
             )
         return builder.build(self._horizon)
 
@@ -196,6 +184,7 @@ class PodHistory:
                 sorted(
                     ReadyPeriod(start, end, binding.machine, cause, self._ends_gracefully(binding, end))
                     for binding in self.get_bindings(pod)
+                    if not self._stays_unready(pod)
                     for start, end, cause in self._iter_ready_periods(workload, binding)
                 )
                 for pod in self.list_pods(workload)

@@ -51,6 +51,8 @@ class Underlay:
     """The reason why each epoch began."""
     fault_free: bool
     """Whether the scenario has no network faults."""
+    isolated: NDArray[np.bool_]
+    """``isolated[e, x]`` is whether partitions, rather than failed links, separate class x from all other classes."""
 
     @cached_property
     def always_open(self) -> list[list[bool]]:
@@ -114,6 +116,7 @@ def build_underlay(topology: Topology, scenario: Scenario) -> Underlay:
     latency = np.zeros((len(times), class_count, class_count))
     loss = np.zeros((len(times), class_count, class_count))
     causes = [""] * len(times)
+    partitioned = np.repeat(np.eye(class_count, dtype=bool)[None], len(times), axis=0)
     for start, end, mask, added_latency, loss_fraction, cause in changes:
         is_partition = loss_fraction >= 1.0
         for epoch, time in enumerate(times):
@@ -125,13 +128,25 @@ def build_underlay(topology: Topology, scenario: Scenario) -> Underlay:
                 affected = mask if mask.dtype == bool else (link == int(mask[0]))
                 if is_partition:
                     is_open[epoch][affected] = False
+                    if mask.dtype == bool:
+                        partitioned[epoch] |= affected | affected.T
                 else:
                     latency[epoch][affected] += added_latency
                     loss[epoch][affected] = 1 - (1 - loss[epoch][affected]) * (1 - loss_fraction)
     base_loss = np.array([link_spec.loss for link_spec in topology.links] or [0.0])
     loss = 1 - (1 - loss) * (1 - np.where(link >= 0, base_loss[np.maximum(link, 0)], 0.0))
     return Underlay(
-        class_of, members, times, is_open, latency, loss, link, topology.links, causes, not changes
+        class_of,
+        members,
+        times,
+        is_open,
+        latency,
+        loss,
+        link,
+        topology.links,
+        causes,
+        not changes,
+        partitioned.min(axis=2),
     )
 
 

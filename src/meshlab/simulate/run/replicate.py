@@ -22,6 +22,7 @@ from meshlab.simulate.layers.infrastructure import Infrastructure
 from meshlab.simulate.layers.leaders import GroupSimulation
 from meshlab.simulate.layers.maintenance import MaintenanceSimulation, list_operations
 from meshlab.simulate.layers.maintenance_records import MaintenanceTimeline
+from meshlab.simulate.layers.pod_network import PodNetwork
 from meshlab.simulate.layers.pods import PodSimulation
 from meshlab.simulate.layers.seals import simulate_vault_pods
 from meshlab.simulate.layers.underlay import Underlay
@@ -117,13 +118,12 @@ def simulate_layers(
             intervals += simulate_endpoint(
                 endpoint, topology, parameters, faults, control_plane, etcd, rng, horizon
             )
+    groups = None
     if app_pods:
         groups = GroupSimulation(topology, app_pods, faults, control_plane, streams, horizon)
         intervals += groups.build_intervals()
         events += app_pods.events
-    intervals = apply_dependencies(
-        intervals, topology, overlay, faults, app_pods.build_node_track if app_pods else None, horizon
-    )
+    intervals = apply_dependencies(intervals, PodNetwork(infrastructure, groups, running), horizon)
     events += control_plane.events + overlay.events + (maintenance.events if maintenance else [])
     outages = simulate_clients(topology, parameters, faults, control_plane, raft_histories, streams, horizon)
     visible_events = tuple(e for e in events if e.time < horizon)

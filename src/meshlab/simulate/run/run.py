@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.gc_tuning import reduce_gc_frequency
 from meshlab.model.errors import InputError
-from meshlab.model.failover import failover_assumptions
+from meshlab.model.failover import failover_assumptions, with_ready_pods
 from meshlab.model.omissions import list_omissions
 from meshlab.model.scope import compute_scope
 from meshlab.parameters import Parameters
@@ -93,6 +93,8 @@ def simulate(
     if fail_not_ready:
         scenario = with_not_ready_nodes(scenario, topology)
         assumptions = (*scope.not_ready_notes(), *assumptions)
+    else:
+        topology = with_ready_pods(topology)
     merged_parameters = (parameters or Parameters.defaults()).joined(topology)
     timelines: list[Timeline] = []
     for batch in _run_batches(topology, scenario, merged_parameters, replicates, seed, workers, scheduler):

@@ -13,7 +13,8 @@ from itertools import combinations
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, LoadBalancer, RaftGroup, Workload
-from meshlab.model.failover import Failover
+from meshlab.model.dependencies.paths import Instance
+from meshlab.model.failover import Failover, list_unready_members
 from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.scope import NODE_STATES, NODES, compute_scope
 from meshlab.model.serving import (
@@ -22,11 +23,9 @@ from meshlab.model.serving import (
     group_ready,
     leader_available,
     list_dependency_edges,
-    list_group_nodes,
     network_classes,
     node_ready,
     raft_available,
-    reaches,
     replica_hosts,
     services_available,
     storage_available,
@@ -151,7 +150,7 @@ def _evaluate_services(failures: PermanentFailures) -> dict[str, State]:
             )
             states[endpoint.name] = _to_state(available[endpoint.name], has_stale_records)
     for workload in _list_service_workloads(topology):
-        states[workload.name] = _to_state(available[workload.name], failures.lacks_pods(workload))
+        states[workload.name] = _to_state(available[workload.name], failures.is_degraded(workload))
     return states
 
 
@@ -186,6 +185,7 @@ def _evaluate_workloads(failures: PermanentFailures) -> tuple[WorkloadState, ...
         if _is_interrupted(failures, group)
         for member in group.members
     }
+    before_failover = failures.before_failover()
     states = []
     for workload in workloads:
         name = workload.name
@@ -194,7 +194,7 @@ def _evaluate_workloads(failures: PermanentFailures) -> tuple[WorkloadState, ...
         states.append(
             WorkloadState(
                 name,
-                _to_state(available[name], failures.lacks_pods(workload)),
+                _to_state(available[name], failures.is_degraded(workload)),
                 len(ready_nodes),
                 tuple(filter(None, ready_nodes)) if failures.works(workload) else (),
                 sum(
@@ -203,7 +203,11 @@ def _evaluate_workloads(failures: PermanentFailures) -> tuple[WorkloadState, ...
                         ready_nodes, failures.get_initial_nodes(workload), strict=True
                     )
                 ),
-                available[name] and not interrupted.isdisjoint([name, *dependencies]),
+                available[name]
+                and any(
+                    service in interrupted or not before_failover.is_connected(service)
+                    for service in (name, *dependencies)
+                ),
                 *_explain_workload(failures, workload, available),
             )
         )
@@ -215,10 +219,10 @@ def _is_interrupted(failures: PermanentFailures, group: ServingGroup) -> bool:
     nodes = []
     surviving_nodes = []
     for member in group.members:
-        unready_nodes = failures.unready_pods.get(member.name, ())
-        for node in failures.initial_nodes_of(member):
+        unready = failures.find_unready_replicas(member)
+        for replica, node in enumerate(failures.initial_nodes_of(member)):
             nodes.append(node)
-            if failures.runs_on(node) and node not in unready_nodes:
+            if failures.runs_on(node) and replica not in unready:
                 surviving_nodes.append(node)
     if group.needs_promotion and group.find_leader_node(nodes) not in surviving_nodes:
         return True
@@ -277,12 +281,11 @@ def _explain_workload(
         for storage in topology.platform.list_storage(workload):
             if not storage_available(failures, storage):
                 return "storage", f"too many of the nodes that hold {storage} are down"
-        for client, dependency in reversed(list_dependency_edges(topology, workload)):
-            if not available.get(dependency):
+        for _, dependency in reversed(list_dependency_edges(topology, workload)):
+            if dependency != workload.name and not available.get(dependency):
                 return "dependency", f"needs {dependency}, which is unavailable"
-            client_nodes = list_group_nodes(failures, topology[client])
-            if not reaches(failures, client_nodes, list_group_nodes(failures, topology[dependency])):
-                return "dependency", f"{client} has no network path to {dependency}"
+    if group_ready(failures, group) and failures.has_cut_off_replicas(workload):
+        return "dependency", failures.pod_paths.explain(workload.name)
     if all(failures.get_ready_nodes(workload)):
         if failures.lacks_pods(workload):
             return "other-pods", "pods of other workloads that provide the same service are down"
@@ -295,8 +298,9 @@ def _explain_workload(
     if lost_node := next((node for node in bound_nodes if node and not failures.running(node)), ""):
         cause = find_failover_blocker(workload) or failures.find_eviction_blocker(lost_node)
         return cause, f"{lost_node} is down and {REASONS[cause]}"
-    if unready_nodes := failures.unready_pods.get(workload.name):
-        return "not-ready", f"its pod on {min(unready_nodes)} is not Ready"
+    for replica in sorted(failures.find_unready_replicas(workload)):
+        if node := failures.get_initial_nodes(workload)[replica]:
+            return "not-ready", f"its pod on {node} is not Ready"
     return (
         "pending",
         f"Pending: {failures.pending_reasons.get(workload.name, 'its node cannot join the cluster')}",
@@ -320,6 +324,8 @@ class PermanentFailures(BooleanConditions):
             for cut in cuts
             if not isinstance(cut, str)
         ]
+        self._cuts = cuts
+        self._unready_members = set(list_unready_members(topology))
         self._incomplete_groups: dict[str, bool] = {}
         self._paths: dict[tuple[str, str], bool] = {}
 
@@ -328,6 +334,15 @@ class PermanentFailures(BooleanConditions):
 
     def running(self, machine: str) -> bool:
         return machine not in self._stopped
+
+    def votes(self, group: RaftGroup, member: str) -> bool:
+        return (group.name, member) not in self._unready_members
+
+    def before_failover(self) -> PermanentFailures:
+        """Return the same failures before Kubernetes has reacted to them."""
+        conditions = PermanentFailures(self.topology, self._failed, self._cuts, self.unready_pods)
+        conditions.can_schedule = False
+        return conditions
 
     def path(self, a: str, b: str) -> bool:
         if (a, b) not in self._paths:
@@ -383,18 +398,63 @@ class PermanentFailures(BooleanConditions):
     def nodes_of(self, component: Component) -> Sequence[str]:
         if not isinstance(component, Workload):
             return super().nodes_of(component)
-        if component.is_managed:
-            return self.get_initial_nodes(component)
-        # A node that is only cut off does not learn of the eviction, so its pod keeps running.
-        pods = zip(self.placement.nodes[component.name], self.get_initial_nodes(component), strict=True)
-        unready_nodes = self.unready_pods.get(component.name, ())
-        nodes = []
-        for node, initial_node in pods:
-            if initial_node in unready_nodes:  # Kubernetes does not replace a pod because it is not Ready
-                nodes.append("")
-            else:
-                nodes.append(node or (initial_node if initial_node in self._unreachable else ""))
+        nodes = list(self.get_initial_nodes(component))
+        if not component.is_managed:
+            # A node that is only cut off does not learn of the eviction, so its pod keeps running.
+            pods = zip(self.placement.nodes[component.name], nodes, strict=True)
+            nodes = [node or (initial if initial in self._unreachable else "") for node, initial in pods]
+        for replica in self.find_unready_replicas(component):
+            nodes[replica] = ""
         return nodes
+
+    def find_unready_replicas(self, workload: Workload) -> set[int]:
+        """Return the pods that are not Ready, according to the spec or to an observation."""
+        stopped = () if workload.is_managed else self.unready_pods.get(workload.name, ())
+        stated = workload.unready_replicas
+        if not (stopped or stated):
+            return set()
+        nodes = enumerate(self.get_initial_nodes(workload))
+        return {replica for replica, node in nodes if node in stopped or replica in stated}
+
+    def list_pods(self, workload: Workload) -> list[Instance[bool]]:
+        pods = []
+        nodes = zip(self.get_initial_nodes(workload), self.nodes_of(workload), strict=True)
+        for replica, (initial, current) in enumerate(nodes) if self.works(workload) else ():
+            if current and (current == initial or initial in self._unreachable):
+                pods.append(Instance((workload.name, replica), initial, self.running(initial)))
+            if current and current != initial:
+                pods.append(Instance((workload.name, replica), current, self.running(current), since=1.0))
+        return pods
+
+    def find_primary(self, group: ServingGroup) -> str:
+        primary = super().find_primary(group)
+        operators = self.topology.platform.list_operators(group)
+        has_operator = not operators or any(group_ready(self, operator) for operator in operators)
+        if not (group.needs_promotion and self.can_schedule and has_operator):
+            return primary
+        ready = [pod.node for pod in self.list_instances(group.members[0]) if pod.ready]
+        return min(ready, key=lambda node: (node in self._unreachable, node != primary), default=primary)
+
+    def is_endpoint(self, client_node: str, pod: Instance[bool]) -> bool:
+        if not self.can_schedule:
+            return True
+        return not pod.since if client_node in self._unreachable else pod.node not in self._unreachable
+
+    def is_isolated(self, machine: str) -> bool:
+        separated = {machine}.union(
+            *(far for sides in self._partitions for near, far in (sides, sides[::-1]) if machine in near)
+        )
+        topology = self.topology
+        return (
+            len(separated) == len(topology.machines)
+            and len(topology.machines_in(topology.machine(machine).site)) > 1
+        )
+
+    def has_cut_off_replicas(self, workload: Workload) -> bool:
+        return not self.network_is_intact and self.pod_paths.has_cut_off_replicas(workload.name)
+
+    def is_degraded(self, workload: Workload) -> bool:
+        return self.lacks_pods(workload) or self.has_cut_off_replicas(workload)
 
     def get_ready_nodes(self, workload: Workload) -> list[str]:
         """Return the machine of each pod, or an empty string if the pod is not ready."""
@@ -424,7 +484,9 @@ def _to_state(available: bool, degraded: bool) -> State:
 
 def _evaluate_raft_group(failures: PermanentFailures, group: RaftGroup) -> State:
     """Return the state of a group that has a quorum, under the possible leader that reaches the fewest voters."""
-    running_voters = [voter for voter in group.voters if failures.running(voter)]
+    running_voters = [
+        voter for voter in group.voters if failures.running(voter) and failures.votes(group, voter)
+    ]
     reachable_counts = (
         sum(voter == leader or failures.path(leader, voter) for voter in running_voters)
         for leader in running_voters

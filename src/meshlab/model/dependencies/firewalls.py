@@ -1,0 +1,120 @@
+"""Which connections between machines the firewalls allow. Where an address is unknown, a rule is taken to match."""
+
+from __future__ import annotations
+
+import ipaddress
+import weakref
+from collections.abc import Hashable
+from functools import lru_cache
+
+from meshlab.model.components import EgressRule, Firewall, FirewallRule, Machine, is_specified
+from meshlab.model.topology import Topology
+
+VXLAN_PORTS = {"flannel": 4789, "calico": 4789, "cilium": 8472}
+_PRIVATE_RANGES = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7")
+
+
+def opens_port(rule: FirewallRule | EgressRule, protocol: str, port: int) -> bool:
+    return rule.protocol == protocol and rule.ports[0] <= port <= rule.ports[1]
+
+
+def is_internet(source: str) -> bool:
+    """Return whether a source CIDR is the whole internet. A /1 also counts."""
+    return source.endswith(("/0", "/1"))
+
+
+class Firewalls:
+    """The rules of one topology. A machine accepts what any of its firewalls allows, or everything if it has none."""
+
+    def __init__(self, topology: Topology) -> None:
+        self._by_machine: dict[str, list[Firewall]] = {}
+        peers: set[str] = set()
+        for firewall in topology.get_components(Firewall):
+            for name in firewall.machines:
+                self._by_machine.setdefault(name, []).append(firewall)
+            peers.update(source for rule in firewall.rules for source in rule.sources)
+            peers.update(destination for rule in firewall.egress for destination in rule.destinations)
+        self._members = {peer: _find_members(topology, peer) for peer in sorted(peers)}
+
+    def admits(
+        self, source: Machine, target: Machine, protocol: str, port: int, *, translated: bool = False
+    ) -> bool:
+        """Return whether `source` may open a connection. With `translated`, each sees the other's public address."""
+        egress = self._by_machine.get(source.name, ())
+        may_send = (
+            not egress
+            or any(not firewall.egress for firewall in egress)
+            or any(
+                opens_port(rule, protocol, port) and self._matches(rule.destinations, target, translated)
+                for firewall in egress
+                for rule in firewall.egress
+            )
+        )
+        ingress = self._by_machine.get(target.name, ())
+        may_receive = not ingress or any(
+            opens_port(rule, protocol, port) and self._matches(rule.sources, source, translated)
+            for firewall in ingress
+            for rule in firewall.rules
+        )
+        return may_send and may_receive
+
+    def _matches(self, peers: tuple[str, ...], machine: Machine, translated: bool) -> bool:
+        # The spec does not record public addresses, so any public range may contain them.
+        return any(
+            not _is_private(peer) if translated and "/" in peer else machine.name in self._members[peer]
+            for peer in peers
+        )
+
+    def classify(self, machine: Machine) -> Hashable:
+        """Return a key that is equal for machines that every rule treats alike."""
+        if not self._by_machine:
+            return None
+        names = tuple(firewall.name for firewall in self._by_machine.get(machine.name, ()))
+        return (
+            machine.role,
+            machine.public_address,
+            names,
+            tuple(machine.name in members for members in self._members.values()),
+        )
+
+
+@lru_cache(maxsize=1024)
+def _is_private(cidr: str) -> bool:
+    network = ipaddress.ip_network(cidr, strict=False)
+    return any(
+        network[0] in private and network[-1] in private
+        for private in map(ipaddress.ip_network, _PRIVATE_RANGES)
+    )
+
+
+def _find_members(topology: Topology, peer: str) -> set[str]:
+    """Return the machines that a CIDR or a component name includes."""
+    if "/" in peer:
+        network = ipaddress.ip_network(peer, strict=False)
+        return {
+            machine.name
+            for machine in topology.machines
+            if is_internet(peer)
+            or not (machine.address and is_specified(machine, "address"))
+            or any(
+                ipaddress.ip_address(address) in network
+                for address in (machine.address, *machine.other_addresses)
+            )
+        }
+    if peer not in topology:
+        return set()
+    component = topology[peer]
+    if isinstance(component, Firewall):
+        return set(component.machines)
+    return {machine.name for machine in topology.machines_in(peer)}
+
+
+# Keyed by identity, because hashing a large topology is slow.
+_CACHE: dict[int, Firewalls] = {}
+
+
+def get_firewalls(topology: Topology) -> Firewalls:
+    if id(topology) not in _CACHE:
+        _CACHE[id(topology)] = Firewalls(topology)
+        weakref.finalize(topology, _CACHE.pop, id(topology), None)
+    return _CACHE[id(topology)]
