@@ -4,23 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Literal, TypeVar
 
 from meshlab.live.clients import describe_unbound
 from meshlab.live.target import Target
-from meshlab.model import Topology
+from meshlab.model import MeshlabError, Topology
 from meshlab.provision.manifests.vault import NAMESPACE
 from meshlab.provision.plan.builder import CannotPlan, Mode
 from meshlab.provision.run.status import read_run_status
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
+from meshlab.provision.systems.kubernetes.reading import find_node, read_kinds
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import open_context
-from meshlab.provision.systems.talos.calls import EtcdMembership, read_etcd_membership
+from meshlab.provision.systems.talos.calls import EtcdMembership, has_nospace_alarm, read_etcd_membership
 from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport, read_node_health
 from meshlab.provision.systems.vault.operations import fetch_health
 
@@ -103,21 +104,39 @@ class ObservedState:
             if report is not None
         }
 
-    def list_local_volumes(self, machine: str) -> dict[str, str]:
-        """Return the path of each local or hostPath PersistentVolume that may be on a machine, by volume name."""
-        from meshlab.importers.configs.kubectl import get_volume_nodes
+    @cached_property
+    def only_talos_is_bound(self) -> bool:
+        """Whether the user supplied a Talos client and none for Kubernetes."""
+        if self.context.target.clients is None:
+            return False
+        systems = self.context.connections.systems
+        return "talos" in systems and "kubernetes" not in systems
 
-        def request() -> list[dict[str, Any]]:
-            with translate_kubernetes_errors("reading the persistent volumes"):
-                return self.context.connections.kubernetes.list("v1", "PersistentVolume")
+    @cached_property
+    def drain_obstacles(self) -> dict[str, str]:
+        """Why a drain could not finish now, for each machine to which that applies."""
+        names = [machine.name for machine in self.topology.machines]
+        if self.only_talos_is_bound:
+            return dict.fromkeys(names, "Kubernetes is not bound")
+        try:
+            if not any(self.context.connections.kubernetes.ready() for _ in range(MAX_ATTEMPTS)):
+                return dict.fromkeys(names, "the Kubernetes API is not ready")
+            snapshot = read_kinds(self.context, "reading the nodes", "Node")
+        except MeshlabError:  # The drain reports missing credentials or permissions.
+            return {}
+        if self._is_etcd_full():
+            return dict.fromkeys(names, "etcd is full")
+        nodes = {item.name: find_node(snapshot, item.name, item.address) for item in self.topology.machines}
+        return {
+            name: "its Node is not Ready"
+            for name, node in nodes.items()
+            if node is None or node.condition("Ready").get("status") != "True"
+        }
 
-        paths = {}
-        for volume in call_with_retries(request):
-            spec = volume["spec"]
-            source = spec.get("local") or spec.get("hostPath")
-            if source and machine in (get_volume_nodes(spec) or {machine}):
-                paths[volume["metadata"]["name"]] = str(source["path"])
-        return paths
+    def _is_etcd_full(self) -> bool:
+        with suppress(MeshlabError):
+            return self.etcd is not None and has_nospace_alarm(self.context, self.etcd.source_address)
+        return False
 
     def read_vault_pod(self, name: str) -> tuple[str, str]:
         """Return a Vault pod's node and image. Raises `CannotPlan` if it is not scheduled."""

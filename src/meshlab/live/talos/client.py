@@ -174,6 +174,20 @@ class TalosClient:
         """Return the content of a file."""
         return self._read_bytes("Read", self._pb.ReadRequest(path=path), timeout_s=timeout_s)
 
+    def list_directory(self, path: str) -> dict[str, bool]:
+        """Return whether each entry of a directory is a directory, by name. A missing directory is empty."""
+        entries = {}
+        try:
+            for item in self._stream(self._machine, "List", self._pb.ListRequest(root=path), None):
+                if error := _extract_proxy_error(item, self.name, "List"):
+                    raise error
+                if item.relative_name not in ("", "."):
+                    entries[item.relative_name] = item.is_dir
+        except TalosError as failure:
+            if "no such file or directory" not in failure.message:
+                raise
+        return entries
+
     def boot_id(self, *, timeout_s: float | None = None) -> str:
         """Return the kernel's boot ID, which changes on every reboot."""
         return self.read(BOOT_ID_PATH, timeout_s=timeout_s).decode().strip()

@@ -5,7 +5,13 @@ from __future__ import annotations
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.maintenance.reboot import add_reboot_step
-from meshlab.provision.maintenance.rejoin_waits import add_recovery_waits, add_workload_baseline
+from meshlab.provision.maintenance.rejoin_waits import (
+    add_drain_step,
+    add_recovery_waits,
+    add_workload_baseline,
+    drains_nodes,
+    explain_skipped_drain,
+)
 from meshlab.provision.maintenance.retire import CALL_DURATION
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
@@ -15,7 +21,7 @@ from meshlab.provision.planner import build_plan
 NTP_HINT = "Check that the spec's `time-servers` are applied and reachable on UDP 123."
 
 
-def plan_clock_sync(topology: Topology, target: Target) -> Plan:
+def plan_clock_sync(topology: Topology, target: Target, *, drain: bool | None = None) -> Plan:
     """Plan rebooting each machine with clock skew and checking its clock, or return the unfinished plan for this.
 
     Raises
@@ -27,8 +33,8 @@ def plan_clock_sync(topology: Topology, target: Target) -> Plan:
         topology,
         target,
         f"Resynchronise the clocks of {topology.name}",
-        _add_steps,
-        matches=is_clock_sync_plan,
+        lambda builder, observed: _add_steps(builder, observed, drain),
+        matches=lambda plan: is_clock_sync_plan(plan) and drain in (None, drains_nodes(plan)),
     )
 
 
@@ -36,12 +42,15 @@ def is_clock_sync_plan(plan: Plan) -> bool:
     return any(step.operation == "talos.clock" for step in plan)
 
 
-def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
+def _add_steps(builder: PlanBuilder, observed: ObservedState, drain: bool | None) -> None:
     health = observed.node_health
     last_steps = list[str]()
     for machine in builder.topology.machines:
         if machine.name in health and health[machine.name].has_clock_skew:
-            baseline_step = add_workload_baseline(builder, [machine], *last_steps, repair=True)
+            last_step = add_workload_baseline(builder, [machine], *last_steps, repair=True)
+            caution = explain_skipped_drain(observed, machine, drain)
+            if not caution:
+                last_step = add_drain_step(builder, machine, last_step)
             sync_step = builder.add(
                 f"talos/clock-{machine.name}",
                 "talos.clock",
@@ -49,10 +58,10 @@ def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
                 f"The clock is {health[machine.name].clock_description}, which affects leases and certificates."
                 " Talos sets it at boot.",
                 CALL_DURATION,
-                add_reboot_step(builder, machine, [baseline_step]),
+                add_reboot_step(builder, machine, [last_step], caution),
                 settings={"address": machine.address},
             )
-            last_steps = [add_recovery_waits(builder, machine, sync_step)]
+            last_steps = [add_recovery_waits(builder, machine, sync_step, drained=not caution)]
     if last_steps:
         return
     if without_ntp := [name for name, report in health.items() if report.clock_offset_s is None]:

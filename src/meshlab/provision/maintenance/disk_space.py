@@ -8,7 +8,13 @@ from __future__ import annotations
 
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
-from meshlab.provision.maintenance.rejoin_waits import add_recovery_waits, add_workload_baseline
+from meshlab.provision.maintenance.rejoin_waits import (
+    add_drain_step,
+    add_recovery_waits,
+    add_workload_baseline,
+    drains_nodes,
+    explain_skipped_drain,
+)
 from meshlab.provision.maintenance.snapshots import add_etcd_snapshot
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
@@ -24,7 +30,7 @@ USER_VOLUME_FULL_HINT = (
 )
 
 
-def plan_ephemeral_wipe(topology: Topology, target: Target, name: str) -> Plan:
+def plan_ephemeral_wipe(topology: Topology, target: Target, name: str, *, drain: bool | None = None) -> Plan:
     """Plan wiping a machine's images, logs and any etcd data, or return the unfinished plan for this.
 
     Raises
@@ -32,15 +38,15 @@ def plan_ephemeral_wipe(topology: Topology, target: Target, name: str) -> Plan:
     UnknownComponent
         The machine is not in the topology.
     CannotPlan
-        A wipe would not help, or would destroy data that has no replica.
+        A wipe would not help, or etcd cannot spare the member.
     """
     machine = topology.machine(name)
     return build_plan(
         topology,
         target,
         f"Wipe EPHEMERAL on {name}",
-        lambda builder, observed: _add_steps(builder, observed, machine),
-        matches=lambda plan: get_wiped_machine(plan) == name,
+        lambda builder, observed: _add_steps(builder, observed, machine, drain),
+        matches=lambda plan: get_wiped_machine(plan) == name and drain in (None, drains_nodes(plan)),
     )
 
 
@@ -49,28 +55,21 @@ def get_wiped_machine(plan: Plan) -> str:
     return next((step.effects[0].component for step in plan if step.operation == "talos.empty"), "")
 
 
-def require_safe_to_wipe(observed: ObservedState, name: str) -> None:
-    """Raise `CannotPlan` if a node is unreachable or has PersistentVolumes on EPHEMERAL, as imported clusters may."""
+def _explain_omni_wipe(topology: Topology, name: str) -> str:
+    hosted = [workload.name for workload in topology.workloads if name in workload.machines]
+    if not hosted:
+        return f"only Omni can wipe this node: use `--retire {name}`, then `meshlab apply` to rejoin it"
+    return (
+        f"only Omni can wipe {name}, by removing it from the cluster, which can lose the data of {', '.join(hosted)}."
+        f" Find what fills the volume with `talosctl -n {topology.machine(name).address} usage -d 3 /var`, and delete"
+        f" those pods or files. `--reboot {name}` drains the node, which frees its pods' logs and emptyDir volumes"
+    )
+
+
+def _add_steps(builder: PlanBuilder, observed: ObservedState, machine: Machine, drain: bool | None) -> None:
+    name = machine.name
     if name not in observed.node_health:
         raise CannotPlan(f"{name} is unreachable; check `meshlab status`")
-    user_mounts = tuple(
-        f"{mount}/" for mount in observed.node_health[name].volume_usage if mount != EPHEMERAL_MOUNT
-    )
-    volumes = [
-        volume
-        for volume, path in observed.list_local_volumes(name).items()
-        if not f"{path}/".startswith(user_mounts)
-    ]
-    if volumes:
-        raise CannotPlan(
-            f"wiping EPHEMERAL on {name} would destroy the PersistentVolumes {', '.join(volumes)}: move their data to a"
-            " user volume first"
-        )
-
-
-def _add_steps(builder: PlanBuilder, observed: ObservedState, machine: Machine) -> None:
-    name = machine.name
-    require_safe_to_wipe(observed, name)
     usage = observed.node_health[name].volume_usage
     if usage.get(EPHEMERAL_MOUNT, 0.0) < VOLUME_FULL_THRESHOLD:
         full_mounts = [mount for mount, fraction in usage.items() if fraction >= VOLUME_FULL_THRESHOLD]
@@ -80,9 +79,7 @@ def _add_steps(builder: PlanBuilder, observed: ObservedState, machine: Machine) 
             else f"no wipe is needed: the fullest volume on {name} is at {max(usage.values(), default=0.0):.0%}"
         )
     if builder.mode == "omni":
-        raise CannotPlan(
-            f"only Omni can wipe this node: use `--retire {name}`, then `meshlab apply` to rejoin it"
-        )
+        raise CannotPlan(_explain_omni_wipe(builder.topology, name))
     settings: dict[str, object] = {"address": machine.address}
     prerequisites = []
     if machine.role == "control-plane":
@@ -94,18 +91,23 @@ def _add_steps(builder: PlanBuilder, observed: ObservedState, machine: Machine) 
             )
         settings |= {"machine": name, "control_plane": other_voters}
         prerequisites = [add_etcd_snapshot(builder, other_voters[0])]
+    last_step = add_workload_baseline(builder, [machine], *prerequisites, repair=True)
+    drain_caution = explain_skipped_drain(observed, machine, drain)
+    if not drain_caution:
+        last_step = add_drain_step(builder, machine, last_step)
     wipe_step = builder.add(
         f"talos/empty-{name}",
         "talos.empty",
         f"Wipe EPHEMERAL{', including etcd data,' if prerequisites else ''} on {name} and reboot",
         f"The volume is {usage[EPHEMERAL_MOUNT]:.0%} full. Images are pulled again and any etcd data is resynced from"
-        " peers. User volumes are kept.",
+        " peers. User volumes on other partitions are kept.",
         REBOOT_DURATION,
-        add_workload_baseline(builder, [machine], *prerequisites, repair=True),
+        last_step,
         settings=settings,
         natural_key=f"boot ID of {machine.address}",
         preconditions=("etcd and Vault keep quorum without this node",),
         effects=(Effect(name, during=State.BOOTING),),
-        caution="Destroys all logs and pod data outside user volumes. `meshlab incident collect` saves the logs.",
+        caution="Destroys all logs and pod data outside user volumes. `meshlab incident collect` saves the logs."
+        + (drain_caution and f" Also, {drain_caution}."),
     )
-    add_recovery_waits(builder, machine, wipe_step, is_only_machine=True)
+    add_recovery_waits(builder, machine, wipe_step, is_only_machine=True, drained=not drain_caution)

@@ -10,13 +10,16 @@ from collections.abc import Sequence
 
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
-from meshlab.provision.maintenance.disk_space import require_safe_to_wipe
 from meshlab.provision.maintenance.rejoin_waits import (
     add_control_plane_waits,
+    add_drain_step,
     add_machine_wait,
+    add_uncordon_step,
     add_vault_and_chain_recovery,
     add_workload_baseline,
     add_workload_wait,
+    drains_nodes,
+    explain_skipped_drain,
 )
 from meshlab.provision.maintenance.retire import CALL_DURATION
 from meshlab.provision.maintenance.snapshots import add_etcd_snapshot
@@ -31,7 +34,7 @@ from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION, REBOOT_D
 _REMOVE_MEMBER_STEP_PREFIX = "etcd/stranger-"
 
 
-def plan_member_repair(topology: Topology, target: Target) -> Plan:
+def plan_member_repair(topology: Topology, target: Target, *, drain: bool | None = None) -> Plan:
     """Plan making etcd's voters match the spec's control plane, or return the unfinished plan for this.
 
     Raises
@@ -43,8 +46,8 @@ def plan_member_repair(topology: Topology, target: Target) -> Plan:
         topology,
         target,
         f"Repair etcd membership in {topology.name}",
-        _add_steps,
-        matches=is_member_repair_plan,
+        lambda builder, observed: _add_steps(builder, observed, drain),
+        matches=lambda plan: is_member_repair_plan(plan) and drain in (None, drains_nodes(plan)),
     )
 
 
@@ -54,7 +57,7 @@ def is_member_repair_plan(plan: Plan) -> bool:
     )
 
 
-def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
+def _add_steps(builder: PlanBuilder, observed: ObservedState, drain: bool | None) -> None:
     membership = observed.etcd
     if membership is None:
         raise CannotPlan("cannot change etcd membership without quorum: use `--recover etcd`")
@@ -68,7 +71,13 @@ def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         add_workload_baseline(builder, non_voters, last_step, repair=True) if non_voters else last_step
     ]
     for node in non_voters:
-        last_steps = [add_machine_wait(builder, node, _add_rejoin(builder, membership, node, last_steps))]
+        caution = explain_skipped_drain(observed, node, drain)
+        if not caution:
+            last_steps = [add_drain_step(builder, node, *last_steps)]
+        ready_step = add_machine_wait(
+            builder, node, _add_rejoin(builder, membership, node, last_steps, caution)
+        )
+        last_steps = [ready_step if caution else add_uncordon_step(builder, node, ready_step)]
     if not non_voters:
         reason = "Confirms that the remaining etcd members agree on the member list."
         title = f"Wait for {len(membership.voters)} etcd voters"
@@ -100,7 +109,7 @@ def _require_repairable(
     if builder.mode == "omni":
         raise CannotPlan(
             "Omni manages etcd membership and removes unknown members within minutes. To wipe and rejoin a"
-            " non-voting control-plane node, `--retire` it, then run `meshlab apply`"
+            " non-voting control-plane node, move its workloads in the spec, `--retire` it, then run `meshlab apply`"
         )
     if unreachable := [
         node.name for node in builder.topology.control_plane if node.name in observed.unreachable_machines
@@ -109,8 +118,6 @@ def _require_repairable(
             f"{', '.join(unreachable)}: unreachable. First restore or replace the node with `meshlab apply`, or remove"
             " it with `--retire`"
         )
-    for node in non_voters:
-        require_safe_to_wipe(observed, node.name)
     for member in membership.unknown_members:
         if not member.learner and query_version(observed.context, member.address, maintenance=False):
             raise CannotPlan(
@@ -139,20 +146,25 @@ def _add_member_removal(
 
 
 def _add_rejoin(
-    builder: PlanBuilder, membership: EtcdMembership, node: Machine, prerequisites: Sequence[str]
+    builder: PlanBuilder,
+    membership: EtcdMembership,
+    node: Machine,
+    prerequisites: Sequence[str],
+    drain_caution: str,
 ) -> str:
+    cautions = [drain_caution] if drain_caution else []
+    if node.address in membership.members:
+        cautions.append("A node that has just started joining etcd is also a learner and needs no repair.")
     return builder.add(
         f"etcd/rejoin-{node.name}",
         "talos.rejoin",
         f"Wipe etcd data on {node.name} and rejoin it",
-        "Wipes EPHEMERAL (etcd data, images, logs) on this non-voting node and reboots it. User volumes are kept.",
+        "Wipes EPHEMERAL on this non-voting node and reboots it: etcd data, images, logs and any volumes stored there.",
         REBOOT_DURATION,
         *prerequisites,
         system="talos",
         settings={"machine": node.name, "address": node.address, "control_plane": list(membership.voters)},
         preconditions=("etcd has quorum without this node",),
         effects=(Effect(node.name, during=State.BOOTING),),
-        caution="A node that has just started joining etcd is also a learner and needs no repair."
-        if node.address in membership.members
-        else "",
+        caution=". ".join(cautions),
     )

@@ -15,6 +15,8 @@ from meshlab.provision.maintenance.rejoin_waits import (
     add_vault_and_chain_recovery,
     add_workload_baseline,
     add_workload_wait,
+    drains_nodes,
+    explain_skipped_drain,
 )
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import PlanBuilder
@@ -31,7 +33,7 @@ def plan_reboot(
     *,
     at_once: bool = False,
     fresh: bool = False,
-    drain: bool = False,
+    drain: bool | None = None,
 ) -> Plan:
     """Plan rebooting machines one at a time, or return the unfinished plan with the same reboots.
 
@@ -44,7 +46,8 @@ def plan_reboot(
     fresh
         Create a new plan even if an unfinished one exists.
     drain
-        Evict each node's pods first, within their disruption budgets, and uncordon it afterwards.
+        Evict each node's pods first, within their disruption budgets, and uncordon it afterwards. By default,
+        a node is drained if Kubernetes is bound and the Node is Ready, but not with `at_once`.
 
     Raises
     ------
@@ -63,22 +66,25 @@ def plan_reboot(
     is_only_machine = len(selected_machines) == 1
 
     def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
-        if is_only_machine and not drain and _only_talos_is_bound(observed):
-            _add_talos_only_reboot(builder, selected_machines[0])
+        if is_only_machine and not drain and observed.only_talos_is_bound:
+            machine = selected_machines[0]
+            _add_talos_only_reboot(builder, machine, explain_skipped_drain(observed, machine, drain))
         elif at_once and not is_only_machine:
             _add_parallel_reboots(builder, selected_machines)
         else:
             prerequisites: list[str] = []
             for machine in selected_machines:
+                caution = explain_skipped_drain(observed, machine, drain)
+                drained = not caution
                 last_step = add_workload_baseline(
-                    builder, [machine], *prerequisites, repair=is_only_machine and not drain
+                    builder, [machine], *prerequisites, repair=is_only_machine and not drained
                 )
-                if drain:
+                if drained:
                     last_step = add_drain_step(builder, machine, last_step)
-                reboot = add_reboot_step(builder, machine, [last_step])
+                reboot = add_reboot_step(builder, machine, [last_step], caution)
                 prerequisites = [
                     add_recovery_waits(
-                        builder, machine, reboot, is_only_machine=is_only_machine, drained=drain
+                        builder, machine, reboot, is_only_machine=is_only_machine, drained=drained
                     )
                 ]
 
@@ -92,7 +98,7 @@ def plan_reboot(
         return (
             [replace(step, needs=()).work for step in reboots] == [step.work for step in expected.steps]
             and is_parallel == (at_once or is_only_machine)
-            and drain == drains_nodes(plan)
+            and drain in (None, drains_nodes(plan))
             and not any(step.operation == "talos.clock" for step in plan)
         )
 
@@ -101,16 +107,9 @@ def plan_reboot(
     )
 
 
-def _only_talos_is_bound(observed: ObservedState) -> bool:
-    if observed.context.target.clients is None:
-        return False
-    systems = observed.context.connections.systems
-    return "talos" in systems and "kubernetes" not in systems
-
-
-def _add_talos_only_reboot(builder: PlanBuilder, machine: Machine) -> None:
+def _add_talos_only_reboot(builder: PlanBuilder, machine: Machine, caution: str) -> None:
     # Without a Kubernetes client, the waits for the Node and its workloads are omitted.
-    last_step = add_control_plane_waits(builder, machine, add_reboot_step(builder, machine, ()))
+    last_step = add_control_plane_waits(builder, machine, add_reboot_step(builder, machine, (), caution))
     add_vault_and_chain_recovery(
         builder,
         machine,
@@ -122,8 +121,9 @@ def _add_parallel_reboots(builder: PlanBuilder, machines: Sequence[Machine]) -> 
     baseline_step = add_workload_baseline(builder, machines, repair=True)
     last_steps: list[str] = []
     for machine in machines:
+        caution = f"the pods of {machine.name} are not drained, because the machines reboot together"
         last_step = add_control_plane_waits(
-            builder, machine, add_reboot_step(builder, machine, [baseline_step])
+            builder, machine, add_reboot_step(builder, machine, [baseline_step], caution)
         )
         last_steps += add_vault_and_chain_recovery(
             builder, machine, add_machine_wait(builder, machine, last_step)
@@ -131,17 +131,14 @@ def _add_parallel_reboots(builder: PlanBuilder, machines: Sequence[Machine]) -> 
     add_workload_wait(builder, machines, *last_steps)
 
 
-def drains_nodes(plan: Plan) -> bool:
-    """Return whether a plan drains the nodes that it reboots."""
-    return any(step.operation == "kubernetes.drain" for step in plan)
-
-
 def get_rebooted_machines(plan: Plan) -> list[str]:
     """Return the machines that a plan reboots, in the requested order."""
     return [effect.component for step in plan if step.operation == "talos.reboot" for effect in step.effects]
 
 
-def add_reboot_step(builder: PlanBuilder, machine: Machine, prerequisites: Sequence[str]) -> str:
+def add_reboot_step(
+    builder: PlanBuilder, machine: Machine, prerequisites: Sequence[str], caution: str = ""
+) -> str:
     name = machine.name
     return builder.add(
         f"talos/reboot-{name}",
@@ -154,4 +151,5 @@ def add_reboot_step(builder: PlanBuilder, machine: Machine, prerequisites: Seque
         natural_key=f"boot ID of {machine.address}",
         preconditions=("etcd and Vault keep quorum without this node",),
         effects=(Effect(name, during=State.BOOTING),),
+        caution=caution,
     )

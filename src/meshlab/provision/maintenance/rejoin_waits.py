@@ -10,8 +10,10 @@ from collections.abc import Sequence
 
 from meshlab.model import Machine, State
 from meshlab.provision.manifests import vault
+from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.protection.health import list_checked_resources
 from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
@@ -65,14 +67,39 @@ def add_drain_step(builder: PlanBuilder, machine: Machine, *prerequisites: str) 
     )
 
 
-def _add_uncordon_step(builder: PlanBuilder, machine: Machine, last_step: str) -> str:
+def explain_skipped_drain(observed: ObservedState, machine: Machine, drain: bool | None) -> str:
+    """Return the caution for a reboot without a drain; empty if the node is drained.
+
+    By default (None), a node is drained unless the drain could not finish. The reboot may then be the repair.
+    """
+    if drain:
+        return ""
+    reason = "--no-drain" if drain is False else observed.drain_obstacles.get(machine.name, "")
+    return (
+        reason
+        and f"the pods of {machine.name} are not drained ({reason}), so disruption budgets do not apply"
+    )
+
+
+def drains_nodes(plan: Plan) -> bool:
+    """Return whether a plan drains any node."""
+    return any(step.operation == "kubernetes.drain" for step in plan)
+
+
+def get_drain_option(plan: Plan) -> bool | None:
+    """Return the `drain` option that repeats a plan: False if the user opted out, and otherwise the default."""
+    return False if any("(--no-drain)" in step.caution for step in plan) else None
+
+
+def add_uncordon_step(builder: PlanBuilder, machine: Machine, *prerequisites: str) -> str:
+    """Add the step that ends a drain."""
     return builder.add(
         f"kubernetes/uncordon-{machine.name}",
         "kubernetes.uncordon",
         f"Uncordon {machine.name}",
         "Pods with local volumes on this node stay Pending until it is uncordoned.",
         UNCORDON_DURATION,
-        last_step,
+        *prerequisites,
         settings={"node": machine.name, "address": machine.address},
     )
 
@@ -147,7 +174,7 @@ def add_recovery_waits(
         add_control_plane_waits(builder, machine, last_step),
         is_only_machine=is_only_machine,
     )
-    last_step = _add_uncordon_step(builder, machine, ready_step) if drained else ready_step
+    last_step = add_uncordon_step(builder, machine, ready_step) if drained else ready_step
     return add_workload_wait(
         builder, [machine], *add_vault_and_chain_recovery(builder, machine, last_step), ready_step=ready_step
     )

@@ -192,7 +192,8 @@ def _add_omni_release(
         f"{'Remove' if lost else 'Remove and wipe'} {machine.name} through Omni",
         "Deletes the lost machine from Omni. The cluster's keys remain on its disk."
         if lost
-        else "Omni removes any etcd membership, then destroys the cluster's keys and data on the node's disk.",
+        else "Omni removes any etcd membership, then destroys the cluster's keys and data on the node's disk."
+        " Volumes that are encrypted with Omni's key become unreadable.",
         RESET_DURATION,
         *prerequisites,
         intent="remove",
@@ -265,7 +266,8 @@ def _add_wipe(builder: PlanBuilder, machine: Machine, prerequisites: Sequence[st
         f"talos/wipe-{name}",
         "talos.config",
         f"Wipe {name}",
-        "Destroys STATE and EPHEMERAL: machine config, keys, images, logs and any etcd data. User volumes are kept.",
+        "Destroys STATE and EPHEMERAL: machine config, keys, images, logs, etcd data and volumes stored there."
+        " Data on other partitions is not erased, but leaves the cluster.",
         RESET_DURATION,
         *last_steps,
         intent="remove",

@@ -6,7 +6,7 @@ import hashlib
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
 from pathlib import Path
@@ -15,6 +15,7 @@ from typing import Any, Literal
 from meshlab.model import InputError, MeshlabError, State, Topology
 from meshlab.model.formats import VERSIONS, check_document, make_format_marker
 from meshlab.model.parsing import read_json
+from meshlab.provision.plan.data_loss import DataLoss, list_last_copies
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.step import Effect, Step
 
@@ -91,6 +92,8 @@ class Plan:
     format: int = VERSIONS["plan"]
     observed_topology: Topology | None = field(default=None, compare=False, repr=False)
     """The spec with the workloads that ran when the plan was made, for the drain preview. It is not saved."""
+    losses: tuple[DataLoss, ...] = ()
+    """The application data on the machines that the plan wipes or removes."""
 
     def __post_init__(self) -> None:
         seen: set[str] = set()
@@ -124,6 +127,11 @@ class Plan:
     def aws_only(self) -> bool:
         """Whether this is a destroy that removes only the AWS resources."""
         return bool(self.remains)
+
+    @property
+    def last_copies(self) -> tuple[str, ...]:
+        """The data that the approval must name, each as ``wipe NAME``."""
+        return list_last_copies(self.losses)
 
     @cached_property
     def _by_id(self) -> dict[str, Step]:
@@ -240,6 +248,8 @@ class Plan:
             data["edits"] = {name: [edit.to_dict() for edit in edits] for name, edits in self.edits.items()}
         if self.unlooked:
             data["unlooked"] = list(self.unlooked)
+        if self.losses:
+            data["losses"] = [asdict(loss) for loss in self.losses]
         return data
 
     @classmethod
@@ -261,6 +271,10 @@ class Plan:
             },
             unlooked=tuple(data.get("unlooked", ())),
             format=_detect_format(data),
+            losses=tuple(
+                DataLoss(**{**loss, "other_copies": tuple(loss["other_copies"])})
+                for loss in data.get("losses", ())
+            ),
         )
 
     def save(self, path: str | Path) -> None:

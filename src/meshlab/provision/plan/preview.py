@@ -36,6 +36,7 @@ def preview(plan: Plan, step: Step | str, *, irreversible: bool = False) -> str:
         lines.append("Depends on: " + ", ".join(selected.needs))
     lines += [f"Precondition: {text}" for text in selected.preconditions]
     lines += [f"Effect: {text}" for text in describe_effects(plan.resolve_effects(selected))]
+    lines += [f"Data lost: {loss}" for loss in plan.losses if loss.step == selected.id]
     if selected.caution:
         lines.append(f"Caution: {selected.caution}")
     lines.append(f"Duration: {format_step_duration(selected)}")

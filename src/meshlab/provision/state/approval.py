@@ -5,10 +5,12 @@ from __future__ import annotations
 import getpass
 import secrets
 import time
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Literal
 
 from meshlab.model import MeshlabError
+from meshlab.provision.plan.data_loss import format_consent
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.state.journal import Journal
 
@@ -29,7 +31,7 @@ class Approval:
     expires: float
     """Unix time."""
     wipes: tuple[str, ...] = ()
-    """The occupied disks that the run may wipe, each as ``machine:device:serial``."""
+    """The occupied disks (``machine:device:serial``) and the last copies of data that the run may wipe."""
 
 
 def format_approval_phrase(plan: Plan, purpose: Literal["apply", "override"] = "apply") -> str:
@@ -51,6 +53,15 @@ def split_phrase(typed_phrase: str) -> tuple[str, tuple[str, ...]]:
     if len(words) % 2 or set(words[2::2]) != {"wipe"}:
         return " ".join(words), ()
     return " ".join(words[:2]), tuple(words[3::2])
+
+
+def require_data_consent(plan: Plan, wipes: Collection[str]) -> None:
+    """Raise `NotApproved` unless `wipes` names every last copy that the plan destroys."""
+    if missing := [name for name in plan.last_copies if name not in wipes]:
+        raise NotApproved(
+            f"this plan may destroy the last copy of {', '.join(missing)}. Move the data first, or approve with:"
+            f" {format_approval_phrase(plan)} {format_consent(plan.last_copies)}"
+        )
 
 
 def approve(

@@ -245,7 +245,7 @@ def _add_recovery_steps(
             f"etcd/empty-{machine.name}",
             "talos.empty-etcd",
             f"Wipe etcd data on {machine.name}",
-            "Wipes EPHEMERAL (etcd data, images, logs) and reboots, to drop the old membership. User volumes are kept.",
+            "Wipes EPHEMERAL and reboots, to drop the old membership. Images, logs and volumes stored there are lost.",
             REBOOT_DURATION,
             *filter(None, [backup_step]),
             system="talos",

@@ -19,6 +19,7 @@ from meshlab.provision.systems.kubernetes.reading import (
     is_static,
     read_kinds,
 )
+from meshlab.provision.systems.kubernetes.stored_data import DATA_READ_PERMISSIONS
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
@@ -68,6 +69,7 @@ class ReplicaPacer:
 class DrainNode(Operation):
     """Cordon a node and evict its pods like `kubectl drain`, respecting disruption budgets and grace periods.
 
+    Only the pods that are there after the cordon are evicted: a replacement that tolerates it may return to the node.
     DaemonSet pods, static pods and finished pods stay. A pod without a controller would not be recreated, so it
     stops the step until the user deals with it. The replicas of a stateful workload are evicted one by one, even
     without a budget. Settings: `node`, and optionally the `address` by which a Node of another name is found.
@@ -108,9 +110,14 @@ class DrainNode(Operation):
         )
         with translate_kubernetes_errors(self.step.title):
             context.connections.kubernetes.cordon(name)
+        initial_uids = {pod.get("metadata", "uid") for pod in self._list_evictable_pods(context, name)}
 
         def evict_remaining() -> Probe:
-            remaining_pods = self._list_evictable_pods(context, name)
+            remaining_pods = [
+                pod
+                for pod in self._list_evictable_pods(context, name)
+                if pod.get("metadata", "uid") in initial_uids
+            ]
             blocked_pods = []
             held_pods = []
             for pod in remaining_pods:
@@ -123,7 +130,10 @@ class DrainNode(Operation):
                     if not _try_evict(context.connections.kubernetes, pod.namespace, pod.name):
                         blocked_pods.append(pod.name)
             if blocked_pods:
-                return Absent(f"a PodDisruptionBudget blocks eviction of {', '.join(blocked_pods)}")
+                return Absent(
+                    f"a PodDisruptionBudget blocks eviction of {', '.join(blocked_pods)}",
+                    f"The node stays cordoned: resume, or run `kubectl uncordon {name}`",
+                )
             if held_pods:
                 return Absent(
                     f"waiting for another replica to be Ready before evicting {', '.join(held_pods)}"
@@ -181,7 +191,7 @@ class NodeObject(Operation):
     name = "kubernetes.node"
 
     def permissions(self) -> set[Permission]:
-        return allow_kubernetes("get delete", "nodes", "", self.settings["node"])
+        return DATA_READ_PERMISSIONS | allow_kubernetes("get delete", "nodes", "", self.settings["node"])
 
     def probe(self, context: OperationContext) -> Probe:
         with translate_kubernetes_errors(self.step.title):

@@ -16,11 +16,10 @@ from meshlab.provision.systems.kubernetes.baseline import GUARD_KINDS, KINDS, Ba
 from meshlab.provision.systems.kubernetes.reading import find_node, get_read_permissions, read_kinds
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission
-from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
+from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, has_nospace_alarm, translate_talos_errors
 
 SKIP_LABEL = "meshlab/skip-workload-wait"
 """A Node label that ends the wait for its workloads, for one boot. Its value is the boot ID's first 8 characters."""
-_NOSPACE_ALARM_CODE = 1
 _ETCD_FULL_MESSAGE = "etcd has a NOSPACE alarm, so Kubernetes cannot record whether nodes and pods are Ready"
 
 
@@ -46,7 +45,7 @@ class MachineReady(WaitOperation):
             machine = next((entry.data for entry in client.list(MACHINE_STATUS)), None)
         if machine is None or machine["stage"] != "running":
             return Absent(f"the machine's stage is {machine['stage'] if machine else 'unknown'}")
-        if self.settings.get("control_plane") and self._etcd_is_full(context):
+        if self.settings.get("control_plane") and has_nospace_alarm(context, address):
             # A larger quota takes effect only at a reboot, so that reboot must be able to finish.
             if self.settings.get("alone"):
                 return Found({"unverified": True, "said": f"not verified: {_ETCD_FULL_MESSAGE}"})
@@ -69,16 +68,6 @@ class MachineReady(WaitOperation):
         if node.health.state != "up":
             return Absent(f"the Node is not Ready: {node.health.message or node.health.reason}")
         return Found({"boot_id": current_boot_id})
-
-    def _etcd_is_full(self, context: OperationContext) -> bool:
-        from meshlab.live.talos.errors import TalosError
-
-        with translate_talos_errors(self.step.title):
-            try:
-                with context.connections.talos(self.settings["address"], timeout_s=PROBE_TIMEOUT_S) as client:
-                    return any(alarm.alarm == _NOSPACE_ALARM_CODE for alarm in client.etcd_alarms())
-            except TalosError:  # without a known alarm, all checks apply
-                return False
 
 
 class _WorkloadCheck(WaitOperation):

@@ -262,7 +262,8 @@ def add_omni_removal(builder: PlanBuilder) -> None:
         "remove/omni/cluster",
         "omni.cluster",
         f"Delete the cluster {builder.topology.name} in Omni and wipe its nodes",
-        "Destroys etcd data, cluster keys and system data on every node. User volumes (blockchain data) are kept.",
+        "Destroys etcd data, cluster keys and system data on every node. User volumes (blockchain data) are kept,"
+        " but become unreadable if they are encrypted with Omni's key.",
         RESET_DURATION,
         *prerequisites,
         system="omni",

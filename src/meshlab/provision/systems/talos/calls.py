@@ -15,6 +15,7 @@ from meshlab.provision.systems.outcome import Reaction, StepFailed, Unreachable
 
 UNRESPONSIVE_CODES = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED")
 """gRPC codes of an unreachable or overloaded node."""
+_NOSPACE_ALARM_CODE = 1
 PROBE_TIMEOUT_S = 4.0
 """The timeout for probing one machine. A powered-off machine times out instead of returning an error."""
 
@@ -138,6 +139,18 @@ def list_etcd_members(
         if require_response and error.code in UNRESPONSIVE_CODES:
             raise StepFailed(f"no response from etcd on {address}", "retry", silent=True) from None
         return []
+
+
+def has_nospace_alarm(context: OperationContext, address: str) -> bool:
+    """Return whether a node's etcd is known to refuse writes because it is full."""
+    from meshlab.live.talos.errors import TalosError
+
+    with translate_talos_errors("reading etcd's alarms"):
+        try:
+            with context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client:
+                return any(alarm.alarm == _NOSPACE_ALARM_CODE for alarm in client.etcd_alarms())
+        except TalosError:
+            return False
 
 
 def get_peer_hosts(member: Any) -> frozenset[str]:

@@ -1,0 +1,212 @@
+"""The data guard: list the data that goes with a wiped or removed machine, and require consent for last copies.
+
+The list is made when planning, and again just before each wipe, because a replica can fail in between.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from meshlab.model import MeshlabError, Topology
+from meshlab.provision.plan.data_loss import DataLoss, format_consent, list_last_copies
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Step
+from meshlab.provision.state.records import RecordKind
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.destruction import Destroys, get_destruction
+from meshlab.provision.systems.kubernetes.stored_data import (
+    RAW_DEVICE,
+    DataCopy,
+    StoredData,
+    read_stored_data,
+)
+from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S
+from meshlab.provision.systems.talos.maintenance.stored_files import (
+    StoredFiles,
+    describe_directory,
+    is_data_path,
+    is_within,
+    read_stored_files,
+)
+
+UNLISTED = "unlisted-data"
+"""``MACHINE:unlisted-data`` stands for whatever could not be listed."""
+_MACHINE_SCOPES = (Destroys.EPHEMERAL, Destroys.SYSTEM_VOLUMES, Destroys.MACHINE)
+_READER_THREADS = 8
+
+
+@dataclass(frozen=True)
+class _Wipe:
+    """What a plan erases on one machine, and the first step that does so."""
+
+    step: Step
+    machine: str
+    address: str
+    scope: Destroys
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the user has declared the machine lost. No wipe then precedes the deletion of its Node."""
+        return self.step.operation == "kubernetes.node"
+
+
+def with_data_losses(plan: Plan, topology: Topology, context: OperationContext) -> Plan:
+    """Return the plan with the data that it destroys. An AWS-only destroy contacts no machine, and lists none."""
+    addresses = {machine.name: machine.address for machine in topology.machines}
+    wipes: dict[str, _Wipe] = {}
+    for step in plan.changes:
+        scope = get_destruction(step)
+        if scope is None or scope not in _MACHINE_SCOPES:
+            continue
+        names = [effect.component for effect in step.effects] or [step.settings.get("node", "")]
+        for name in (name for name in names if name in addresses):
+            wipe = wipes.get(name) or _Wipe(step, name, addresses[name], scope)
+            wipes[name] = replace(wipe, scope=max(scope, wipe.scope, key=_MACHINE_SCOPES.index))
+    if not wipes or plan.aws_only:
+        return plan
+    losses = []
+    for copy, loss in _Inventory(context, list(wipes.values())).iter_losses():
+        is_covered = plan.purpose == "destroy" and _is_covered_by_destroy(copy, topology)
+        losses.append(replace(loss, needs_consent=False) if is_covered else loss)
+    return replace(plan, losses=tuple(dict.fromkeys(losses)))
+
+
+def _is_covered_by_destroy(copy: DataCopy, topology: Topology) -> bool:
+    """The phrase of a destroy covers the spec's own volumes. Unreachable machines must not keep AWS billing."""
+    roles = [item.role for item in topology.workloads if item.role == "vault" or item.is_blockchain]
+    mounts = [f"/var/mnt/{role}{suffix}" for role in roles for suffix in ("", "-audit", "-snapshots")]
+    return copy.name.endswith(UNLISTED) or is_within(copy.path, mounts)
+
+
+def guard_data(step: Step, context: OperationContext) -> None:
+    """Raise `StepFailed` if a step is about to wipe a last copy that no approval of the run names.
+
+    The steps that dismantle a cluster or an instance are not checked again: earlier steps have removed its APIs.
+    """
+    scope = get_destruction(step)
+    if scope not in _MACHINE_SCOPES or not step.effects or step.id.startswith("remove/"):
+        return
+    assert context.journal is not None
+    machine = step.effects[0].component
+    scope = Destroys.MACHINE if step.intent == "remove" else Destroys.EPHEMERAL
+    approved = set(context.journal.approved_wipes())
+    records = context.journal.records()
+    if any((row.run, row.step, row.kind) == (records[-1].run, step.id, RecordKind.INTENT) for row in records):
+        approved.add(f"{machine}:{UNLISTED}")  # An earlier attempt may have reset the machine already.
+    inventory = _Inventory(context, [_Wipe(step, machine, step.settings["address"], scope)])
+    losses = [loss for _, loss in inventory.iter_losses() if loss.needs_consent and loss.name not in approved]
+    if losses:
+        raise StepFailed(
+            f"{step.title}: the approval does not cover {'; '.join(map(str, losses))}. Move the data and resume, or"
+            f" approve again with these words after the phrase: {format_consent(list_last_copies(losses))}",
+            "needs-you" if inventory.is_complete else "retry",
+        )
+
+
+class _Inventory:
+    """The data on the machines of some wipes, as far as Kubernetes and Talos can list it."""
+
+    def __init__(self, context: OperationContext, wipes: Sequence[_Wipe]) -> None:
+        self._context = context
+        stored = None
+        with suppress(MeshlabError):
+            if context.connections.kubernetes.ready():  # Each list would wait for its timeout.
+                stored = read_stored_data(context.connections.kubernetes)
+        self._has_kubernetes = stored is not None
+        self._stored = stored or StoredData((), (), {})
+        self._wipes = {self._stored.get_node_name(wipe.machine, wipe.address): wipe for wipe in wipes}
+        with ThreadPoolExecutor(_READER_THREADS) as pool:
+            self._files = dict(zip(self._wipes, pool.map(self._read_files, self._wipes), strict=True))
+        self._unreachable_nodes: set[str] = set()
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether both APIs answered."""
+        return self._has_kubernetes and all(self._files.values())
+
+    def iter_losses(self) -> Iterator[tuple[DataCopy, DataLoss]]:
+        """Yield each copy that the wipes erase, and what remains of its data after all of them."""
+        for node, wipe in self._wipes.items():
+            for copy in filter(self._is_erased, self._iter_copies(node)):
+                replicas = [other for other in self._stored.copies if other.name == copy.name]
+                remaining = [other.node for other in replicas if self._remains(other)]
+                required = len(replicas) // 2 + 1 if copy.needs_quorum else 1
+                name = re.sub(r"[^\w.:/-]+", "_", copy.name)  # The name ends up in a shell command.
+                nodes = tuple(sorted(set(remaining)))
+                yield (
+                    copy,
+                    DataLoss(wipe.step.id, wipe.machine, name, copy.kind, nodes, len(remaining) < required),
+                )
+
+    def _read_files(self, node: str) -> StoredFiles | None:
+        wipe = self._wipes[node]
+        if wipe.is_lost:
+            return StoredFiles()
+        known_paths = [copy.path for copy in self._stored.copies if copy.node == node]
+        try:
+            with self._context.connections.talos(wipe.address, timeout_s=PROBE_TIMEOUT_S) as client:
+                return read_stored_files(client, known_paths)
+        except MeshlabError:
+            return None
+
+    def _iter_copies(self, node: str) -> Iterator[DataCopy]:
+        wipe, files = self._wipes[node], self._files[node]
+        copies = [copy for copy in self._stored.copies if copy.node == node]
+        for path in files.directories if files else ():
+            copies.append(DataCopy(f"{wipe.machine}:{path}", describe_directory(path), node, path))
+        for copy in self._stored.host_paths:
+            is_listed = is_within(copy.path, [other.path for other in copies])
+            if copy.node == node and is_data_path(copy.path) and not is_listed:
+                copies.append(copy)
+        yield from copies
+        for volume, path in self._find_volumes_losing_keys(node).items():
+            yield DataCopy(f"{wipe.machine}:{volume}", "encrypted volume whose key is deleted", node, path)
+        # Directories show all that is on EPHEMERAL, but only Kubernetes knows what is on raw disks.
+        if files is None or (wipe.scope is Destroys.MACHINE and not self._has_kubernetes):
+            reason = f"{'Kubernetes' if files else 'Talos'} could not list the data"
+            yield DataCopy(f"{wipe.machine}:{UNLISTED}", reason, node, "/var")
+
+    def _find_volumes_losing_keys(self, node: str) -> dict[str, str]:
+        """Return the mount point of each volume that cannot be opened after the wipe, by id.
+
+        Omni deletes a machine's KMS key when it leaves the cluster (b1ea5df2, ``cluster_machine_encryption_key.go``).
+        """
+        wipe, files = self._wipes[node], self._files[node]
+        if files is None or wipe.scope is Destroys.EPHEMERAL:
+            return {}
+        return {
+            volume: f"/var/mnt/{volume.removeprefix('u-')}"
+            for volume, status in files.encrypted_volumes.items()
+            if status.get("encryptionLockedToState")
+            or (wipe.step.system == "omni" and set(status.get("configuredEncryptionKeys") or ()) <= {"kms"})
+        }
+
+    def _is_erased(self, copy: DataCopy) -> bool:
+        if copy.node not in self._wipes:
+            return False
+        files = self._files[copy.node] or StoredFiles()
+        return (
+            self._wipes[copy.node].scope is Destroys.MACHINE
+            or not is_within(copy.path, [RAW_DEVICE, *files.other_mounts])
+            or is_within(copy.path, self._find_volumes_losing_keys(copy.node).values())
+        )
+
+    def _remains(self, copy: DataCopy) -> bool:
+        """Return whether a replica outlasts the wipes. Its object can still say healthy after an earlier wipe."""
+        if not copy.healthy or self._is_erased(copy):
+            return False
+        if copy.path == RAW_DEVICE:
+            return copy.running
+        for address in () if copy.node in self._unreachable_nodes else self._stored.addresses[copy.node]:
+            with (
+                suppress(MeshlabError),
+                self._context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
+            ):
+                return bool(client.list_directory(copy.path))
+        self._unreachable_nodes.add(copy.node)
+        return False

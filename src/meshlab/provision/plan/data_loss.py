@@ -1,0 +1,65 @@
+"""The application data that a plan erases or removes from the cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+_MAX_LISTED = 7
+
+
+@dataclass(frozen=True)
+class DataLoss:
+    """One copy of some data that goes with a machine.
+
+    Parameters
+    ----------
+    step
+        The id of the step that erases the copy.
+    name
+        The word that identifies the data in an approval, such as ``shop/data-db-0``.
+    kind
+        What the copy is, such as ``Longhorn replica``.
+    other_copies
+        The nodes that have a healthy copy and that the plan does not erase.
+    needs_consent
+        Whether the approval must contain ``wipe NAME``.
+    """
+
+    step: str
+    machine: str
+    name: str
+    kind: str
+    other_copies: tuple[str, ...] = ()
+    needs_consent: bool = True
+
+    def __str__(self) -> str:
+        remaining = "no other healthy copy is known"
+        if self.other_copies:
+            remaining = f"a healthy copy remains on {', '.join(self.other_copies)}"
+            remaining += ", but no quorum" if self.needs_consent else ""
+        location = "" if self.name.startswith(f"{self.machine}:") else f" on {self.machine}"
+        return f"{self.name}{location} ({self.kind}): {remaining}"
+
+
+def list_last_copies(losses: Iterable[DataLoss]) -> tuple[str, ...]:
+    """Return the names that need consent, each once."""
+    return tuple(dict.fromkeys(loss.name for loss in losses if loss.needs_consent))
+
+
+def format_consent(names: Iterable[str]) -> str:
+    """Return the words that follow an approval phrase to give up this data."""
+    return " ".join(f"wipe {name}" for name in names)
+
+
+def format_data_losses(losses: Sequence[DataLoss]) -> list[str]:
+    """List the data, last copies first, and end with the consent that the approval needs."""
+    if not losses:
+        return []
+    ordered = sorted(losses, key=lambda loss: not loss.needs_consent)
+    lines = ["the cluster loses this data:", *(f"  {loss}" for loss in ordered[:_MAX_LISTED])]
+    if len(ordered) > _MAX_LISTED:
+        lines.append(f"  and {len(ordered) - _MAX_LISTED} more; the preview of each step lists its data")
+    if names := list_last_copies(losses):
+        lines.append(f"move the data first, or add to the approval phrase: {format_consent(names)}")
+    return lines

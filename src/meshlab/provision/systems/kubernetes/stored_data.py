@@ -1,0 +1,186 @@
+"""Find the data that Kubernetes objects keep on the disks of particular nodes.
+
+Sources: longhorn-manager ``k8s/pkg/apis/longhorn/v1beta2/replica.go``; Rook ``pkg/operator/ceph/cluster``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from meshlab.model.parsing.coercion import dig
+from meshlab.provision.systems.kubernetes.calls import is_condition_true
+from meshlab.provision.systems.permissions import allow_kubernetes
+
+if TYPE_CHECKING:
+    from meshlab.live.kubernetes import KubernetesApi
+
+Object = Mapping[str, Any]
+DATA_READ_PERMISSIONS = {
+    permission
+    for resource in ("nodes", "pods", "persistentvolumes", "deployments.apps", "replicas.longhorn.io")
+    for permission in allow_kubernetes("list", resource)
+}
+RAW_DEVICE = "/dev"
+"""The path of data that is not in a directory."""
+_HOSTNAME_LABEL = "kubernetes.io/hostname"
+
+
+@dataclass(frozen=True)
+class DataCopy:
+    """Data at a path on a node. Replicas of the same data have the same `name`.
+
+    Attributes
+    ----------
+    healthy
+        Whether it is a complete replica on a Ready node. Data that is not replicated has False.
+    running
+        Whether a process serves the replica now, so that `healthy` is a current observation.
+    needs_quorum
+        Whether a majority of the replicas must remain.
+    """
+
+    name: str
+    kind: str
+    node: str
+    path: str
+    healthy: bool = False
+    running: bool = False
+    needs_quorum: bool = False
+
+
+@dataclass(frozen=True)
+class StoredData:
+    """The `copies` that storage objects declare, the `host_paths` that pods write to, and each Node's addresses."""
+
+    copies: Sequence[DataCopy]
+    host_paths: Sequence[DataCopy]
+    addresses: Mapping[str, Sequence[str]]
+
+    def get_node_name(self, machine: str, address: str) -> str:
+        """Return the name of a machine's Node, which can differ in an adopted cluster."""
+        if machine in self.addresses:
+            return machine
+        return next((node for node, addresses in self.addresses.items() if address in addresses), machine)
+
+
+def read_stored_data(api: KubernetesApi) -> StoredData:
+    """List the data of all nodes. Raises `KubernetesError` if any part cannot be read."""
+    from meshlab.live.kubernetes import KubernetesError
+
+    nodes = {node["metadata"]["name"]: node for node in api.list("v1", "Node")}
+    volumes = api.list("v1", "PersistentVolume")
+    try:
+        replicas = api.list("longhorn.io/v1beta2", "Replica")
+    except KubernetesError as error:
+        if error.status != 404:
+            raise
+        replicas = []
+    copies = [
+        *_iter_local_volumes(volumes, nodes),
+        *_iter_longhorn_replicas(replicas, volumes, nodes),
+        *_iter_ceph_daemons(api.list("apps/v1", "Deployment"), nodes),
+    ]
+    addresses = {
+        name: [
+            entry["address"]
+            for entry in dig(node, "status", "addresses") or ()
+            if entry.get("type") in ("InternalIP", "ExternalIP")
+        ]
+        for name, node in nodes.items()
+    }
+    return StoredData(copies, list(_iter_host_paths(api.list("v1", "Pod"))), addresses)
+
+
+def _name_volume(volume: Object) -> str:
+    """Return the name of a volume's claim. A released volume has its own name, because a claim's can be reused."""
+    claim = volume["spec"].get("claimRef")
+    if claim and dig(volume, "status", "phase") != "Released":
+        return f"{claim.get('namespace')}/{claim.get('name')}"
+    return str(volume["metadata"]["name"])
+
+
+def _select_nodes(nodes: Mapping[str, Object], key: str, values: Sequence[str]) -> set[str]:
+    """Return the nodes whose label has one of these values. A host name also selects a Node that was deleted."""
+    labelled = {name for name, node in nodes.items() if dig(node, "metadata", "labels", key) in values}
+    return labelled or (set(values) if key in (_HOSTNAME_LABEL, "metadata.name") else set())
+
+
+def _iter_local_volumes(volumes: Sequence[Object], nodes: Mapping[str, Object]) -> Iterator[DataCopy]:
+    for volume in volumes:
+        spec = volume["spec"]
+        selections = [
+            _select_nodes(nodes, rule["key"], rule.get("values") or ())
+            for term in dig(spec, "nodeAffinity", "required", "nodeSelectorTerms") or ()
+            for rule in (*(term.get("matchExpressions") or ()), *(term.get("matchFields") or ()))
+            if rule.get("operator") == "In" and not rule["key"].endswith(("zone", "region"))
+        ]
+        selected = set[str]().union(*selections)
+        if source := spec.get("local") or spec.get("hostPath"):
+            for node in sorted(selected or nodes):
+                yield DataCopy(_name_volume(volume), "local volume", node, source["path"])
+        elif len(selected) == 1 and dig(spec, "csi", "driver") != "driver.longhorn.io":
+            yield DataCopy(_name_volume(volume), "node-local CSI volume", selected.pop(), RAW_DEVICE)
+
+
+def _is_ready(nodes: Mapping[str, Object], name: str) -> bool:
+    return name in nodes and is_condition_true(nodes[name], "Ready")
+
+
+def _iter_longhorn_replicas(
+    replicas: Sequence[Object], volumes: Sequence[Object], nodes: Mapping[str, Object]
+) -> Iterator[DataCopy]:
+    names = {dig(volume, "spec", "csi", "volumeHandle"): _name_volume(volume) for volume in volumes}
+    for replica in replicas:
+        spec = replica.get("spec") or {}
+        if not (node := spec.get("nodeID")):
+            continue
+        volume = spec.get("volumeName") or replica["metadata"]["name"]
+        disk = (spec.get("diskPath") or "/var/lib/longhorn").rstrip("/")
+        path = f"{disk}/replicas/{spec.get('dataDirectoryName') or volume}"
+        # Longhorn clears `healthyAt` before a rebuild.
+        is_complete = bool(spec.get("healthyAt")) and not spec.get("failedAt")
+        yield DataCopy(
+            names.get(volume, volume),
+            "Longhorn replica",
+            node,
+            RAW_DEVICE if spec.get("dataEngine") == "v2" and not disk.startswith("/var/") else path,
+            healthy=is_complete and _is_ready(nodes, node) and "deletionTimestamp" not in replica["metadata"],
+            running=dig(replica, "status", "currentState") == "running",
+        )
+
+
+def _iter_ceph_daemons(deployments: Sequence[Object], nodes: Mapping[str, Object]) -> Iterator[DataCopy]:
+    """Yield the monitors and OSDs that are pinned to a node. Their Deployments outlast a drain; their pods do not."""
+    for deployment in deployments:
+        metadata = deployment["metadata"]
+        labels = metadata.get("labels") or {}
+        pod = dig(deployment, "spec", "template", "spec") or {}
+        if not (hostname := dig(pod, "nodeSelector", _HOSTNAME_LABEL)):
+            continue
+        node = min(_select_nodes(nodes, _HOSTNAME_LABEL, [hostname]))
+        paths = {volume["name"]: dig(volume, "hostPath", "path") for volume in pod.get("volumes") or ()}
+        if labels.get("app") == "rook-ceph-osd":
+            # Only Ceph knows where the other copies of an OSD's placement groups are.
+            name = f"{metadata['namespace']}/{metadata['name']}"
+            yield DataCopy(name, "Ceph OSD; see `ceph osd safe-to-destroy`", node, RAW_DEVICE)
+        elif labels.get("app") == "rook-ceph-mon" and (path := paths.get("ceph-daemon-data")):
+            ready = bool(dig(deployment, "status", "readyReplicas")) and _is_ready(nodes, node)
+            name = f"{metadata['namespace']}/rook-ceph-mon"
+            yield DataCopy(name, "Ceph monitor", node, path, healthy=ready, running=ready, needs_quorum=True)
+
+
+def _iter_host_paths(pods: Sequence[Object]) -> Iterator[DataCopy]:
+    for pod in pods:
+        spec = pod["spec"]
+        writable = {
+            mount["name"]
+            for container in spec.get("containers") or ()
+            for mount in container.get("volumeMounts") or ()
+            if not mount.get("readOnly")
+        }
+        for volume in spec.get("volumes") or ():
+            if volume["name"] in writable and "hostPath" in volume and (node := spec.get("nodeName")):
+                path = volume["hostPath"]["path"].rstrip("/")
+                yield DataCopy(f"{node}:{path}", "hostPath volume", node, path)
