@@ -45,6 +45,7 @@ FAST_TIMINGS = Timings(
     boot_s=0.05,
     install_s=0.05,
     shutdown_s=0.1,
+    static_pod_poll_s=0.05,
     etcd_join_retry_s=0.2,
     etcd_promote_retry_s=0.2,
     etcd_health_period_s=0.3,

@@ -52,6 +52,8 @@ class Timings:
         Time from a shutdown request until the machine stops responding.
     service_s
         Time for a service to go from Preparing to Running.
+    static_pod_poll_s
+        Time until the kubelet notices a changed static pod (its ``httpCheckFrequency``).
     etcd_join_retry_s, etcd_promote_retry_s
         Retry intervals for joining as a learner and for promotion.
     etcd_health_period_s
@@ -95,6 +97,7 @@ class Timings:
     omni_orphan_s: float = 6.0
     siderolink_retry_s: float = 0.5
     kubespan: KubeSpanTimings = field(default_factory=lambda: KubeSpanTimings().scaled(0.1))
+    static_pod_poll_s: float = 2.0
 
     @classmethod
     def realistic(cls) -> Timings:
@@ -104,6 +107,7 @@ class Timings:
             install_s=90.0,
             shutdown_s=10.0,
             service_s=1.0,
+            static_pod_poll_s=20.0,
             etcd_join_retry_s=3.0,
             etcd_promote_retry_s=15.0,
             etcd_health_period_s=20.0,

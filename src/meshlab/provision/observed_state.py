@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from meshlab.live.clients import describe_unbound
 from meshlab.live.target import Target
@@ -19,17 +18,12 @@ from meshlab.provision.state.journal import Journal
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.reading import find_node, read_kinds
-from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.retries import MAX_ATTEMPTS, call_with_retries, query_each
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.calls import EtcdMembership, has_nospace_alarm, read_etcd_membership
 from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport, read_node_health
 from meshlab.provision.systems.vault.operations import fetch_health
 
-MAX_ATTEMPTS = 3
-"""Requests are retried because a busy machine or network may drop one."""
-
-ItemT = TypeVar("ItemT")
-ResponseT = TypeVar("ResponseT")
 VaultPodStatus = Literal["leads", "has data", "empty", "silent"]
 """In order: active, initialized but not active, uninitialized, unreachable."""
 
@@ -169,45 +163,3 @@ def observe_cluster(topology: Topology, target: Target) -> Iterator[ObservedStat
     """Yield a cluster's observed state, using new connections."""
     with open_context(target, topology.name) as context:
         yield ObservedState(topology, context)
-
-
-def call_with_retries(request: Callable[[], ResponseT]) -> ResponseT:
-    """Call `request` up to `MAX_ATTEMPTS` times and return its first response.
-
-    Raises
-    ------
-    StepFailed
-        The request was rejected, which is not retried, or the last attempt failed.
-    """
-    for _ in range(MAX_ATTEMPTS - 1):
-        try:
-            return request()
-        except StepFailed as error:
-            if not _is_transient(error):
-                raise
-    return request()
-
-
-def query_each(request: Callable[[ItemT], ResponseT], items: Sequence[ItemT]) -> list[ResponseT | None]:
-    """Query all items concurrently. The response is None for an item that stays unreachable after retries.
-
-    Raises
-    ------
-    StepFailed
-        A request was rejected, for example because of invalid credentials.
-    """
-
-    def query(item: ItemT) -> ResponseT | None:
-        try:
-            return call_with_retries(lambda: request(item))
-        except StepFailed as error:
-            if not _is_transient(error):
-                raise
-            return None
-
-    with ThreadPoolExecutor(len(items) or 1) as pool:
-        return list(pool.map(query, items))
-
-
-def _is_transient(error: StepFailed) -> bool:
-    return error.silent or error.reaction == "retry"

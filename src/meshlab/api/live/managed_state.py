@@ -16,12 +16,12 @@ from meshlab.api.result import format_name_list
 from meshlab.live.target import Target
 from meshlab.model import Machine, MeshlabError, Topology
 from meshlab.model.snapshot import Snapshot
-from meshlab.provision.observed_state import query_each
 from meshlab.provision.run.remote_runs import describe_remote_run
 from meshlab.provision.run.status import RunStatus, read_run_status
 from meshlab.provision.state.connections import KUBECONFIG, Connections
 from meshlab.provision.systems.chains.pods import list_chain_pods
 from meshlab.provision.systems.chains.sync_status import ChainSyncStatus, measure_sync_status
+from meshlab.provision.systems.retries import query_each
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport, read_node_health
 

@@ -10,12 +10,14 @@ import json
 import secrets
 import shutil
 import string
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from meshlab.emulate.talos.hardware import Hardware
 from meshlab.live import private_file
 from meshlab.live.talos.extensions import Extensions
+from meshlab.live.talos.volume_formats import VolumeFormat
 
 BASE62 = string.digits + string.ascii_letters
 
@@ -28,6 +30,10 @@ class Disk:
         self._hardware = hardware
         self.user_partitions: list[Any] = []
         """The user volumes of the last configuration. Their partitions outlive a reset."""
+        self.formats: dict[str, VolumeFormat] = {}
+        """How each existing volume was formatted, by id. No data is really encrypted."""
+        self.volume_errors: dict[str, str] = {}
+        """Why a volume could not be opened at this boot, by id."""
         self.extensions_by_schematic: dict[str, tuple[str, ...]] = {}
         """The extension names of the schematics that the emulated Omni has built for this machine."""
 
@@ -52,11 +58,31 @@ class Disk:
         for partition in (self.state, self.ephemeral):
             partition.mkdir(parents=True, exist_ok=True, mode=0o700)
 
+    def open_volumes(self, configured: Mapping[str, VolumeFormat]) -> None:
+        """Open or create the volumes at boot, and enroll their keys (Talos v1.13.9 ``encrypt.go``, ``format.go``)."""
+        self.volume_errors = {}
+        for volume, desired in configured.items():
+            actual = self.formats.get(volume, desired)
+            if desired.encrypted and not actual.encrypted:
+                self.volume_errors[volume] = f"block dev type mismatch: {actual.filesystem} != luks"
+            elif actual.encrypted and not desired.encrypted:
+                self.volume_errors[volume] = f"filesystem type mismatch: luks != {desired.filesystem}"
+            elif actual.encrypted and not actual.keys & desired.keys:
+                self.volume_errors[volume] = "no handlers available to get encryption keys from"
+            elif actual.filesystem != desired.filesystem:
+                self.volume_errors[volume] = (
+                    f"filesystem type mismatch: {actual.filesystem} != {desired.filesystem}"
+                )
+            else:
+                self.formats[volume] = desired
+
     def wipe(self, partitions: frozenset[str]) -> None:
         """Wipe the named partitions. An empty set wipes STATE, EPHEMERAL and the boot image."""
         for label, partition in (("STATE", self.state), ("EPHEMERAL", self.ephemeral)):
             if not partitions or label in partitions:
                 shutil.rmtree(partition, ignore_errors=True)
+                self.formats.pop(label, None)
+                self.volume_errors.pop(label, None)
         self.format()
         if not partitions:
             self.user_partitions = [volume for volume in self.user_partitions if volume.disk != self.device]

@@ -20,8 +20,8 @@ from meshlab.emulate.kubespan.discovery import DiscoveryUnavailable
 from meshlab.emulate.kubespan.identity import KubeSpanIdentity
 from meshlab.emulate.kubespan.service import MeshNode
 from meshlab.emulate.processes.tasks import cancel_and_wait
+from meshlab.emulate.talos import components, readiness, status_resources
 from meshlab.emulate.talos import pki as machine_pki
-from meshlab.emulate.talos import readiness, status_resources
 from meshlab.emulate.talos.api.server import TalosApi
 from meshlab.emulate.talos.api.upgrade import parse_installer_version, parse_schematic_id
 from meshlab.emulate.talos.disk import Disk
@@ -34,7 +34,9 @@ from meshlab.emulate.talos.siderolink import SideroLink, find_siderolink, is_com
 from meshlab.live.secret import Secret
 from meshlab.live.talos.config_schema.validation import ConfigError, validate
 from meshlab.live.talos.config_view import ConfigView
+from meshlab.live.talos.patch import parse_documents
 from meshlab.live.talos.resources import ACTIVE_CONFIG, PERSISTENT_CONFIG, TALOS_TYPES
+from meshlab.live.talos.volume_formats import read_volume_formats
 
 _LOG = logging.getLogger(__name__)
 
@@ -198,6 +200,8 @@ class Machine:
         if self.stage == "maintenance":
             self.request(LifecycleRequest("configured"))
         elif self.stage in ("booting", "running"):
+            # A new volume is created at once. An existing one is left alone until the next boot.
+            self.disk.formats = read_volume_formats(parse_documents(text)) | self.disk.formats
             status_resources.publish(self)
             self.site.hooks.sync_node(self)
             self._spawn(self._install_api_certificate())
@@ -371,10 +375,14 @@ class Machine:
 
     async def _start_services(self) -> None:
         config = self.config
-        assert config is not None
+        assert config is not None and self.config_text is not None
+        self.disk.open_volumes(read_volume_formats(parse_documents(self.config_text.reveal())))
         status_resources.publish(self)  # the hostname may have changed since maintenance mode
         self._set_stage("booting")
         self._emit_sequence_event("boot", "START")
+        if self.disk.volume_errors.keys() & {"STATE", "EPHEMERAL"}:
+            self.kernel.write(f"volumes failed: {self.disk.volume_errors}", level="err")
+            return
         for name in ("machined", "containerd", "udevd", "syslogd", "auditd", "cri"):
             self.services.set(name, "Running", "Service started", healthy=True)
         if config.is_control_plane:
@@ -452,22 +460,22 @@ class Machine:
         await etcd.voting.wait()
         self.set_control_plane_ready(ready=False)
         await self._pull_images(*CONTROL_PLANE_PODS.values())
+        assert self.config is not None
+        if error := await asyncio.to_thread(components.find_api_server_error, self.config):
+            status_resources.publish_control_plane_pods(self, ready=False, error=error)
+            return
         await self.site.hooks.start_control_plane(self)
         self.set_control_plane_ready(ready=True)
 
     async def _restart_changed_components(self, previous: ConfigView, current: ConfigView) -> None:
-        """Restart components whose image or trusted CAs changed. The three static pods restart together."""
+        """Restart components whose settings or trusted CAs changed. The three static pods restart together."""
         async with self._restart_lock:
-            cas_changed = previous.get_trusted_cas("cluster") != current.get_trusted_cas("cluster")
-            if cas_changed or previous.kubernetes_version != current.kubernetes_version:
+            if components.hash_kubelet_config(previous) != components.hash_kubelet_config(current):
                 await self.restart_kubelet()
-            image_paths = CONTROL_PLANE_PODS.values()
-            if self.etcd is not None and (
-                cas_changed
-                or any(previous.get_value(path) != current.get_value(path) for path in image_paths)
-            ):
+            old_pods, new_pods = map(components.hash_static_pod_config, (previous, current))
+            if self.etcd is not None and self.etcd.voting.is_set() and old_pods != new_pods:
                 # The old pods stay ready until the kubelet notices the change.
-                await asyncio.sleep(self.site.timings.boot_s)
+                await asyncio.sleep(self.site.timings.static_pod_poll_s)
                 status_resources.withdraw_control_plane_pods(self)
                 await self.site.hooks.stop_control_plane(self)
                 await self._start_control_plane(self.etcd)

@@ -67,5 +67,5 @@ def to_host_path(machine: MachineProtocol, path: str) -> Path:
         raise ValueError(f"{path} must not contain '..'")
     if parts[:3] == ("/", "var", "mnt") and len(parts) > 3:
         return machine.disk.user_volume(parts[3]).joinpath(*parts[4:])
-    rest = parts[2:] if parts[:2] == ("/", "var") else parts[1:]
+    rest = parts[2:] if parts[:2] == ("/", "var") else ("system", "overlays", *parts[1:])
     return machine.disk.ephemeral.joinpath(*rest)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import ipaddress
 import uuid
 from collections.abc import Sequence
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.cosi.store import ResourceStore
@@ -15,6 +16,7 @@ from meshlab.emulate.kubernetes.system_manifests import CONTROL_PLANE_PODS, get_
 from meshlab.emulate.kubespan.discovery import Affiliate
 from meshlab.emulate.kubespan.identity import KubeSpanIdentity
 from meshlab.emulate.kubespan.service import mesh_endpoint, prefix_message
+from meshlab.emulate.talos.components import publish_definitions
 from meshlab.emulate.talos.hardware import Hardware
 from meshlab.emulate.talos.log import ServiceTable
 from meshlab.emulate.talos.volumes import ROOT_IMAGE, Volume, list_volumes
@@ -96,6 +98,7 @@ def publish(machine: MachineProtocol) -> None:
     if config is None:
         return
     store.put(types.NODENAME, "nodename", k8s_pb.NodenameSpec(nodename=machine.hostname))
+    publish_definitions(store, config, has_etcd=bool(store.specs(types.STATIC_POD)))
     store.put(types.IDENTITY, "local", cluster_pb.IdentitySpec(node_id=machine.node_id))
     info = cluster_pb.InfoSpec(cluster_id=config.cluster_id, cluster_name=config.cluster_name)
     store.put(types.INFO, "current", info)
@@ -124,9 +127,10 @@ def get_time_servers(machine: MachineProtocol) -> list[str]:
     return [str(server) for server in servers or ["time.cloudflare.com"]]
 
 
-def publish_control_plane_pods(machine: MachineProtocol, *, ready: bool) -> None:
-    """Publish the status of the control-plane static pods."""
+def publish_control_plane_pods(machine: MachineProtocol, *, ready: bool, error: str = "") -> None:
+    """Publish the status of the control-plane static pods. With an `error`, the API server keeps exiting."""
     assert machine.config is not None
+    publish_definitions(machine.store, machine.config, has_etcd=True)
     manifests_spec = k8s_pb.BootstrapManifestsConfigSpec(cni_name=get_cni_name(machine.config))
     machine.store.put(types.BOOTSTRAP_MANIFESTS, "manifests", manifests_spec)
     for name, image_path in CONTROL_PLANE_PODS.items():
@@ -134,6 +138,10 @@ def publish_control_plane_pods(machine: MachineProtocol, *, ready: bool) -> None
         image = str(machine.config.get_value(image_path) or "")
         container_id = f"containerd://{uuid.uuid4().hex}"
         container = {"name": name, "image": image, "ready": ready, "containerID": container_id}
+        if ready:
+            container["state"] = {"running": {"startedAt": f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"}}
+        elif error and name == "kube-apiserver":
+            container["state"] = {"waiting": {"reason": "RunContainerError", "message": error}}
         condition = {"type": "Ready", "status": str(ready)}
         spec.pod_status.update(
             {"phase": "Running", "conditions": [condition], "containerStatuses": [container]}
@@ -185,12 +193,13 @@ def publish_disks(machine: MachineProtocol) -> None:
             name = child.partition.removeprefix("/dev/")
             devices[name] = block_pb.DeviceSpec(type="partition", parent=disk.name)
     for volume in all_volumes:
-        if volume.error:
-            statuses[volume.id] = block_pb.VolumeStatusSpec(phase=VOLUME_FAILED, error_message=volume.error)
+        if error := volume.error or machine.disk.volume_errors.get(volume.id):
+            statuses[volume.id] = block_pb.VolumeStatusSpec(phase=VOLUME_FAILED, error_message=error)
             continue
+        keys = machine.disk.formats[volume.id].keys if volume.id in machine.disk.formats else ()
         discovered_volumes[volume.partition.removeprefix("/dev/")] = block_pb.DiscoveredVolumeSpec(
             type="partition",
-            name={"EFI": "vfat", "BIOS": "", "META": "talosmeta"}.get(volume.id, "xfs"),
+            name={"EFI": "vfat", "BIOS": "", "META": "talosmeta"}.get(volume.id, "luks" if keys else "xfs"),
             partition_label=volume.id,
             dev_path=volume.partition,
             parent_dev_path=f"/dev/{volume.disk}",
@@ -205,6 +214,9 @@ def publish_disks(machine: MachineProtocol) -> None:
                 parent_location=f"/dev/{volume.disk}",
                 # 1 is XFS, and 0 means no filesystem.
                 filesystem=int(volume.id != "META"),
+                encryption_provider=int(bool(keys)),
+                configured_encryption_keys=sorted({key.type for key in keys}),
+                encryption_locked_to_state=any(key.locked_to_state for key in keys),
                 **_build_size_fields(volume.size),
             )
     store.replace(types.BLOCK_DEVICE, devices)

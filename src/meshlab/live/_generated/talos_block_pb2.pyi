@@ -56,7 +56,7 @@ class SystemDiskSpec(_message.Message):
     def __init__(self, disk_id: _Optional[str] = ..., dev_path: _Optional[str] = ...) -> None: ...
 
 class VolumeStatusSpec(_message.Message):
-    __slots__ = ("phase", "location", "error_message", "uuid", "partition_uuid", "pre_fail_phase", "parent_location", "partition_index", "size", "filesystem", "mount_location", "pretty_size", "type")
+    __slots__ = ("phase", "location", "error_message", "uuid", "partition_uuid", "pre_fail_phase", "parent_location", "partition_index", "size", "filesystem", "mount_location", "encryption_provider", "pretty_size", "type", "configured_encryption_keys", "encryption_locked_to_state")
     PHASE_FIELD_NUMBER: _ClassVar[int]
     LOCATION_FIELD_NUMBER: _ClassVar[int]
     ERROR_MESSAGE_FIELD_NUMBER: _ClassVar[int]
@@ -68,8 +68,11 @@ class VolumeStatusSpec(_message.Message):
     SIZE_FIELD_NUMBER: _ClassVar[int]
     FILESYSTEM_FIELD_NUMBER: _ClassVar[int]
     MOUNT_LOCATION_FIELD_NUMBER: _ClassVar[int]
+    ENCRYPTION_PROVIDER_FIELD_NUMBER: _ClassVar[int]
     PRETTY_SIZE_FIELD_NUMBER: _ClassVar[int]
     TYPE_FIELD_NUMBER: _ClassVar[int]
+    CONFIGURED_ENCRYPTION_KEYS_FIELD_NUMBER: _ClassVar[int]
+    ENCRYPTION_LOCKED_TO_STATE_FIELD_NUMBER: _ClassVar[int]
     phase: _talos_enums_pb2.BlockVolumePhase
     location: str
     error_message: str
@@ -81,9 +84,12 @@ class VolumeStatusSpec(_message.Message):
     size: int
     filesystem: _talos_enums_pb2.BlockFilesystemType
     mount_location: str
+    encryption_provider: _talos_enums_pb2.BlockEncryptionProviderType
     pretty_size: str
     type: _talos_enums_pb2.BlockVolumeType
-    def __init__(self, phase: _Optional[_Union[_talos_enums_pb2.BlockVolumePhase, str]] = ..., location: _Optional[str] = ..., error_message: _Optional[str] = ..., uuid: _Optional[str] = ..., partition_uuid: _Optional[str] = ..., pre_fail_phase: _Optional[_Union[_talos_enums_pb2.BlockVolumePhase, str]] = ..., parent_location: _Optional[str] = ..., partition_index: _Optional[int] = ..., size: _Optional[int] = ..., filesystem: _Optional[_Union[_talos_enums_pb2.BlockFilesystemType, str]] = ..., mount_location: _Optional[str] = ..., pretty_size: _Optional[str] = ..., type: _Optional[_Union[_talos_enums_pb2.BlockVolumeType, str]] = ...) -> None: ...
+    configured_encryption_keys: _containers.RepeatedScalarFieldContainer[str]
+    encryption_locked_to_state: bool
+    def __init__(self, phase: _Optional[_Union[_talos_enums_pb2.BlockVolumePhase, str]] = ..., location: _Optional[str] = ..., error_message: _Optional[str] = ..., uuid: _Optional[str] = ..., partition_uuid: _Optional[str] = ..., pre_fail_phase: _Optional[_Union[_talos_enums_pb2.BlockVolumePhase, str]] = ..., parent_location: _Optional[str] = ..., partition_index: _Optional[int] = ..., size: _Optional[int] = ..., filesystem: _Optional[_Union[_talos_enums_pb2.BlockFilesystemType, str]] = ..., mount_location: _Optional[str] = ..., encryption_provider: _Optional[_Union[_talos_enums_pb2.BlockEncryptionProviderType, str]] = ..., pretty_size: _Optional[str] = ..., type: _Optional[_Union[_talos_enums_pb2.BlockVolumeType, str]] = ..., configured_encryption_keys: _Optional[_Iterable[str]] = ..., encryption_locked_to_state: _Optional[bool] = ...) -> None: ...
 
 class DeviceSpec(_message.Message):
     __slots__ = ("type", "parent")

@@ -29,6 +29,11 @@ class RuntimeMachineStage(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     MACHINE_STAGE_RESETTING: _ClassVar[RuntimeMachineStage]
     MACHINE_STAGE_UPGRADING: _ClassVar[RuntimeMachineStage]
 
+class BlockEncryptionProviderType(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    ENCRYPTION_PROVIDER_NONE: _ClassVar[BlockEncryptionProviderType]
+    ENCRYPTION_PROVIDER_LUKS2: _ClassVar[BlockEncryptionProviderType]
+
 class BlockVolumeType(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     VOLUME_TYPE_PARTITION: _ClassVar[BlockVolumeType]
@@ -93,6 +98,8 @@ MACHINE_STAGE_REBOOTING: RuntimeMachineStage
 MACHINE_STAGE_SHUTTING_DOWN: RuntimeMachineStage
 MACHINE_STAGE_RESETTING: RuntimeMachineStage
 MACHINE_STAGE_UPGRADING: RuntimeMachineStage
+ENCRYPTION_PROVIDER_NONE: BlockEncryptionProviderType
+ENCRYPTION_PROVIDER_LUKS2: BlockEncryptionProviderType
 VOLUME_TYPE_PARTITION: BlockVolumeType
 VOLUME_TYPE_DISK: BlockVolumeType
 VOLUME_TYPE_TMPFS: BlockVolumeType

@@ -2,7 +2,7 @@ from google.protobuf import struct_pb2 as _struct_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Mapping as _Mapping
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
 from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
@@ -12,6 +12,14 @@ class BootstrapManifestsConfigSpec(_message.Message):
     CNI_NAME_FIELD_NUMBER: _ClassVar[int]
     cni_name: str
     def __init__(self, cni_name: _Optional[str] = ...) -> None: ...
+
+class KubeletSpecSpec(_message.Message):
+    __slots__ = ("image", "args")
+    IMAGE_FIELD_NUMBER: _ClassVar[int]
+    ARGS_FIELD_NUMBER: _ClassVar[int]
+    image: str
+    args: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, image: _Optional[str] = ..., args: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class NodenameSpec(_message.Message):
     __slots__ = ("nodename", "hostname_version", "skip_node_registration")
@@ -50,6 +58,12 @@ class NodeStatusSpec(_message.Message):
     labels: _containers.ScalarMap[str, str]
     annotations: _containers.ScalarMap[str, str]
     def __init__(self, nodename: _Optional[str] = ..., node_ready: _Optional[bool] = ..., unschedulable: _Optional[bool] = ..., labels: _Optional[_Mapping[str, str]] = ..., annotations: _Optional[_Mapping[str, str]] = ...) -> None: ...
+
+class StaticPodSpec(_message.Message):
+    __slots__ = ("pod",)
+    POD_FIELD_NUMBER: _ClassVar[int]
+    pod: _struct_pb2.Struct
+    def __init__(self, pod: _Optional[_Union[_struct_pb2.Struct, _Mapping]] = ...) -> None: ...
 
 class StaticPodStatusSpec(_message.Message):
     __slots__ = ("pod_status",)

@@ -1,4 +1,4 @@
-"""How Talos applies a change to a machine config: which settings need a reboot, and which can cut off a machine.
+"""How Talos applies a change to a machine config: what try mode accepts, and what can cut off a machine.
 
 Source: v1.13.9 ``internal/app/machined/pkg/runtime/v1alpha1/v1alpha1_runtime.go``, ``CanApplyImmediate``. All of
 ``cluster`` and every separate document apply without a reboot.
@@ -25,20 +25,6 @@ _NETWORK_PATH_PATTERN = re.compile(
     r"|(?:Link|LinkAlias|DummyLink|Bond|Bridge|VLAN|VRF|Veth|Wireguard|DHCPv[46]|Ethernet|Layer2VIP|HCloudVIP|Resolver"
     r"|RoutingRule|BlackholeRoute|BGPInstance|NetworkRule|NetworkDefaultAction|KubeSpan|KubeSpanEndpoints)Config\b"
 )
-
-
-def needs_reboot(path: str) -> bool:
-    """Return whether the setting at a dotted path takes effect only after a reboot.
-
-    Examples
-    --------
-    >>> needs_reboot("machine.files"), needs_reboot("machine.features.hostDNS.enabled")
-    (True, False)
-    """
-    section, key, feature, *_ = (*re.split(r"[.\[]", path), "", "")
-    if section != "machine" or not key:
-        return False
-    return feature not in IMMEDIATE_FEATURES if key == "features" else key not in IMMEDIATE_MACHINE_KEYS
 
 
 def affects_network(path: str) -> bool:

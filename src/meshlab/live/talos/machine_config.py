@@ -18,6 +18,8 @@ from meshlab.live.talos.settings import ClusterSettings, KubeSpanSettings, NodeS
 
 EXCLUDE_FROM_LOAD_BALANCERS = "node.kubernetes.io/exclude-from-external-load-balancers"
 KUBEPRISM_PORT = 7445
+_CRITICAL_PODS_GRACE_S = 10
+"""The part of the kubelet's ``shutdownGracePeriod`` that Talos reserves for critical pods."""
 
 Document = dict[str, Any]
 
@@ -142,11 +144,20 @@ def _build_machine_section(bundle: SecretsBundle, cluster: ClusterSettings, node
         machine["nodeLabels"] = labels | dict(node.labels)
     if node.annotations:
         machine["nodeAnnotations"] = dict(node.annotations)
-    taint_config = build_taint_config(node)
-    return machine | taint_config | {"kubelet": machine["kubelet"] | taint_config.get("kubelet", {})}
+    node_config = build_node_config(node)
+    return machine | node_config | {"kubelet": machine["kubelet"] | node_config.get("kubelet", {})}
 
 
-def build_taint_config(node: NodeSettings) -> Document:
+def build_node_config(node: NodeSettings) -> Document:
+    """Return the ``machine`` keys that set a node's taints and its shutdown grace period."""
+    config = _build_taint_config(node)
+    if node.shutdown_grace_s:
+        kubelet = config.setdefault("kubelet", {}).setdefault("extraConfig", {})
+        kubelet["shutdownGracePeriod"] = f"{node.shutdown_grace_s + _CRITICAL_PODS_GRACE_S}s"
+    return config
+
+
+def _build_taint_config(node: NodeSettings) -> Document:
     """Return the ``machine`` keys that set a node's taints.
 
     A worker can set its taints only when it registers, because of the NodeRestriction admission plugin.

@@ -256,6 +256,10 @@ NODENAME = ResourceType(
     "NodenameSpec",
     columns=(("Nodename", "{.nodename}"),),
 )
+KUBELET_SPEC = ResourceType(
+    "KubeletSpecs.kubernetes.talos.dev", "k8s", "talos_k8s", "KubeletSpecSpec", sensitive=True
+)
+STATIC_POD = ResourceType("StaticPods.kubernetes.talos.dev", "k8s", "talos_k8s", "StaticPodSpec")
 STATIC_POD_STATUS = ResourceType(
     "StaticPodStatuses.kubernetes.talos.dev",
     "k8s",
@@ -364,6 +368,8 @@ TALOS_TYPES: Mapping[str, ResourceType] = {
         PLATFORM_METADATA,
         SYSTEM_INFORMATION,
         NODENAME,
+        KUBELET_SPEC,
+        STATIC_POD,
         STATIC_POD_STATUS,
         BOOTSTRAP_MANIFESTS,
         DIAGNOSTIC,

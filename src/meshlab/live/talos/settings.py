@@ -121,6 +121,8 @@ class NodeSettings:
         ``ip:port`` at which peers outside can reach this machine's mesh port.
     taints
         Node taints, ``key[=value]:Effect``. A worker gets them only when its Node is first registered.
+    shutdown_grace_s
+        How long ordinary pods may take to stop when the machine shuts down. 0 keeps the 20 seconds of Talos.
     """
 
     role: Role
@@ -135,3 +137,4 @@ class NodeSettings:
     extra_announced_endpoints: tuple[str, ...] = ()
     extra_documents: tuple[Mapping[str, Any], ...] = ()
     taints: tuple[str, ...] = ()
+    shutdown_grace_s: int = 0

@@ -15,7 +15,6 @@ from meshlab.model import MeshlabError, Topology
 from meshlab.provision.plan.data_loss import DataLoss, format_consent, list_last_copies
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.destruction import Destroys, get_destruction
 from meshlab.provision.systems.kubernetes.stored_data import (
@@ -83,7 +82,7 @@ def _is_covered_by_destroy(copy: DataCopy, topology: Topology) -> bool:
     return copy.name.endswith(UNLISTED) or is_within(copy.path, mounts)
 
 
-def guard_data(step: Step, context: OperationContext) -> None:
+def guard_data(step: Step, context: OperationContext, *, attempted: bool = False) -> None:
     """Raise `StepFailed` if a step is about to wipe a last copy that no approval of the run names.
 
     The steps that dismantle a cluster or an instance are not checked again: earlier steps have removed its APIs.
@@ -95,8 +94,7 @@ def guard_data(step: Step, context: OperationContext) -> None:
     machine = step.effects[0].component
     scope = Destroys.MACHINE if step.intent == "remove" else Destroys.EPHEMERAL
     approved = set(context.journal.approved_wipes())
-    records = context.journal.records()
-    if any((row.run, row.step, row.kind) == (records[-1].run, step.id, RecordKind.INTENT) for row in records):
+    if attempted:
         approved.add(f"{machine}:{UNLISTED}")  # An earlier attempt may have reset the machine already.
     inventory = _Inventory(context, [_Wipe(step, machine, step.settings["address"], scope)])
     losses = [loss for _, loss in inventory.iter_losses() if loss.needs_consent and loss.name not in approved]

@@ -6,13 +6,14 @@ from collections.abc import Mapping
 
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
-from meshlab.provision.observed_state import ObservedState, query_each
+from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
 from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.retries import query_each
 from meshlab.provision.systems.talos.maintenance.etcd_space import (
     DEFRAGMENT_THRESHOLD,
     EtcdDatabaseUsage,

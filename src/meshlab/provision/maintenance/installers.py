@@ -11,11 +11,11 @@ from meshlab.live.talos.extensions import get_short_names, parse_schematic_id, r
 from meshlab.model import InputError, Machine, Topology
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.spec.talos_options import resolve_talos_options
-from meshlab.provision.observed_state import query_each
 from meshlab.provision.plan.builder import CannotPlan, Mode, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.upgrading import NON_FACTORY_IMAGE_MESSAGE
+from meshlab.provision.systems.retries import query_each
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 from meshlab.provision.systems.talos.installer import (
     Installation,

@@ -107,8 +107,7 @@ def add_uncordon_step(builder: PlanBuilder, machine: Machine, *prerequisites: st
 def add_machine_wait(
     builder: PlanBuilder,
     machine: Machine,
-    last_step: str,
-    *,
+    *prerequisites: str,
     is_only_machine: bool = False,
     kubernetes: bool = True,
 ) -> str:
@@ -129,7 +128,7 @@ def add_machine_wait(
         f"Wait for {machine.name} to be Ready",
         "The Talos API responds before the node can run pods, and the Ready condition may predate the reboot.",
         NODE_READY_DURATION,
-        last_step,
+        *prerequisites,
         intent="check",
         settings=settings,
     )

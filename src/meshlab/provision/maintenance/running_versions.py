@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from meshlab.model import LiveError, Machine, Topology
-from meshlab.provision.observed_state import call_with_retries, query_each
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.reading import read_kinds
 from meshlab.provision.systems.kubernetes.upgrading import read_static_pod_versions
+from meshlab.provision.systems.retries import call_with_retries, query_each
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 from meshlab.review.compatibility import parse_version
 

@@ -30,6 +30,8 @@ class FieldDiff:
         The machines that the change can reboot or disconnect. None means that the step's own effects apply.
     reboots
         For a setting of a machine config, whether it takes effect only after a reboot.
+    effect
+        For a setting of a machine config, its `SettingEffect`.
     """
 
     path: str
@@ -38,6 +40,7 @@ class FieldDiff:
     description: str = ""
     interrupts: tuple[str, ...] | None = None
     reboots: bool | None = None
+    effect: str = ""
 
     def __str__(self) -> str:
         if self.description:
@@ -70,6 +73,8 @@ class FieldDiff:
             plain["interrupts"] = list(self.interrupts)
         if self.reboots is not None:
             plain["reboots"] = self.reboots
+        if self.effect:
+            plain["effect"] = str(self.effect)
         return {"place": self.path, **plain, "words": str(self)}
 
     @classmethod
@@ -77,7 +82,13 @@ class FieldDiff:
         """Load the output of `to_dict`. Secrets stay masked."""
         interrupts = tuple(data["interrupts"]) if "interrupts" in data else None
         return cls(
-            data["place"], data["there"], data["wanted"], data["words"], interrupts, data.get("reboots")
+            data["place"],
+            data["there"],
+            data["wanted"],
+            data["words"],
+            interrupts,
+            data.get("reboots"),
+            data.get("effect", ""),
         )
 
     def masked(self) -> FieldDiff:

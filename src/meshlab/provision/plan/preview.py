@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Literal
 
+from meshlab.live.talos.setting_effects import EFFECT_DESCRIPTIONS
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 
@@ -50,7 +51,13 @@ def format_diff(plan: Plan, step: Step) -> list[str]:
     edits = plan.edits.get(step.id, ())
     lines = [line for edit in edits for line in edit.lines()]
     if lines and any(edit.reboots is not None for edit in edits):
-        lines.append("# needs a reboot" if any(edit.reboots for edit in edits) else "# needs no reboot")
+        effects = {edit.effect for edit in edits}
+        lines += [f"# {text}" for effect, text in EFFECT_DESCRIPTIONS.items() if effect in effects]
+        lines.append(
+            "# needs a reboot"
+            if step.settings.get("may_reboot") or any(edit.reboots for edit in edits)
+            else "# needs no reboot"
+        )
     return [f"--- {step.id} (current)", f"+++ {step.id} (planned)", *lines] if lines else []
 
 

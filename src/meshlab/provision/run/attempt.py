@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from meshlab.model.errors import LiveError
+from meshlab.provision.guard.data import guard_data
 from meshlab.provision.guard.gate import QuorumGate, StepRefused
 from meshlab.provision.ownership import check_step
 from meshlab.provision.plan.step import Step
@@ -198,6 +199,7 @@ class StepAttempt:
                 self._check_preconditions()
                 with self._enter_gate():
                     self._check_ownership(writing=True)
+                    guard_data(self._step, self._make_context(), attempted=self._attempts > 0)
                     return self._perform_once()
             except StepFailed as error:
                 if error.reaction not in ("retry", "unknown") or time.monotonic() >= deadline:

@@ -71,7 +71,7 @@ def require_clients(plan: Plan, target: Target, steps: Collection[str] | None = 
     Raises
     ------
     CannotPlan
-        A system is not bound, the Omni role is too weak, or a machine to drain has no Node of its name.
+        A system is not bound, the Omni role is too weak, or a machine to drain has no Node.
     """
     if missing := find_missing_clients(plan, target, steps):
         raise CannotPlan(
@@ -108,9 +108,16 @@ def _require_node_names(plan: Plan, target: Target, steps: Collection[str] | Non
         step for step in plan if step.operation == "kubernetes.drain" and (steps is None or step.id in steps)
     ]
     with Connections.read_only(target, plan.cluster) as connections:
-        for name in (str(step.settings["node"]) for step in drains):
-            if name in uncordoned and connections.kubernetes.find("v1", "Node", name) is None:
+        for step in drains:
+            name = str(step.settings["node"])
+            if name not in uncordoned or connections.kubernetes.find("v1", "Node", name) is not None:
+                continue
+            nodes = connections.kubernetes.list("v1", "Node")
+            addresses = {
+                entry["address"] for node in nodes for entry in node["status"].get("addresses") or ()
+            }
+            if step.settings.get("address") not in addresses:
                 raise CannotPlan(
-                    f"cannot drain {name}: the cluster has no Node of that name. Name the machines in the spec after"
-                    " their Nodes; status() shows both names"
+                    f"cannot drain {name}: the cluster has no Node of that name or address. Name the machines in the"
+                    " spec after their Nodes; status() shows both names"
                 )

@@ -17,7 +17,7 @@ class Destroys(Enum):
     KEYS = auto()
     """The key or credential that the step's title names."""
     OBJECTS = auto()
-    """The Kubernetes objects that the step's title names, which meshlab owns."""
+    """The Kubernetes objects that the step's title names, which meshlab owns. A claim's volume can go with it."""
     RAFT_MEMBER = auto()
     """One member of etcd. The quorum guard protects the group."""
     LATER_WRITES = auto()
@@ -47,7 +47,7 @@ WHEN_PERFORMED = _index(
             talos.defragment talos.disarm
             omni.join-token omni.talosconfig omni.kubeconfig omni.member omni.forgotten
             kubernetes.writes kubernetes.vault-tls kubernetes.jwt kubernetes.solana-identity
-            kubernetes.load-balancers kubernetes.uncordon kubernetes.node
+            kubernetes.load-balancers kubernetes.uncordon kubernetes.node kubernetes.claim kubernetes.empty-namespace
             vault.storage vault.init vault.unseal vault.autopilot vault.audit vault.policy vault.kv
             vault.kubernetes-auth vault.kept-unsealed vault.certificate vault.under-way vault.shares vault.save
             vault.known vault.may-save verify.claims
@@ -55,6 +55,7 @@ WHEN_PERFORMED = _index(
         Destroys.POD_SCRATCH: """
             talos.reboot talos.upgrade omni.version kubernetes.apply kubernetes.drain kubernetes.version
             kubernetes.proxy kubernetes.system-pods vault.restart vault.start-anew chains.end-pod
+            vault.update vault.replace-stopped
         """,
         Destroys.KEYS: """
             strongbox.authority omni.authority omni.token-revoked vault.revoke-root vault.rekey chains.new-jwt
@@ -69,12 +70,12 @@ WHEN_UNDONE = _index(
         Destroys.NOTHING: """
             aws.vpc aws.vpc-dns aws.subnet aws.gateway aws.route-table aws.security-group aws.seal-access
             aws.seal-role aws.launch-template aws.address aws.endpoint aws.leaves-endpoint aws.scaling-group
-            strongbox.retire omni.forgotten kubernetes.drain vault.under-way
+            strongbox.retire omni.forgotten kubernetes.drain kubernetes.empty-namespace vault.under-way
         """,
         Destroys.KEYS: "aws.disk-key aws.seal-key omni.join-token",
         Destroys.OBJECTS: """
             kubernetes.apply kubernetes.vault-tls kubernetes.jwt kubernetes.solana-identity
-            kubernetes.load-balancers vault.storage
+            kubernetes.load-balancers kubernetes.claim vault.storage
         """,
         Destroys.RAFT_MEMBER: "talos.member talos.rejoin",
         Destroys.SYSTEM_VOLUMES: "talos.config omni.cluster",

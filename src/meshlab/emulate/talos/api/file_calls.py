@@ -59,10 +59,14 @@ class FileCalls:
                 yield common.Data(bytes=chunk)
 
     def _resolve_volume_path(self, path: str) -> Path | None:
-        """Return the host path for a path under ``/var``, or None if it does not exist on the machine."""
+        """Return the host path for a path under ``/var`` or ``/opt``, or None if it does not exist on the machine."""
         machine = self._machine
         machine_path = PurePosixPath(path)
-        if machine_path.parts[:2] != ("/", "var") or ".." in machine_path.parts or machine.config is None:
+        if (
+            machine_path.parts[:2] not in (("/", "var"), ("/", "opt"))
+            or ".." in machine_path.parts
+            or machine.config is None
+        ):
             return None
         host_path = to_host_path(machine, path)
         is_on_machine_disk = host_path.resolve().is_relative_to(

@@ -12,7 +12,7 @@ from meshlab.live.talos.etcd_database import EtcdBackupStream, InvalidEtcdBackup
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
 from meshlab.provision.maintenance.rejoin_waits import add_vault_and_chain_recovery
-from meshlab.provision.observed_state import ObservedState, query_each
+from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
@@ -21,6 +21,7 @@ from meshlab.provision.planner import build_plan
 from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.steps import API_DURATION, NODES_READY_DURATION
+from meshlab.provision.systems.retries import query_each
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snapshot_store, read_chunks
 from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION, REBOOT_DURATION

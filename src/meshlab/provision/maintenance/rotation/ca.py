@@ -25,7 +25,7 @@ from meshlab.live.talos.secrets_bundle import (
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
 from meshlab.provision.manifests import vault
-from meshlab.provision.observed_state import ObservedState, query_each
+from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
@@ -37,6 +37,7 @@ from meshlab.provision.systems.kubernetes.ca_rollout import read_published_ca_fi
 from meshlab.provision.systems.kubernetes.steps import POD_START_DURATION
 from meshlab.provision.systems.omni.ca_rotation import read_last_request_version
 from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.retries import query_each
 from meshlab.provision.systems.secret_store.ca_rotation import CONFIG_SECTION_BY_CA, extract_cas
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 from meshlab.provision.systems.vault.keys import INIT_REPLY, has_token

@@ -6,7 +6,7 @@ from functools import partial
 
 from meshlab.live.target import Target
 from meshlab.model import State, Topology
-from meshlab.provision.observed_state import ObservedState, call_with_retries
+from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
@@ -16,6 +16,7 @@ from meshlab.provision.systems.chains.jwt_rotation import fingerprint_jwt, get_p
 from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
 from meshlab.provision.systems.chains.steps import STARTUP_DURATIONS, add_chain_secret_steps
 from meshlab.provision.systems.kubernetes.secrets import JWT
+from meshlab.provision.systems.retries import call_with_retries
 
 SECRET_STORE_DURATION = StepDuration(0.1, 0.3, 0.1)
 POD_RESTART_DURATION = StepDuration(30.0, 0.8, 1.0)

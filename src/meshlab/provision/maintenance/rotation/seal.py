@@ -10,7 +10,7 @@ from meshlab.live.target import Target
 from meshlab.model import State, Topology, Workload
 from meshlab.provision.maintenance.snapshots import add_vault_snapshot, require_vault_access
 from meshlab.provision.manifests import vault
-from meshlab.provision.observed_state import ObservedState, call_with_retries
+from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
@@ -24,6 +24,7 @@ from meshlab.provision.systems.aws.access.auto_unseal import (
 )
 from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
 from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.retries import call_with_retries
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import fetch_health
 from meshlab.provision.systems.vault.seal_migration import fetch_seal

@@ -175,9 +175,8 @@ class UncordonNode(Operation):
         return _get_node_permissions(self.settings)
 
     def probe(self, context: OperationContext) -> Probe:
-        with translate_kubernetes_errors(self.step.title):
-            node = context.connections.kubernetes.get("v1", "Node", _get_node_name(context, self.step))
-        return Absent("the node is cordoned") if node["spec"].get("unschedulable") else Found()
+        node = _find_node(context, self.step)
+        return Absent("the node is cordoned") if node and node["spec"].get("unschedulable") else Found()
 
     def perform(self, context: OperationContext) -> Result:
         with translate_kubernetes_errors(self.step.title):

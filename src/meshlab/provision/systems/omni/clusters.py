@@ -7,6 +7,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
+from meshlab.live.talos.setting_effects import SettingEffect
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
 from meshlab.provision.state.ownership import LiveResource
@@ -37,9 +38,11 @@ from meshlab.provision.systems.omni.rendering import (
     get_machine_set_name,
     render_template,
 )
-from meshlab.provision.systems.omni.volume_encryption import with_volume_encryption
+from meshlab.provision.systems.omni.volume_encryption import check_volume_changes, with_volume_encryption
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.talos.config_drift import needs_boot_test
 from meshlab.provision.systems.talos.patches.references import hide_patch_secrets
+from meshlab.provision.systems.talos.volume_changes import list_impossible
 
 if TYPE_CHECKING:
     from meshlab.live.omni.authors import Author
@@ -119,11 +122,14 @@ class SyncOmniCluster(Operation):
         extra_resources = [
             *build_extra_resources(settings, machines),
             *build_machine_resources(context.cluster, settings, machines),
-            *user_patches.build_patches(context, settings, machines),
+            *user_patches.keep_live_ids(
+                user_patches.build_patches(context, settings, machines),
+                omni.resources(types.CONFIG_PATCH, {types.LABEL_CLUSTER: context.cluster}),
+            ),
             *registries.build_patches(context, machines.values()),
         ]
         changes = clusters.diff_template(omni, render_template(settings, machines), extra_resources)
-        return list(preserve_unmanaged(context, changes))
+        return user_patches.order_patch_writes(list(preserve_unmanaged(context, changes)))
 
     def probe(self, context: OperationContext) -> Probe:
         from meshlab.live.omni import clusters, machine_labels
@@ -144,8 +150,27 @@ class SyncOmniCluster(Operation):
                 return Absent()
             authors_by_resource = read_authors(omni) if changes else {}
             nodes = list_running_nodes(omni, context.cluster, self._get_uuids(context)) if changes else {}
+            impossible = tuple(check_volume_changes(context, omni, changes, nodes))
         return Found(
-            {"cluster": context.cluster}, tuple(_describe_changes(changes, authors_by_resource, nodes))
+            {"cluster": context.cluster},
+            (*_describe_changes(changes, authors_by_resource, nodes), *impossible),
+        )
+
+    def describe_risk(self, edits: Sequence[FieldDiff]) -> str:
+        risks = []
+        if any(
+            edit.interrupts and edit.effect in (SettingEffect.RESTARTS, SettingEffect.UNKNOWN)
+            for edit in edits
+        ):
+            risks.append("meshlab cannot stop it if a restarted component fails")
+        if any(edit.interrupts and edit.reboots for edit in edits):
+            risks.append("pods are not drained if it reboots a machine")
+        if any(map(needs_boot_test, edits)):
+            risks.append("only a boot tests it, so `--reboot` a machine that Omni has not rebooted")
+        if not risks:
+            return ""
+        return (
+            f"Omni rolls out this change itself: {'; '.join(risks)}. Give such a patch to one machine first"
         )
 
     def pending_edits(self, context: OperationContext) -> tuple[FieldDiff, ...]:
@@ -167,6 +192,9 @@ class SyncOmniCluster(Operation):
             current_uuids = {get_machine_uuid(context, step) for step in self.settings["joined_by"].values()}
             self._unlink_replaced_instances(context, omni, current_uuids)
             changes = self._compute_changes(context, omni)
+            nodes = list_running_nodes(omni, context.cluster, self._get_uuids(context))
+            if problems := list_impossible(list(check_volume_changes(context, omni, changes, nodes))):
+                raise StepFailed(f"{self.step.title} cannot start: {'; '.join(problems)}")
             guard_installation(context, omni, self.settings, changes)
             ownership = context.ownership
             existing = [

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live.omni import resources as types
 from meshlab.live.secret import Secret
-from meshlab.live.talos.apply_modes import needs_reboot
 from meshlab.live.talos.config_secrets import mask_secrets
 from meshlab.live.talos.patch import parse_documents
+from meshlab.live.talos.setting_effects import SettingEffect
 from meshlab.model.parsing import PlainScalar
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.systems.talos.config_drift import diff_patch
 
 if TYPE_CHECKING:
     from meshlab.live.omni.clusters import TemplateChange
@@ -30,44 +32,33 @@ _SECRET_VALUE_PATTERN = re.compile(r"://\S*[@?]|\n|(?:token|secret|password)\S*\
 
 def diff_resource(change: TemplateChange) -> list[FieldDiff]:
     """Return one edit for each setting that differs, or one for a resource that is created or deleted."""
+    edits = _diff_settings(change)
+    if change.kind is not types.CONFIG_PATCH:
+        return edits
+    desired, live = (str(patch.spec.data) if patch else "" for patch in (change.desired, change.existing))
+    diffs = diff_patch(desired, live)
+    effect = max((SettingEffect(diff.effect) for diff in diffs), key=list(SettingEffect).index, default=None)
+    return [replace(edit, reboots=any(diff.reboots for diff in diffs), effect=effect or "") for edit in edits]
+
+
+def _diff_settings(change: TemplateChange) -> list[FieldDiff]:
     name = f"{change.kind.plural} {change.id}"
     current_settings = _extract_settings(change.existing)
     desired_settings = _extract_settings(change.desired)
     if change.existing is None:
-        return [
-            FieldDiff(
-                name,
-                None,
-                _format_settings(desired_settings),
-                f"{name} is missing",
-                reboots=_needs_reboot(change, desired_settings),
-            )
-        ]
+        return [FieldDiff(name, None, _format_settings(desired_settings), f"{name} is missing")]
     if change.desired is None:
-        return [
-            FieldDiff(
-                name,
-                _format_settings(current_settings),
-                None,
-                f"{name} is not in the plan",
-                reboots=_needs_reboot(change, current_settings),
-            )
-        ]
+        return [FieldDiff(name, _format_settings(current_settings), None, f"{name} is not in the plan")]
     edits = [
         FieldDiff(
             f"{name} {path}",
             _mask_if_secret(path, current_settings.get(path)),
             _mask_if_secret(path, desired_settings.get(path)),
-            reboots=_needs_reboot(change, [path]),
         )
         for path in sorted(current_settings.keys() | desired_settings.keys())
         if current_settings.get(path) != desired_settings.get(path)
     ]
     return edits or [FieldDiff(name, description=f"{name} differs")]
-
-
-def _needs_reboot(change: TemplateChange, paths: Iterable[str]) -> bool | None:
-    return any(map(needs_reboot, paths)) if change.kind is types.CONFIG_PATCH else None
 
 
 def _extract_settings(item: DesiredResource | Resource | None) -> dict[str, Any]:

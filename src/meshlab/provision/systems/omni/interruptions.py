@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.live.omni import install_disks
 from meshlab.live.omni import resources as types
-from meshlab.provision.systems.talos.config_drift import patch_applies_in_place
+from meshlab.provision.systems.talos.config_drift import applies_in_place, diff_patch
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
@@ -30,7 +30,7 @@ def affects(change: TemplateChange, node: Resource) -> bool:
     """Return whether a change reconfigures, reinstalls or removes the machine of a ``MachineSetNode``."""
     if change.kind is types.CONFIG_PATCH:
         return any(
-            _applies_to(patch, node) for patch in (change.desired, change.existing) if patch is not None
+            applies_to(patch, node) for patch in (change.desired, change.existing) if patch is not None
         )
     if change.kind is types.MACHINE_SET:
         return change.desired is None and change.id == node.labels[types.LABEL_MACHINE_SET]
@@ -39,7 +39,8 @@ def affects(change: TemplateChange, node: Resource) -> bool:
     return change.id == node.id
 
 
-def _applies_to(patch: DesiredResource | Resource, node: Resource) -> bool:
+def applies_to(patch: DesiredResource | Resource, node: Resource) -> bool:
+    """Return whether a patch of the cluster applies to the machine of a ``MachineSetNode``."""
     in_set = patch.labels.get(types.LABEL_MACHINE_SET) in (None, node.labels[types.LABEL_MACHINE_SET])
     return in_set and install_disks.get_patch_machine(patch) in ("", node.id)
 
@@ -51,7 +52,7 @@ def find_interrupted_nodes(change: TemplateChange, nodes: Mapping[str, Resource]
 
     def get_patch_text(patch: DesiredResource | Resource | None, node: Resource) -> str | None:
         """Return a patch's text; empty if it does not apply to the node, and None if it is compressed."""
-        if patch is None or not _applies_to(patch, node):
+        if patch is None or not applies_to(patch, node):
             return ""
         return None if patch.spec.compressed_data else str(patch.spec.data)
 
@@ -62,6 +63,6 @@ def find_interrupted_nodes(change: TemplateChange, nodes: Mapping[str, Resource]
     disruptive = {
         (new, old)
         for new, old in set(by_node.values())
-        if new is None or old is None or not patch_applies_in_place(new, old)
+        if new is None or old is None or ((edits := diff_patch(new, old)) and not applies_in_place(edits))
     }
     return tuple(name for name, pair in by_node.items() if pair in disruptive)

@@ -13,9 +13,9 @@ from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.machine_config import (
     build_etcd_config,
     build_kubespan_config,
+    build_node_config,
     build_node_documents,
     build_shared_documents,
-    build_taint_config,
 )
 from meshlab.provision.systems.talos.configuration import parse_cluster_settings, parse_node_settings
 
@@ -173,7 +173,7 @@ def build_control_plane_patch(cluster: ClusterSettings) -> list[Document]:
 
 def build_machine_patch(node: NodeSettings) -> list[Document]:
     """Return the config documents that are specific to one machine."""
-    machine: Document = {"nodeLabels": dict(node.labels), **build_taint_config(node)}
+    machine: Document = {"nodeLabels": dict(node.labels), **build_node_config(node)}
     if node.sysctls:
         machine["sysctls"] = dict(node.sysctls)
     return [{"machine": machine}, *build_node_documents(node)]

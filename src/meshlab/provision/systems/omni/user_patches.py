@@ -1,17 +1,31 @@
-"""The user's patches as Omni config patches. They are kept out of the cluster template, which holds no secret."""
+"""The user's patches as Omni config patches. They are kept out of the cluster template, which holds no secret.
+
+Omni reconfigures machines after every single write (b1ea5df2, ``clustermachine/patches.go``). A patch therefore keeps
+its id for life, and settings are added before any is removed.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import math
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Any
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any
 
 from meshlab.live.omni import machine_labels
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.template import DesiredResource
+from meshlab.live.talos.patch import get_document_name, parse_documents
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.talos.patches.references import read_patch_texts
 
+if TYPE_CHECKING:
+    from meshlab.live.omni.clusters import TemplateChange
+    from meshlab.live.talos.resources import Resource
+
+_ID_PATTERN = re.compile(r"\d{3}(?:\.\d+)?-.*-user-meshlab")
+"""A weight and a scope. Decimal weights sort as text in numeric order, so there is always room between two patches."""
 # Omni applies cluster patches before machine patches, each in the order of their IDs. meshlab's own have 200 and 400.
 _CLUSTER_WEIGHT = 300
 _MACHINE_WEIGHT = 500
@@ -58,3 +72,99 @@ def _count_shared(references_by_machine: Sequence[Sequence[Mapping[str, Any]]]) 
             break
         count += 1
     return count
+
+
+def keep_live_ids(patches: Sequence[DesiredResource], live: Sequence[Resource]) -> list[DesiredResource]:
+    """Give each patch the id that it has in Omni, and each new one an unused id between its neighbours."""
+    result = []
+    for scope in dict.fromkeys(_get_scope(patch) for patch in patches):
+        desired = [patch for patch in patches if _get_scope(patch) == scope]
+        existing = [patch for patch in live if _ID_PATTERN.fullmatch(patch.id) and _get_scope(patch) == scope]
+        kept = _match_patches(desired, sorted(existing, key=_get_weight))
+        taken = set(map(_get_weight, existing))
+        weight = _get_weight(desired[0]) - 1
+        end = weight + 100
+        for index, patch in enumerate(desired):
+            limit = min((kept[later] for later in kept if later > index), default=end)
+            weight = kept[index] if index in kept else _choose_weight(weight, limit, taken)
+            result.append(replace(patch, id=f"{weight}-{scope}"))
+    return result
+
+
+def _get_scope(patch: DesiredResource | Resource) -> str:
+    return patch.id.partition("-")[2]
+
+
+def _get_weight(patch: DesiredResource | Resource) -> Decimal:
+    return Decimal(patch.id.partition("-")[0])
+
+
+def _choose_weight(low: Decimal, high: Decimal, taken: set[Decimal]) -> Decimal:
+    """Return the shortest unused weight between two others."""
+    step = Decimal(1)
+    while True:
+        weight = (math.floor(low / step) + 1) * step
+        while weight in taken:
+            weight += step
+        if weight < high:
+            return weight
+        step /= 10
+
+
+def _match_patches(desired: Sequence[DesiredResource], existing: Sequence[Resource]) -> dict[int, Decimal]:
+    """Return the weight of the existing patch that each desired one continues, by index, keeping their order.
+
+    Patches are recognized by their settings, because the name of an inline patch is only its position.
+    """
+    old_settings = [_read_settings(patch) for patch in existing]
+    candidates = []
+    for index, patch in enumerate(desired):
+        new = _read_settings(patch)
+        for position, (other, old) in enumerate(zip(existing, old_settings, strict=True)):
+            shared_paths = {path for path, _ in new} & {path for path, _ in old}
+            is_unreadable_namesake = not old and other.annotations.get("name") == patch.annotations["name"]
+            if other.phase == "running" and (shared_paths or is_unreadable_namesake):
+                similarity = (new == old, len(new & old), len(shared_paths), -abs(index - position))
+                candidates.append((similarity, index, _get_weight(other)))
+    kept: dict[int, Decimal] = {}
+    for _, index, weight in sorted(candidates, reverse=True):
+        if all((index - other) * (weight - kept[other]) > 0 for other in kept):
+            kept[index] = weight
+    return kept
+
+
+def _read_settings(patch: DesiredResource | Resource | None) -> set[tuple[str, str]]:
+    """Return the path and value of each scalar in a patch, without list indexes. The values can be secrets."""
+
+    def flatten(value: Any, path: str) -> Iterator[tuple[str, str]]:
+        if value and isinstance(value, Mapping):
+            for key, child in value.items():
+                yield from flatten(child, f"{path}.{key}")
+        elif value and isinstance(value, list):
+            for child in value:
+                yield from flatten(child, path)
+        else:
+            yield path, str(value)
+
+    documents = [
+        item for item in parse_documents(patch.spec.data if patch else "") if isinstance(item, Mapping)
+    ]
+    return {setting for document in documents for setting in flatten(document, get_document_name(document))}
+
+
+def order_patch_writes(changes: Sequence[TemplateChange]) -> list[TemplateChange]:
+    """Order the patch writes so that a setting that moves reaches its new patch before it leaves the old one."""
+    writes = {change.id: change for change in changes if change.kind is types.CONFIG_PATCH and change.desired}
+    added, removed = {}, {}
+    for patch_id, change in writes.items():
+        new, old = _read_settings(change.desired), _read_settings(change.existing)
+        added[patch_id], removed[patch_id] = new - old, old - new
+    ordered = []
+    for change in changes:
+        if change.kind is not types.CONFIG_PATCH or change.desired is None:
+            ordered.append(change)
+            continue
+        pending = set[tuple[str, str]]().union(*(added[patch_id] for patch_id in writes))
+        risks = {patch_id: (len(removed[patch_id] & pending), len(removed[patch_id])) for patch_id in writes}
+        ordered.append(writes.pop(min(risks, key=risks.__getitem__)))
+    return ordered

@@ -6,7 +6,7 @@ Talos cannot encrypt a volume that holds a file system, so an existing volume ke
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
@@ -14,11 +14,21 @@ from meshlab.live import yaml_text
 from meshlab.live.omni import install_disks, machine_labels
 from meshlab.live.omni import resources as types
 from meshlab.live.talos.config_layout.key_paths import read_path
+from meshlab.live.talos.patch import apply_patch_document, parse_documents
+from meshlab.live.talos.setting_effects import SettingEffect
+from meshlab.live.talos.volume_formats import VOLUME_ID_PREFIXES, VolumeFormat, read_volume_formats
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.inspection import read_machine_disks
+from meshlab.provision.systems.omni.interruptions import applies_to
+from meshlab.provision.systems.talos.calls import translate_talos_errors
+from meshlab.provision.systems.talos.volume_changes import find_impossible_changes
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
+    from meshlab.live.omni.clusters import TemplateChange
+    from meshlab.live.omni.template import DesiredResource
+    from meshlab.live.talos.resources import Resource
 
 
 def with_volume_encryption(
@@ -64,3 +74,58 @@ def _read_kms_endpoint(omni: OmniClient) -> str:
         document["apiUrl"] for document in documents if read_path(document, "kind") == "SideroLinkConfig"
     )
     return str(urlsplit(url)._replace(query="").geturl())  # The query has the join token.
+
+
+def check_volume_changes(
+    context: OperationContext,
+    omni: OmniClient,
+    changes: Sequence[TemplateChange],
+    nodes: Mapping[str, Resource],
+) -> Iterator[FieldDiff]:
+    """Yield the changes that the existing volumes of the running `nodes` cannot follow."""
+    from meshlab.live.omni.talos_proxy import connect_through_omni
+
+    if not nodes:
+        return
+    before: dict[str, DesiredResource | Resource | None] = {
+        patch.id: patch
+        for label in (types.LABEL_CLUSTER, machine_labels.CLUSTER_LABEL)
+        for patch in omni.resources(types.CONFIG_PATCH, {label: context.cluster})
+    }
+    after = before | {change.id: change.desired for change in changes if change.kind is types.CONFIG_PATCH}
+    if any(map(_switches_disk_encryption, changes)):
+        description = "Omni cannot change `disk-encryption`: undo the change, or build a new cluster"
+        yield FieldDiff("disk-encryption", description=description, effect=SettingEffect.IMPOSSIBLE)
+    for name, node in nodes.items():
+        live, desired = (_merge_formats(filter(None, patches.values()), node) for patches in (before, after))
+        if changed := {volume: value for volume, value in desired.items() if value != live.get(volume)}:
+            with (
+                translate_talos_errors(f"reading the volumes of {name}"),
+                connect_through_omni(
+                    omni.endpoint,
+                    omni.account,
+                    context.cluster,
+                    node.id,
+                    timeout_s=context.target.timeouts.call,
+                ) as client,
+            ):
+                yield from find_impossible_changes(client, name, changed, live)
+
+
+def _switches_disk_encryption(change: TemplateChange) -> bool:
+    if change.kind is not types.CLUSTER or change.desired is None or change.existing is None:
+        return False
+    return bool(change.desired.spec.features.disk_encryption != change.existing.spec.features.disk_encryption)
+
+
+def _merge_formats(patches: Iterable[DesiredResource | Resource], node: Resource) -> dict[str, VolumeFormat]:
+    """Return a machine's volume formats. Omni merges patches from the widest scope to the narrowest, then by id."""
+    scopes = (types.LABEL_OWN_MACHINE, types.LABEL_MACHINE, types.LABEL_MACHINE_SET)
+    documents: list[dict[str, Any]] = []
+    for patch in sorted(patches, key=lambda patch: ([label in patch.labels for label in scopes], patch.id)):
+        for document in parse_documents(patch.spec.data) if applies_to(patch, node) else ():
+            if read_path(document, "kind") in VOLUME_ID_PREFIXES:
+                documents = apply_patch_document(documents, document)
+            elif encryption := read_path(document, "machine.systemDiskEncryption"):
+                documents = apply_patch_document(documents, {"machine": {"systemDiskEncryption": encryption}})
+    return read_volume_formats(documents)

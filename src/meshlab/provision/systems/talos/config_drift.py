@@ -5,21 +5,25 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from difflib import SequenceMatcher
 from typing import Any
 
 from meshlab.live.secret import Secret
-from meshlab.live.talos.apply_modes import affects_network, needs_reboot
+from meshlab.live.talos.apply_modes import affects_network
 from meshlab.live.talos.config_secrets import mask_secrets
 from meshlab.live.talos.patch import STRING_MAPS, get_document_name, parse_documents
+from meshlab.live.talos.setting_effects import SettingEffect, get_setting_effect
 from meshlab.model.parsing import PlainScalar
 from meshlab.provision.plan.field_diff import FieldDiff
 
-_IN_PLACE_PATH_PATTERN = re.compile(
-    r"machine\.(?:sysctls|sysfs|nodeLabels|nodeAnnotations|nodeTaints|certSANs|time|install|logging)\b"
-    r"|machine\.kubelet\.extraConfig\b|cluster\.(?:etcd\.extraArgs|allowSchedulingOnControlPlanes)\b"
-    r"|KubeNodeConfig:(?:labels|annotations|taints)\b|KubeletConfig:config\b|(?:document )?Sys(?:ctl|fs)Config\b"
-    r"|(?:User)?VolumeConfig [^:]+:provisioning\b"
+_Difference = tuple[str, str, Any, Any]
+"""The path, the field, the live value and the desired value."""
+_IN_PLACE_EFFECTS = (
+    SettingEffect.IMMEDIATE,
+    SettingEffect.RESTARTS_KUBELET,
+    SettingEffect.NEXT_BOOT,
+    SettingEffect.NEXT_INSTALL,
 )
 _UNSET_WHEN_EMPTY_PATTERN = re.compile(
     r"debug|machine\.(?:network|install\.wipe|registries)|cluster\.allowSchedulingOnControlPlanes"
@@ -27,21 +31,17 @@ _UNSET_WHEN_EMPTY_PATTERN = re.compile(
 )
 """Settings that meshlab or talosctl writes as false or ``{}``, which means the same as omitting them."""
 _OCTAL_PATTERN = re.compile(r"0o?([0-7]+)")
-_VOLUME_DOCUMENTS = ("document UserVolumeConfig ", "document VolumeConfig ")
+_DATA_VOLUME_KINDS = ("UserVolumeConfig", "RawVolumeConfig", "SwapVolumeConfig")
 
 
 def applies_in_place(edits: Sequence[FieldDiff]) -> bool:
-    """Return whether Talos applies all these differences without interrupting etcd or pods.
+    """Return whether Talos applies all these differences without interrupting etcd or pods."""
+    return bool(edits) and all(edit.effect in _IN_PLACE_EFFECTS for edit in edits)
 
-    This is a subset of ``CanApplyImmediate`` (Talos 1.13.9): network, CA and API server changes need no reboot either,
-    but can cut a node off.
-    """
-    return bool(edits) and all(
-        # A NoExecute taint evicts pods, although Talos applies it without a reboot.
-        (_IN_PLACE_PATH_PATTERN.match(edit.path) and "NoExecute" not in str(edit.desired))
-        or (edit.path.startswith(_VOLUME_DOCUMENTS) and edit.current is None)
-        for edit in edits
-    )
+
+def needs_boot_test(edit: FieldDiff) -> bool:
+    """Return whether only a boot can show that a machine still works with this difference."""
+    return bool(edit.reboots) or edit.effect in (SettingEffect.NEXT_BOOT, SettingEffect.UNKNOWN)
 
 
 def changes_network(edit: FieldDiff) -> bool:
@@ -49,48 +49,65 @@ def changes_network(edit: FieldDiff) -> bool:
     return affects_network(edit.path.removeprefix("document "))
 
 
-def patch_applies_in_place(desired: str, live: str) -> bool:
-    """Return whether replacing one config patch with another interrupts nothing. Either may be empty."""
-    if not all(isinstance(item, Mapping) for item in parse_documents(live)):  # an RFC 6902 patch
-        return False
-    desired_documents, live_documents = (_parse_documents(Secret(text)) for text in (desired, live))
-    for documents in (
-        desired_documents,
-        live_documents,
-    ):  # report settings, not the sections that only one patch has
-        main_document = documents.setdefault("v1alpha1", {})
-        for section, subsection in (("machine", "kubelet"), ("cluster", "etcd")):
-            main_document[section] = {subsection: {}} | (main_document.get(section) or {})
-    edits = _diff_documents(desired_documents, live_documents)
-    return not edits or applies_in_place(edits)
+def diff_patch(desired: str, live: str) -> tuple[FieldDiff, ...]:
+    """Return the differences between two config patches. Either may be empty."""
+    if not all(isinstance(item, Mapping) for item in parse_documents(live)):
+        return (FieldDiff("RFC 6902 patch", effect=SettingEffect.UNKNOWN),)
+    # Report settings, and not the document that only one patch has.
+    desired_documents, live_documents = (
+        {"v1alpha1": {}} | _parse_documents(Secret(text)) for text in (desired, live)
+    )
+    return _diff_documents(desired_documents, live_documents, "")
 
 
-def diff_machine_config(desired: Secret[str], live: Secret[str]) -> tuple[FieldDiff, ...]:
-    """Return the differences by document and dotted path; empty if the configs are equivalent."""
-    return () if desired == live else _diff_documents(_parse_documents(desired), _parse_documents(live))
+def diff_machine_config(desired: Secret[str], live: Secret[str], version: str = "") -> tuple[FieldDiff, ...]:
+    """Return the differences by document and dotted path, with their effects on this Talos version."""
+    return (
+        () if desired == live else _diff_documents(_parse_documents(desired), _parse_documents(live), version)
+    )
 
 
 def _diff_documents(
-    desired_documents: Mapping[str, Any], live_documents: Mapping[str, Any]
+    desired_documents: Mapping[str, Any], live_documents: Mapping[str, Any], version: str
 ) -> tuple[FieldDiff, ...]:
     diffs: list[FieldDiff] = []
     for name in sorted(desired_documents.keys() | live_documents.keys()):
         desired, live = desired_documents.get(name), live_documents.get(name)
         kind = "" if name == "v1alpha1" else name.partition(" ")[0]
         if desired is not None and live is not None:
-            diffs += _diff_values(desired, live, f"{name}:" if kind else "", kind)
+            for path, field, old, new in _diff_values(desired, live, f"{name}:" if kind else "", kind):
+                diffs.append(_build_diff(path, field, old, new, version))
         else:
             description = f"config document {name} is {'missing' if live is None else 'not in the plan'}"
-            shown_live, shown_desired = _show(live, kind), _show(desired, kind)
-            diffs.append(FieldDiff(f"document {name}", shown_live, shown_desired, description, reboots=False))
+            diff = _build_diff(f"document {name}", kind, live, desired, version)
+            diffs.append(replace(diff, description=description))
     return tuple(diffs)
+
+
+def _build_diff(path: str, field: str, live: Any, desired: Any, version: str) -> FieldDiff:
+    effect = _find_effect(field, live, desired, version)
+    # Talos enrolls a new encryption key only when it opens the volume.
+    reboots = effect in (SettingEffect.REBOOT, SettingEffect.VOLUME_FORMAT)
+    return FieldDiff(path, _show(live, field), _show(desired, field), reboots=reboots, effect=effect)
+
+
+def _find_effect(field: str, live: Any, desired: Any, version: str) -> SettingEffect:
+    """Return the effect of a changed value, or the most severe one among the settings of a whole document."""
+    if field in _DATA_VOLUME_KINDS:  # A new volume is created at once, and a removed one is unmounted.
+        return SettingEffect.IMMEDIATE if live is None else SettingEffect.DISRUPTIVE
+    value = live if desired is None else desired
+    keys = value.keys() - {"apiVersion", "kind", "name"} if isinstance(value, Mapping) else set()
+    effects = [get_setting_effect(path, version) for path in [_join(field, key) for key in keys] or [field]]
+    if "NoExecute" in str(desired):  # Such a taint evicts pods.
+        effects.append(SettingEffect.DISRUPTIVE)
+    return max(effects, key=list(SettingEffect).index)
 
 
 def _parse_documents(text: Secret[str]) -> dict[str, Any]:
     return {get_document_name(document): document for document in parse_documents(text.reveal()) if document}
 
 
-def _diff_values(desired: Any, live: Any, path: str, field: str) -> Iterator[FieldDiff]:
+def _diff_values(desired: Any, live: Any, path: str, field: str) -> Iterator[_Difference]:
     """Yield the smallest differences. `path` is displayed; `field` has the kind instead of a name, and no indexes."""
     if _normalize(desired, field) == _normalize(live, field):
         return
@@ -104,10 +121,10 @@ def _diff_values(desired: Any, live: Any, path: str, field: str) -> Iterator[Fie
     ):
         yield from _diff_items(desired or [], live or [], path, field)
     else:
-        yield FieldDiff(path, _show(live, field), _show(desired, field), reboots=needs_reboot(field))
+        yield path, field, live, desired
 
 
-def _diff_items(desired: list[Any], live: list[Any], path: str, field: str) -> Iterator[FieldDiff]:
+def _diff_items(desired: list[Any], live: list[Any], path: str, field: str) -> Iterator[_Difference]:
     """Yield the items that were added or removed, and the differences within those that were edited."""
     old, new = (
         [json.dumps(_normalize(item, field), sort_keys=True) for item in items] for items in (live, desired)
@@ -120,11 +137,9 @@ def _diff_items(desired: list[Any], live: list[Any], path: str, field: str) -> I
                 yield from _diff_values(desired[index], item, f"{path}[{index}]", field)
             continue
         for index in range(old_start, old_end):
-            yield FieldDiff(f"{path}[{index}]", _show(live[index], field), None, reboots=needs_reboot(field))
+            yield f"{path}[{index}]", field, live[index], None
         for index in range(new_start, new_end):
-            yield FieldDiff(
-                f"{path}[{index}]", None, _show(desired[index], field), reboots=needs_reboot(field)
-            )
+            yield f"{path}[{index}]", field, None, desired[index]
 
 
 def _are_all(kind: type, *values: Any) -> bool:

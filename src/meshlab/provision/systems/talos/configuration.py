@@ -12,7 +12,10 @@ from typing import Any
 
 from meshlab.live.registry_auth import with_registry_auth
 from meshlab.live.secret import Secret
+from meshlab.live.talos.patch import parse_documents
 from meshlab.live.talos.resources import MACHINE_STATUS, VOLUME_STATUS
+from meshlab.live.talos.setting_effects import SettingEffect
+from meshlab.live.talos.volume_formats import read_volume_formats
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation, WaitOperation
@@ -40,8 +43,10 @@ from meshlab.provision.systems.talos.disks import (
 from meshlab.provision.systems.talos.identity import resolve_fingerprint
 from meshlab.provision.systems.talos.installer import register_schematic
 from meshlab.provision.systems.talos.patches.references import hide_patch_secrets, read_patch_texts
-from meshlab.provision.systems.talos.reconfiguring import apply_and_reboot, try_network_changes
+from meshlab.provision.systems.talos.rebooting import RebootMachine
+from meshlab.provision.systems.talos.reconfiguring import try_network_changes
 from meshlab.provision.systems.talos.versions import describe_implicit_upgrades
+from meshlab.provision.systems.talos.volume_changes import find_impossible_changes, list_impossible
 
 _INSTALL_HINT = "`talosctl dmesg` shows the output of the installer"
 
@@ -139,8 +144,14 @@ class ApplyConfiguration(Operation):
                     "staged": True,
                     "said": f"the new config takes effect after `meshlab apply --reboot {name}`",
                 }
-            elif any(edit.path.startswith("cluster.etcd.") for edit in diffs):
-                notice = {"said": "the new etcd settings take effect after `meshlab apply --reboot`"}
+            elif not self.settings.get("may_reboot") and any(
+                edit.effect == SettingEffect.NEXT_BOOT for edit in diffs
+            ):
+                notice = {"said": "some new settings take effect only after `meshlab apply --reboot`"}
+        elif self.settings.get("may_reboot") and not isinstance(
+            RebootMachine(self.step).probe(context), Found
+        ):
+            RebootMachine(self.step).perform(context)  # An interrupted attempt has only staged the config.
         result = context.wait_until(
             lambda: tolerate_transient_errors(lambda: self.probe(context)),
             timeouts.machine_running,
@@ -152,7 +163,7 @@ class ApplyConfiguration(Operation):
         """Return the pending diffs. If none is disruptive, they are later applied in no-reboot mode."""
         probe = self.probe(context) if "cluster" in self.settings else Absent()
         edits = probe.differs if isinstance(probe, Found) else ()
-        self._in_place = applies_in_place(edits)
+        self._in_place = applies_in_place(edits) and not self.settings.get("may_reboot")
         return edits
 
     def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
@@ -160,7 +171,8 @@ class ApplyConfiguration(Operation):
             return ()
         if not query_version(context, str(self.settings["address"]), maintenance=False):
             return ()
-        return tuple(describe_implicit_upgrades(read_config_diffs(context, self.settings)))
+        diffs = read_config_diffs(context, self.settings)
+        return (*describe_implicit_upgrades(diffs), *list_impossible(diffs))
 
     def _check_reachable(self, context: OperationContext) -> Probe:
         address = str(self.settings["address"])
@@ -200,15 +212,16 @@ class ApplyConfiguration(Operation):
         config = render_desired_config(context, self.settings)
         if any(changes_network(edit) for edit in diffs):
             try_network_changes(context, self.step.title, address, config)
-        reboots = any(edit.reboots for edit in diffs) and not self._in_place
-        if reboots and (node["role"] != "worker" or self.settings.get("may_reboot")):
-            apply_and_reboot(context, self.step.title, address, config)
-            return False
+        may_reboot = bool(self.settings.get("may_reboot"))
+        reboots = may_reboot or (any(edit.reboots for edit in diffs) and not self._in_place)
         with (
             translate_talos_errors(self.step.title, mutating=True),
             context.connections.talos(address) as client,
         ):
             client.apply_configuration(config, mode="staged" if reboots else "no-reboot")
+        if may_reboot or (reboots and node["role"] != "worker"):
+            RebootMachine(self.step).perform(context)
+            return False
         return reboots
 
     def undo(self, context: OperationContext) -> Result:
@@ -271,8 +284,14 @@ def read_config_diffs(context: OperationContext, settings: Any) -> tuple[FieldDi
     address = str(settings["address"])
     with translate_talos_errors("reading the machine config"), context.connections.talos(address) as client:
         live = client.machine_configuration()
-    edits = diff_machine_config(render_desired_config(context, settings), live)
-    return tuple(replace(edit, interrupts=()) for edit in edits) if applies_in_place(edits) else edits
+        desired = render_desired_config(context, settings)
+        edits = diff_machine_config(desired, live, settings["cluster"]["talos_version"])
+        if edits or settings["node"].get("patches"):  # A patch that is already applied can be as fatal.
+            formats = (read_volume_formats(parse_documents(config.reveal())) for config in (desired, live))
+            edits += find_impossible_changes(client, settings["node"]["hostname"], *formats)
+    if applies_in_place(edits) and not settings.get("may_reboot"):
+        return tuple(replace(edit, interrupts=()) for edit in edits)
+    return edits
 
 
 def parse_cluster_settings(settings: Any) -> Any:

@@ -1,4 +1,4 @@
-"""Change the config of a running machine: try network changes first, and reboot if a change needs it."""
+"""Try the network changes of a running machine before they are kept."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import time
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos.apply_modes import without_reboot_changes
-from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.patch import parse_documents
 from meshlab.live.talos.resources import MACHINE_STATUS
 from meshlab.provision.systems.context import OperationContext
@@ -81,24 +80,3 @@ def _check_machine(context: OperationContext, address: str, must_be_ready: bool)
         return Found()
     unmet = [condition["name"] for status in statuses for condition in status.get("unmetConditions") or ()]
     return Absent(f"the machine is no longer ready: {', '.join(unmet) or 'no status'}")
-
-
-def apply_and_reboot(context: OperationContext, title: str, address: str, config: Secret[str]) -> None:
-    """Apply a config that needs a reboot, and wait until the machine has booted again."""
-    with translate_talos_errors(title, mutating=True), context.connections.talos(address) as client:
-        old_boot_id = client.boot_id()
-        if get_minor(client.talos_version()).reboots_to_apply:
-            client.apply_configuration(config, mode="reboot")
-        else:
-            client.apply_configuration(config, mode="staged")
-            client.reboot()
-
-    def check_rebooted() -> Probe:
-        with (
-            translate_talos_errors(title),
-            context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
-        ):
-            return Found() if client.boot_id() != old_boot_id else Absent("the node has not rebooted yet")
-
-    timeout_s = context.target.timeouts.machine_running
-    context.wait_until(lambda: tolerate_transient_errors(check_rebooted), timeout_s, title)

@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 from meshlab.live.registry_auth import read_logins
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.components import Versions
+from meshlab.provision.manifests.chains import CHAINS
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.systems.talos.configuration import parse_cluster_settings, parse_node_settings
 from meshlab.provision.systems.talos.installer import list_schematic_extensions, spec_installer_image
@@ -15,6 +16,7 @@ from meshlab.provision.systems.talos.layout import build_disk_layout, build_disk
 from meshlab.provision.systems.talos.node_metadata import select_labels, select_taints
 from meshlab.provision.systems.talos.patches.resolution import (
     disables_kubespan,
+    list_patch_documents,
     resolve_patches,
     sets_time_servers,
 )
@@ -143,6 +145,8 @@ def build_node_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any
         **build_disk_settings(builder, machine),
         **({"taints": taints} if taints else {}),
     }
+    if grace_s := _get_shutdown_grace_s(builder, machine):
+        node["shutdown_grace_s"] = grace_s
     installer = {
         "install_image": spec_installer_image(builder.topology, machine),
         "schematic_extensions": list_schematic_extensions(builder.topology, machine),
@@ -158,6 +162,18 @@ def build_node_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any
         validate_patches(patches.patches, cluster, parse_node_settings({"node": node}))
         builder.cache["validated patches", machine] = True
     return node | {"patches": list(patches.references)}
+
+
+def _get_shutdown_grace_s(builder: PlanBuilder, machine: Machine) -> int:
+    """Return the longest grace period of a machine's chain nodes; 0 if it has none or a patch sets the kubelet's."""
+    periods = [
+        CHAINS[chain.role].grace_s
+        for chain in builder.list_chain_workloads()
+        if machine.name in chain.machines and chain.role in CHAINS
+    ]
+    if not periods or "shutdownGracePeriod" in str(list_patch_documents(builder, machine)):
+        return 0
+    return max(periods)
 
 
 def get_volume_name(workload: Workload) -> str:

@@ -11,6 +11,7 @@ from meshlab.live.talos.config_layout.key_paths import pop_path, read_path
 from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.disk_selector import check_selector
 from meshlab.live.talos.patch import Document, get_typed_value, is_deletion
+from meshlab.live.talos.volume_formats import VOLUME_ID_PREFIXES
 from meshlab.model import Machine
 from meshlab.model.parsing import strip_positions
 from meshlab.model.spec.talos_options import list_scopes
@@ -20,9 +21,6 @@ from meshlab.provision.systems.talos.patches.conflicts import check_static_addre
 from meshlab.provision.systems.talos.patches.managed import list_managed_settings
 from meshlab.provision.systems.talos.patches.reading import Patch, read_patch
 from meshlab.provision.systems.talos.patches.references import PatchDigest
-
-_VOLUME_KINDS = ("UserVolumeConfig", "RawVolumeConfig", "SwapVolumeConfig", "VolumeConfig")
-_VOLUME_LABEL_PREFIXES = {"UserVolumeConfig": "u-", "RawVolumeConfig": "r-", "SwapVolumeConfig": "s-"}
 
 
 @dataclass(frozen=True, repr=False)
@@ -160,10 +158,10 @@ def _read_disk_selector(patches: Sequence[Patch]) -> dict[str, str]:
 
 def _list_data_volumes(patches: Sequence[Patch]) -> tuple[str, ...]:
     labels = (
-        f"{_VOLUME_LABEL_PREFIXES.get(document['kind'], '')}{document.get('name')}"
+        f"{VOLUME_ID_PREFIXES[document['kind']]}{document.get('name')}"
         for patch in patches
         for document in patch.documents
-        if document.get("kind") in _VOLUME_KINDS
+        if document.get("kind") in VOLUME_ID_PREFIXES
         and read_path(document, "provisioning.diskSelector.match") not in (None, "system_disk")
     )
     return tuple(dict.fromkeys(labels))

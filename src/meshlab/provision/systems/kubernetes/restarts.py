@@ -1,0 +1,115 @@
+"""Wait until the kubelet and the static pods of a machine run its current config.
+
+The kubelet fetches static pods every 20 seconds, so the old API server stays ready for that long after a change. An
+instance is new if it started after Talos last changed its definition. Both times come from the machine's clock through
+the Talos API, so the check needs neither a working API server nor a record of the old instance.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+
+from meshlab.live.talos.resources import (
+    KUBELET_SPEC,
+    NODENAME,
+    SERVICE,
+    STATIC_POD,
+    STATIC_POD_STATUS,
+    Resource,
+)
+from meshlab.model.parsing.coercion import dig
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import WaitOperation
+from meshlab.provision.systems.kubernetes.calls import is_condition_true
+from meshlab.provision.systems.kubernetes.pod_failures import wait_for_pods
+from meshlab.provision.systems.kubernetes.waits import iter_static_pods, read_static_pod_log
+from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
+from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
+
+if TYPE_CHECKING:
+    from meshlab.live.talos.client import TalosClient
+
+_STABLE_POLLS = 4
+"""How long the same instances must stay ready: 20 s on a real target.
+
+Up to Talos 1.13 the API server has no probe, so it is Ready until it exits. Talos refreshes pod statuses every 15 s.
+"""
+_HINT = (
+    "Correct the patches and plan again; `talosctl logs kubelet` and `talosctl containers -k` show the cause"
+)
+
+
+class ComponentsRestarted(WaitOperation):
+    """Wait for the new instances. Settings: `address`; `kubelet`, whether the change restarts the kubelet."""
+
+    name = "talos.components"
+
+    def check(self, context: OperationContext) -> Probe:
+        with (
+            translate_talos_errors(self.step.title),
+            context.connections.talos(self.settings["address"], timeout_s=PROBE_TIMEOUT_S) as client,
+        ):
+            if self.settings["kubelet"] and not _has_kubelet_restarted(client):
+                return Absent("the kubelet is not healthy with its new configuration yet", _HINT)
+            node = next((resource.data["nodename"] for resource in client.list(NODENAME)), "")
+            definitions = client.list(STATIC_POD)
+            statuses = {resource.id: resource.data for resource in client.list(STATIC_POD_STATUS)}
+        containers = []
+        for definition in definitions:
+            metadata = definition.data["metadata"]
+            status = statuses.get(f"{metadata.get('namespace') or 'default'}/{metadata['name']}-{node}", {})
+            if problem := _explain_outdated(definition, status):
+                return Absent(f"{metadata['name']} on {node} {problem}", _HINT)
+            containers += [entry.get("containerID") for entry in status.get("containerStatuses") or ()]
+        return Found({"containers": containers})
+
+    def wait_until(self, context: OperationContext, check: Callable[[], Probe], deadline_s: float) -> Result:
+        probes: list[Probe] = []
+
+        def check_stable() -> Probe:
+            probe = check()
+            is_stable = probes[-_STABLE_POLLS:] == [probe] * _STABLE_POLLS
+            probes.append(probe)
+            if isinstance(probe, Found) and not is_stable:
+                return Absent("checking that the components stay ready", _HINT)
+            return probe
+
+        return wait_for_pods(
+            context,
+            check_stable,
+            deadline_s,
+            self.step.title,
+            lambda: iter_static_pods(context, self.settings["address"], "kube"),
+            log=read_static_pod_log,
+        )
+
+
+def _has_kubelet_restarted(client: TalosClient) -> bool:
+    service = next((resource for resource in client.list(SERVICE) if resource.id == "kubelet"), None)
+    if service is None or not (service.data["running"] and service.data["healthy"]):
+        return False
+    return not any(_changed_after(spec, service.updated) for spec in client.list(KUBELET_SPEC))
+
+
+def _explain_outdated(definition: Resource, status: Mapping[str, Any]) -> str:
+    """Return why a pod's status is not that of a ready instance of its definition; empty if it is."""
+    if status.get("phase") == "Succeeded":
+        return ""
+    starts = [dig(entry, "state", "running", "startedAt") for entry in status.get("containerStatuses") or ()]
+    if not (starts and all(starts) and is_condition_true({"status": status}, "Ready")):
+        return "is not ready"
+    started_at = min(datetime.fromisoformat(str(start)) for start in starts)
+    return "still runs its old configuration" if _changed_after(definition, started_at) else ""
+
+
+def _changed_after(definition: Resource, started_at: datetime | None) -> bool:
+    # The first version has no older instance, and may date from before the clock was set.
+    if definition.version == "1" or definition.updated is None or started_at is None:
+        return False
+    # The kubelet reports whole seconds.
+    return definition.updated.replace(microsecond=0) > started_at
+
+
+OPERATIONS = (ComponentsRestarted,)

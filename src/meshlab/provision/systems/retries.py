@@ -1,0 +1,57 @@
+"""Retry the read-only requests that planning and preflight checks make."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
+
+from meshlab.provision.systems.outcome import StepFailed
+
+MAX_ATTEMPTS = 3
+"""Requests are retried because a busy machine or network may drop one."""
+
+ItemT = TypeVar("ItemT")
+ResponseT = TypeVar("ResponseT")
+
+
+def call_with_retries(request: Callable[[], ResponseT]) -> ResponseT:
+    """Call `request` up to `MAX_ATTEMPTS` times and return its first response.
+
+    Raises
+    ------
+    StepFailed
+        The request was rejected, which is not retried, or the last attempt failed.
+    """
+    for _ in range(MAX_ATTEMPTS - 1):
+        try:
+            return request()
+        except StepFailed as error:
+            if not _is_transient(error):
+                raise
+    return request()
+
+
+def query_each(request: Callable[[ItemT], ResponseT], items: Sequence[ItemT]) -> list[ResponseT | None]:
+    """Query all items concurrently. The response is None for an item that stays unreachable after retries.
+
+    Raises
+    ------
+    StepFailed
+        A request was rejected, for example because of invalid credentials.
+    """
+
+    def query(item: ItemT) -> ResponseT | None:
+        try:
+            return call_with_retries(lambda: request(item))
+        except StepFailed as error:
+            if not _is_transient(error):
+                raise
+            return None
+
+    with ThreadPoolExecutor(len(items) or 1) as pool:
+        return list(pool.map(query, items))
+
+
+def _is_transient(error: StepFailed) -> bool:
+    return error.silent or error.reaction == "retry"
