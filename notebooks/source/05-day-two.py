@@ -23,7 +23,7 @@ OUT = "../out"
 TARGET = None  # None: the embedded cluster. For real infrastructure, the path of a target file.
 OPERATION = "reboot"  # or "upgrade", "snapshot", "defragment"
 MACHINE = None  # the machine to reboot; None: the last control plane node
-DRAIN = False  # evict its pods before the reboot
+DRAIN = None  # None: evict its pods first if the node is Ready; False: do not
 TALOS = None  # the version to upgrade to; None: the version in the spec
 
 # %%

@@ -103,7 +103,6 @@ def build_maintenance_plans(cluster: Topology, target: Target, patched: pytest.M
     yield from (plan_retirement(cluster, target, [name]) for name in names[3:])
     yield defragment.plan_defragmentation(cluster, target)
     patched.setattr(ObservedState, "node_health", dict.fromkeys(names, NodeHealthReport({"/var": 0.9}, 60.0)))
-    patched.setattr(ObservedState, "list_local_volumes", lambda *_: {})
     yield from (plan_clock_sync(cluster, target), plan_ephemeral_wipe(cluster, target, names[1]))
     yield plan_rekey(cluster, target, "3/5")
     vault = replace(cluster["vault-server"], seal="awskms", image="hashicorp/vault:2.0.4")

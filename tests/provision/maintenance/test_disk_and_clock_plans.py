@@ -1,4 +1,4 @@
-"""EPHEMERAL wipes and clock fixes are planned only if they help and lose no data."""
+"""EPHEMERAL wipes and clock fixes are planned only if they help, and name the data that they lose."""
 
 from __future__ import annotations
 
@@ -11,11 +11,13 @@ import pytest
 from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.target import Target
 from meshlab.model import Topology
+from meshlab.provision.guard import data
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.state.connections import Connections
 from meshlab.provision.systems.talos.calls import EtcdMembership
 from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport
+from meshlab.provision.systems.talos.maintenance.stored_files import StoredFiles
 
 CONTROL_PLANE = ("10.20.1.11", "10.20.2.11", "10.20.3.11")
 FULL = NodeHealthReport({"/var": 0.95, "/var/mnt/vault": 0.1}, 0.0)
@@ -24,7 +26,7 @@ CLOCK_REQUEST = PlanRequest(mend_clocks=True)
 
 
 def make_volume(path: str, node: str = "") -> dict[str, Any]:
-    selector = {"matchExpressions": [{"key": "kubernetes.io/hostname", "values": [node]}]}
+    selector = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]}
     pinned = {"nodeAffinity": {"required": {"nodeSelectorTerms": [selector]}}} if node else {}
     return {"metadata": {"name": "data"}, "spec": {"local" if node else "hostPath": {"path": path}, **pinned}}
 
@@ -38,8 +40,12 @@ def stub_observed_state(
     monkeypatch.setattr(ObservedState, "node_health", {"master-1": health} if health else {})
     monkeypatch.setattr(ObservedState, "unreachable_machines", frozenset())
     monkeypatch.setattr(ObservedState, "etcd", EtcdMembership(CONTROL_PLANE[1], voters, voters, ()))
+    monkeypatch.setattr(ObservedState, "drain_obstacles", {})
+    objects = {"PersistentVolume": volumes, "Node": [{"metadata": {"name": "master-1"}}]}
+    api = SimpleNamespace(list=lambda _, kind: objects.get(kind, ()), pages=lambda *_: (), ready=lambda: True)
+    monkeypatch.setattr(Connections, "kubernetes", api)
     monkeypatch.setattr(
-        Connections, "kubernetes", SimpleNamespace(list=lambda *_: list(volumes), ready=lambda: False)
+        data._Inventory, "_read_files", lambda *_: StoredFiles(other_mounts=("/var/mnt/vault",))
     )
 
 
@@ -52,7 +58,8 @@ def test_control_plane_wipe_follows_snapshot_from_peer(
         [make_volume("/var/mnt/vault", "master-1"), make_volume("/var/local/db", "master-2")],
     )
     plan = WIPE_REQUEST.plan(cluster, target)
-    save, _, wipe = plan.steps[:3]
+    save, _, drain, wipe = plan.steps[:4]
+    assert drain.operation == "kubernetes.drain" and not plan.losses
     assert save.settings["address"] == CONTROL_PLANE[1] and save.id in plan.ancestors(wipe.id)
     assert list(wipe.settings["control_plane"]) == list(CONTROL_PLANE[1:])
     assert (
@@ -66,7 +73,12 @@ def test_clock_is_checked_right_after_reboot(
 ) -> None:
     stub_observed_state(monkeypatch, NodeHealthReport({}, -573.0))
     plan = CLOCK_REQUEST.plan(cluster, target)
-    assert [step.operation for step in plan][1:4] == ["talos.reboot", "talos.clock", "talos.etcd-voters"]
+    assert [step.operation for step in plan][1:5] == [
+        "kubernetes.drain",
+        "talos.reboot",
+        "talos.clock",
+        "talos.etcd-voters",
+    ]
     assert PlanRequest.from_plan(plan, cluster) == CLOCK_REQUEST
 
 
@@ -80,14 +92,7 @@ def test_clock_is_checked_right_after_reboot(
             (NodeHealthReport({"/var": 0.4, "/var/mnt/vault": 1.0}, 0.0),),
             "/var/mnt/vault is full",
         ),
-        (WIPE_REQUEST, (FULL, [make_volume("/var/mnt/vault-2", "master-1")]), "PersistentVolumes data"),
-        (WIPE_REQUEST, (FULL, [make_volume("/var/anywhere")]), "PersistentVolumes data"),
         (WIPE_REQUEST, (FULL, (), CONTROL_PLANE[:2]), "fewer than two other voters"),
-        (
-            PlanRequest(mend_members=True),
-            (FULL, [make_volume("/var/db", "master-1")], CONTROL_PLANE[1:]),
-            "PersistentVolumes data",
-        ),
         (CLOCK_REQUEST, (NodeHealthReport({}, None),), "NTP is unreachable.* UDP 123"),
         (CLOCK_REQUEST, (NodeHealthReport({}, 0.2),), "nothing to fix.* unreachable: master-2, "),
     ],
@@ -105,9 +110,27 @@ def test_unhelpful_or_unsafe_plan_is_refused(
         plan_request.plan(cluster, target)
 
 
-def test_wipe_with_omni_suggests_retire(
+@pytest.mark.parametrize(
+    ("plan_request", "state"),
+    [
+        (WIPE_REQUEST, ([make_volume("/var/mnt/vault-2", "master-1")],)),
+        (WIPE_REQUEST, ([make_volume("/var/anywhere")],)),
+        (PlanRequest(mend_members=True), ([make_volume("/var/db", "master-1")], CONTROL_PLANE[1:])),
+    ],
+)
+def test_volume_on_ephemeral_needs_consent(
+    plan_request: PlanRequest, state: Any, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stub_observed_state(monkeypatch, FULL, *state)
+    assert plan_request.plan(cluster, target).last_copies == ("data",)
+
+
+def test_wipe_with_omni_suggests_retire_only_where_that_is_allowed(
     cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    stub_observed_state(monkeypatch, FULL)
-    with pytest.raises(CannotPlan, match="--retire master-1"):
-        WIPE_REQUEST.plan(cluster, replace(target, mode="omni"))
+    cluster = cluster.with_component(replace(cluster.machine("worker-1"), name="spare", address="10.40.0.99"))
+    monkeypatch.setattr(ObservedState, "node_health", {"master-1": FULL, "spare": FULL})
+    for name in ("master-1", "spare"):
+        with pytest.raises(CannotPlan) as refusal:
+            PlanRequest(make_room=name).plan(cluster, replace(target, mode="omni"))
+        assert ("--retire" in str(refusal.value)) == (name == "spare")

@@ -1,0 +1,107 @@
+"""End-to-end runs that must stop: an invalid API server flag, and the wipe of a last copy."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from meshlab.emulate import lifecycle
+from meshlab.model.spec import load
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.maintenance.retire import plan_retirement
+from meshlab.provision.run.attach import start_or_attach
+from meshlab.provision.state.approval import approve, consume, format_approval_phrase
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.systems.session import open_context
+from support.addresses import network
+from support.e2e_cluster import start
+
+pytestmark = [pytest.mark.embedded, pytest.mark.long]
+
+SPEC = """
+meshlab: v1
+name: lab
+versions: {talos: v1.13.9, kubernetes: v1.36.3}
+networks: {pods: PODS.0.0/16}
+sites: [{name: dc, place: datacentre, network: NET.0.0/24}]
+machines:
+  - name: cp-1
+    role: control-plane
+    site: dc
+    address: NET.0.11
+    disks: &disks [{name: sda, size: 480GB, medium: ssd, system: true}]
+  - {name: cp-2, role: control-plane, site: dc, address: NET.0.12, disks: *disks}
+  - {name: cp-3, role: control-plane, site: dc, address: NET.0.13, disks: *disks}
+  - {name: worker, role: worker, site: dc, address: NET.0.21, disks: *disks}
+"""
+
+
+@pytest.fixture
+def site(tmp_path):
+    spec = tmp_path / "lab.yaml"
+    spec.write_text(SPEC.replace("NET", network(7)).replace("PODS", network(8)))
+    try:
+        cluster, target = load(spec), lifecycle.up(spec, state=tmp_path / "state", mode="direct")
+        run = start(plan_bringup(cluster, target), cluster, target)
+        assert run.wait() is Outcome.DONE, run.text
+        yield cluster, target
+    finally:
+        lifecycle.down(tmp_path / "state")
+
+
+def patch_control_plane(cluster, patch):
+    for machine in cluster.control_plane:
+        cluster = cluster.with_component(replace(machine, patches=(f"{patch}\n",)))
+    return cluster
+
+
+def read_control_plane(cluster, target, read):
+    with open_context(target, cluster.name) as context:
+        for machine in cluster.control_plane:
+            with context.connections.talos(machine.address) as client:
+                yield read(client)
+
+
+def check_invalid_flag_stops_at_the_first_node(cluster, target):
+    broken = patch_control_plane(cluster, "cluster: {apiServer: {extraArgs: {feature-gates: Typo}}}")
+    impatient = replace(target, timeouts=replace(target.timeouts, retries=5.0))
+    for _ in range(2):  # Planning again must not move on to the second node.
+        run = start(plan_bringup(broken, impatient), broken, impatient)
+        assert run.wait() is Outcome.FAILED and "--feature-gates" in run.text, run.text
+        configs = read_control_plane(cluster, target, lambda client: client.machine_configuration().reveal())
+        assert ["Typo" in config for config in configs] == [True, False, False]
+    run = start(plan_bringup(cluster, target), cluster, target)
+    assert run.wait() is Outcome.DONE, run.text
+
+
+def check_boot_time_change_reboots_one_node(cluster, target):
+    changed = patch_control_plane(cluster, "cluster: {etcd: {extraArgs: {snapshot-count: '5000'}}}")
+    before = list(read_control_plane(cluster, target, lambda client: client.boot_id()))
+    run = start(plan_bringup(changed, target), changed, target)
+    assert run.wait() is Outcome.DONE, run.text
+    after = read_control_plane(cluster, target, lambda client: client.boot_id())
+    assert [boot_id not in before for boot_id in after] == [True, False, False]
+    assert plan_bringup(changed, target).empty
+
+
+def check_data_written_after_planning_stops_the_wipe(cluster, target, state):
+    plan = plan_retirement(cluster, target, ["worker"])
+    assert not plan.losses
+    file = next(state.rglob("worker/EPHEMERAL")) / "lib/longhorn/replicas/pvc-1/volume.img"
+    file.parent.mkdir(parents=True)
+    file.touch()
+    (name,) = plan_retirement(cluster, target, ["worker"]).last_copies
+    run = start(plan, cluster, target)
+    assert run.wait() is Outcome.NEEDS_YOU and f"wipe {name}" in run.text and file.exists(), run.text
+    with open_context(target, cluster.name) as context:
+        approval = approve(plan, f"{format_approval_phrase(plan)} wipe {name}", context.journal)
+        consume(approval, plan, context.journal, plan.run)
+    run = start_or_attach(plan, cluster, target)
+    assert run.wait() is Outcome.DONE and not file.exists(), run.text
+
+
+def test_unsafe_changes_stop_before_they_do_harm(site, tmp_path):
+    check_invalid_flag_stops_at_the_first_node(*site)
+    check_boot_time_change_reboots_one_node(*site)
+    check_data_written_after_planning_stops_the_wipe(*site, tmp_path / "state")

@@ -1,0 +1,78 @@
+"""A drain ends when the pods that it found are gone, and a restart when the new instance is ready."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from fakes.racks import start_bare_metal_site
+from meshlab.live.talos.patch import apply_patches
+from meshlab.live.target import TargetTimeouts
+from meshlab.provision.plan.step import Step
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.operations import create_operation
+from meshlab.provision.systems.outcome import Absent, Found
+from meshlab.provision.systems.session import open_context
+from support.clock import until
+
+
+def make_operation(name, **settings):
+    return create_operation(
+        Step(id=name, system="test", title=name, why="", operation=name, settings=settings)
+    )
+
+
+def test_drain_leaves_a_replacement_that_tolerates_the_cordon(target):
+    evictions = []
+
+    def list_pods(*_):
+        owner = {"kind": "StatefulSet", "name": "operator", "controller": True}
+        metadata = {"name": "operator-0", "uid": f"uid-{len(evictions)}", "ownerReferences": [owner]}
+        return [
+            {"items": [{"metadata": metadata, "spec": {"nodeName": "a"}, "status": {"phase": "Running"}}]}
+        ]
+
+    def evict(namespace, name):
+        assert not evictions, "the replacement was evicted"
+        evictions.append(name)
+
+    node = {"metadata": {"name": "a"}, "spec": {}}
+    api = SimpleNamespace(pages=list_pods, evict=evict, cordon=lambda _: None, find=lambda *_: node)
+    target = replace(target, timeouts=TargetTimeouts(poll=0))
+    context = OperationContext(target, "lab", None, SimpleNamespace(kubernetes=api))
+    make_operation("kubernetes.drain", node="a").perform(context)
+    assert evictions == ["operator-0"]
+
+
+@pytest.mark.long
+def test_ready_instances_do_not_count_until_they_have_restarted(tmp_path):
+    with start_bare_metal_site(tmp_path, "direct") as site, open_context(site.target, "lab") as context:
+        master = site.boot("master-1")
+        assert site.run(site.plan("talos/etcd-voters")) is Outcome.DONE, site.text
+        wait = make_operation("talos.components", address=master.hardware.address, kubelet=True)
+        containers = wait.perform(context)["containers"]
+
+        for patch in (
+            "machine: {kubelet: {extraArgs: {v: '2'}}}",
+            "cluster: {apiServer: {extraArgs: {v: '2'}}}",
+        ):
+            next_second = int(time.time()) + 1
+            until(lambda moment=next_second: time.time() > moment, "the resolution of start times to pass")
+            site.wait(master._restart_lock.acquire())  # The kubelet has not noticed the change yet.
+            site.wait(configure(master, patch))
+            assert master.ready and isinstance(wait.probe(context), Absent)
+            site.wait(release(master._restart_lock))
+            until(lambda: isinstance(wait.probe(context), Found), "the restart")
+        assert len(containers) == 3 and set(containers).isdisjoint(wait.perform(context)["containers"])
+
+
+async def configure(machine, patch):
+    machine.configure(apply_patches(machine.config_text.reveal(), [patch]))
+
+
+async def release(lock):
+    lock.release()
