@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from meshlab.api.accuracy import accuracy
     from meshlab.api.cluster import Cluster, NotBound
     from meshlab.api.comparison import compare
+    from meshlab.api.differences import diff
     from meshlab.api.incidents.incident import Incident
     from meshlab.api.incidents.loading import load_incident
     from meshlab.api.loading import connect, import_design, load, new_cluster, reference, starter
@@ -40,6 +41,7 @@ _EXPORTS = {
     "api.accuracy": ("accuracy",),
     "api.cluster": ("Cluster", "NotBound"),
     "api.comparison": ("compare",),
+    "api.differences": ("diff",),
     "api.incidents.incident": ("Incident",),
     "api.incidents.loading": ("load_incident",),
     "api.loading": ("connect", "import_design", "load", "new_cluster", "reference", "starter"),
@@ -79,6 +81,7 @@ __all__ = [
     "accuracy",
     "compare",
     "connect",
+    "diff",
     "import_design",
     "load",
     "load_incident",

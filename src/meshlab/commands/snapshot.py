@@ -1,4 +1,4 @@
-"""The `snapshot` command, and the options of commands that read a cluster through a kubeconfig."""
+"""The `snapshot` and `diff` commands, and the options of commands that read a cluster through a kubeconfig."""
 
 from __future__ import annotations
 
@@ -86,6 +86,25 @@ def snapshot(
         "coverage": [asdict(read) for read in cluster_snapshot.reads],
     }
     return print_result(document, as_json, "\n".join([*lines, f"Wrote {output}"]))
+
+
+def diff(
+    before: Annotated[
+        Path, typer.Argument(metavar="BEFORE", help="a snapshot, support bundle or kubectl output")
+    ],
+    after: Annotated[Path, typer.Argument(metavar="AFTER", help="a later one of the same cluster")],
+    verbose: Annotated[bool, typer.Option("--verbose", "-v", help="show every difference in full")] = False,
+    as_json: Json = False,
+) -> None:
+    """Show what changed between two snapshots. Example: `meshlab diff yesterday.zip now.zip`
+
+    Events, counters, autoscaling and the replacement of healthy pods are left out. Values stay masked.
+    """
+    from meshlab.api import differences
+
+    with show_activity("comparing the snapshots"):
+        result = differences.diff(before, after)
+    print_result(result.to_dict(), as_json, result.to_text(verbose))
 
 
 def bind_context(kubeconfig: Path | None, context: str | None, **clients: Any) -> tuple[Topology, Binding]:

@@ -6,6 +6,7 @@ The logs can contain several episodes, which are separate periods of symptoms. O
 from __future__ import annotations
 
 from meshlab.incident.report.from_logs import content
+from meshlab.incident.report.from_logs.changes import describe_changes, describe_trigger
 from meshlab.incident.report.from_logs.client_failures import describe_client_failures
 from meshlab.incident.report.from_logs.content import Entry, limited
 from meshlab.incident.report.from_logs.summary import Summary, selected
@@ -26,10 +27,11 @@ def render_diagnosis(summary: Summary) -> str:
         "Coverage": limited(content.coverage(summary), 4, ".report()"),
         "Episode": [*content.current_episode(summary), *more_episodes_note],
         "Causes": causes,
+        "Trigger": describe_trigger(summary),
         "Rejected": [Entry(cause["name"]) for cause in selected(summary).get("rejected", ())],
         "Impact": limited(describe_client_failures(summary), 3, ".outages()"),
         "Unusual": limited(content.messages(summary, shown=causes), 3, ".anomalies()"),
-        "Changed": limited(content.changes(summary), 3, ".changes()"),
+        "Changed": limited(describe_changes(summary), 3, ".changes()"),
         "Next steps": content.actions(summary),
     }
     return render("views/diagnosis.html", headline=summary["headline"], parts=sections)

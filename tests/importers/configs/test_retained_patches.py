@@ -11,7 +11,7 @@ from fakes.talos_site import shared_bundle
 from meshlab.importers import import_design
 from meshlab.model import Topology
 from meshlab.model.spec import dump, load
-from meshlab.model.spec.talos_options import with_relative_patch_paths
+from meshlab.model.spec.talos_options import save_private_patches, with_relative_patch_paths
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.state.connections import TALOS_SECRETS
 from meshlab.provision.systems.session import open_context
@@ -67,7 +67,8 @@ def import_and_reload(folder: Path, name: str, text: str) -> Topology:
     (folder / "talenv.yaml").write_text("region: north\n")
     spec = folder / "out" / "cluster.yaml"
     spec.parent.mkdir()
-    spec.write_text(dump(with_relative_patch_paths(import_design(folder / name).topology, spec.parent)))
+    topology = with_relative_patch_paths(import_design(folder / name).topology, spec.parent)
+    spec.write_text(dump(save_private_patches(topology, spec.parent)))
     assert "hunter2" not in spec.read_text()
     return load(spec)
 

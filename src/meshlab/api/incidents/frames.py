@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
+from meshlab.incident.report.from_logs.changes import get_trigger, list_changes
 from meshlab.incident.report.from_logs.content import citation, quotes
 from meshlab.incident.report.from_logs.summary import numbers, seconds, selected
 
@@ -122,12 +123,18 @@ def tabulate_anomalies(summary: Mapping[str, Any]) -> pd.DataFrame:
 
 
 def tabulate_changes(summary: Mapping[str, Any]) -> pd.DataFrame:
-    """Return one row per change just before the selected episode."""
+    """Return one row per change, the latest first."""
     rows = [
-        (_parse_time(change["at"]), *_get_fields_and_evidence(change, "text"))
-        for change in selected(summary).get("changes", ())
+        (
+            _parse_time(change["at"]),
+            *_get_fields_and_evidence(change, "text"),
+            *(change.get(key) or None for key in ("action", "object", "undo")),
+            change == get_trigger(summary),
+        )
+        for change in list_changes(summary)
     ]
-    return _build_frame(rows, time=TIME_DTYPE, description=TEXT_DTYPE, evidence=TEXT_DTYPE)
+    texts = dict.fromkeys(("description", "evidence", "action", "object", "undo"), TEXT_DTYPE)
+    return _build_frame(rows, time=TIME_DTYPE, **texts, trigger=bool)
 
 
 def sort_causes(ranking: Mapping[str, Any]) -> list[Mapping[str, Any]]:

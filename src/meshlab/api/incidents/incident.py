@@ -126,6 +126,7 @@ class Incident(Corrections, Result):
         return (
             describe_coverage(summary),
             *describe_caveats(self._stored_incident, summary, recording, parsed=self._anything_parsed),
+            *summary.get("history_notes", ()),
         )
 
     def state(self) -> pd.DataFrame:
@@ -191,7 +192,12 @@ class Incident(Corrections, Result):
         return frames.tabulate_anomalies(self._summary)
 
     def changes(self) -> pd.DataFrame:
-        """Return ``time``, ``description`` and ``evidence`` of each change just before the selected episode."""
+        """Return the rollouts, scalings, edits, reboots and upgrades in the evidence, the latest first.
+
+        With a baseline, they are those since then. Other logged changes are listed if they came just before the
+        selected episode. The columns are ``time``, ``description``, ``evidence``, ``action``, ``object``, ``undo``
+        (a command) and ``trigger``: whether it is the likely trigger of the first cause.
+        """
         return frames.tabulate_changes(self._summary)
 
     def logs(

@@ -12,6 +12,7 @@ from tempfile import TemporaryDirectory, mkdtemp
 from typing import Any
 
 from meshlab.api.arguments import check_integer, explain_call_errors
+from meshlab.api.differences import resolve_snapshot
 from meshlab.api.incidents.incident import Incident
 from meshlab.api.incidents.inputs import (
     PathArgument,
@@ -33,6 +34,7 @@ _ARGUMENT_BY_OPTION = {
     "--zone": "timezone",
     "--year": "year",
     "--map": "aliases",
+    "--about": "about",
     "--rules": "rules",
 }
 """The argument of `load_incident` for each command-line option that an error can name."""
@@ -52,6 +54,8 @@ def load_incident(
     rules: PathArgument | Iterable[PathArgument] | None = None,
     store: PathArgument | None = None,
     seed: int = 0,
+    baseline: PathArgument | Snapshot | None = None,
+    about: str | None = None,
 ) -> Incident:
     """Parse saved logs, or open a recorded incident. The input is never modified.
 
@@ -81,6 +85,10 @@ def load_incident(
         The default is a temporary folder that is deleted with the result.
     seed
         Random seed of the simulations.
+    baseline
+        An earlier snapshot of the cluster, or its path. Its differences from the capture become `Incident.changes`.
+    about
+        Diagnose only this namespace or object, such as ``"shop"`` or ``"shop/api"``, and what it depends on.
 
     Raises
     ------
@@ -105,6 +113,8 @@ def load_incident(
         "year": None if year is None else check_integer("year", year, 1970, 9998),
         "aliases": aliases,
         "rules": None if rules is None else resolve_source_paths(rules, "rules"),
+        "baseline": None if baseline is None else resolve_snapshot("baseline", baseline),
+        "about": about,
         "at": None if at is None else parse_timestamp("at", at),
     }
     with ExitStack() as cleanup, ExitStack() as inputs, NotebookProgressBar("Reading logs") as bar:

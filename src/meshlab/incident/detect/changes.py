@@ -31,7 +31,7 @@ def detect_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
         _detect_plan_runs,
         _detect_instance_changes,
         _detect_member_changes,
-        _detect_upgrades,
+        detect_upgrades,
     ):
         yield from detect(evidence)
 
@@ -105,7 +105,7 @@ def _detect_member_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
             )
 
 
-def _detect_upgrades(evidence: Evidence) -> Iterator[IncidentFinding]:
+def detect_upgrades(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Yield a change wherever a program logs a different version than before.
 
     Alternating versions are ignored, because they come from several programs that share a name.
@@ -124,5 +124,12 @@ def _detect_upgrades(evidence: Evidence) -> Iterator[IncidentFinding]:
                 text = f"{program} went from version {old_version} to {new_version}"
                 bounds = (old_row.t_lo, new_row.t_hi)
                 yield IncidentFinding(
-                    "change", CHANGES_COMPONENT, text, bounds, bounds, None, cite_rows([new_row, old_row])
+                    "change",
+                    CHANGES_COMPONENT,
+                    text,
+                    bounds,
+                    bounds,
+                    None,
+                    cite_rows([new_row, old_row]),
+                    details={"machine": component},
                 )

@@ -13,6 +13,7 @@ from meshlab.model.parsing.limits import format_size_limit
 from meshlab.model.parsing.streams import ByteStream
 from meshlab.model.snapshot import storage
 from meshlab.model.snapshot.files.bundle import Bundle
+from meshlab.model.snapshot.files.captures import keep_latest_capture
 from meshlab.model.snapshot.files.export import EXPORT_HINT, Export, kind_of_file
 from meshlab.model.snapshot.files.inference import snapshot_from_exports
 from meshlab.model.snapshot.files.kubectl import has_objects, parse_export
@@ -202,7 +203,7 @@ class _Reader:
             return Snapshot(saved_exports[0].records, saved_exports[0].reads, name, saved_exports[0].notes)
         if not saved_exports and not any(export.records for export in exports):
             _require_evidence(exports, path)
-        return snapshot_from_exports([*saved_exports, *exports], name)
+        return snapshot_from_exports(keep_latest_capture([*saved_exports, *exports]), name)
 
     def _load_saved(self, folder: str) -> Export:
         manifest = self._manifests.get(folder)

@@ -1,0 +1,116 @@
+"""`diff`: what differs between two snapshots of a cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from meshlab.api import arguments
+from meshlab.api.result import MAX_REPR_LENGTH, Result, shorten
+from meshlab.model.sanitize import sanitize_text
+from meshlab.model.snapshot import Snapshot
+from meshlab.model.snapshot.changes.comparison import STATE, SnapshotComparison
+from meshlab.model.snapshot.changes.fields import Difference
+from meshlab.model.snapshot.changes.interface import format_object
+from meshlab.model.snapshot.files import read_snapshot
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+COLUMNS = ("kind", "namespace", "name", "field", "before", "after")
+MAX_LINES, MAX_WIDTH = 15, 120
+MAX_FIELDS_PER_OBJECT = 4
+
+
+class SnapshotDiff(Result):
+    """The differences between two snapshots: changed settings first, then changed health. Create it with `diff`."""
+
+    def __init__(self, comparison: SnapshotComparison) -> None:
+        self._notes = comparison.notes
+        self._objects = sorted(comparison.differences.items(), key=lambda item: _is_state_only(item[1]))
+
+    @property
+    def title(self) -> str:
+        """The number of objects that changed."""
+        if not self._objects:
+            return "No differences were found."
+        health_count = sum(_is_state_only(differences) for _, differences in self._objects)
+        count = len(self._objects) - health_count
+        health = f" The health of {health_count}{' more' if count else ''} changed." if health_count else ""
+        return f"{count} object{' was' if count == 1 else 's were'} changed, added or removed.{health}"
+
+    @property
+    def notes(self) -> Sequence[str]:
+        """What could not be compared."""
+        return self._notes
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return ``kind``, ``namespace``, ``name``, ``field``, ``before`` and ``after`` of each difference.
+
+        The field ``object`` marks an added or removed object, and ``state`` its health. An absent value is empty.
+        """
+        import pandas as pd
+
+        return pd.DataFrame(self.to_dict()["differences"], columns=list(COLUMNS))
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the ``summary``, ``differences`` and ``notes`` as plain data."""
+        rows = ((*key, *difference) for key, differences in self._objects for difference in differences)
+        return {
+            "summary": self.title,
+            "differences": [dict(zip(COLUMNS, row, strict=True)) for row in rows],
+            "notes": list(self.notes),
+        }
+
+    def to_text(self, verbose: bool = False) -> str:
+        """Return the differences by object: as many as fit on one screen, or all of them if `verbose`."""
+        lines = list(self._iter_lines(None if verbose else MAX_FIELDS_PER_OBJECT))
+        if not verbose:
+            lines = [shorten(line, MAX_WIDTH) for line in lines[:MAX_LINES]]
+            total = sum(len(differences) for _, differences in self._objects)
+            if rest := total - sum(line.startswith("  ") for line in lines):
+                lines.append(f"({rest} more: --verbose, or .to_frame())")
+        return "\n".join([self.title, *lines, *(f"Note: {sanitize_text(note)}" for note in self.notes)])
+
+    def _iter_lines(self, field_limit: int | None) -> Iterator[str]:
+        for key, differences in self._objects:
+            yield sanitize_text(format_object(key), single_line=True)
+            for difference in differences[:field_limit]:
+                yield f"  {sanitize_text(str(difference), single_line=True)}"
+
+    def __repr__(self) -> str:
+        return shorten(self.to_text(), MAX_REPR_LENGTH)
+
+
+def _is_state_only(differences: Sequence[Difference]) -> bool:
+    return all(difference.field == STATE for difference in differences)
+
+
+def resolve_snapshot(argument: str, source: Snapshot | str | Path) -> Snapshot:
+    """Return a snapshot that is given as such or as a path."""
+    return source if isinstance(source, Snapshot) else read_snapshot(arguments.check_path(argument, source))
+
+
+@arguments.explain_call_errors
+def diff(before: Snapshot | str | Path, after: Snapshot | str | Path) -> SnapshotDiff:
+    """Compare two snapshots, leaving out events, counters, autoscaling and the replacement of healthy pods.
+
+    Parameters
+    ----------
+    before, after
+        Snapshots, or paths that `load_snapshot` accepts.
+
+    Raises
+    ------
+    InputError
+        One of them cannot be read.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> meshlab.diff("yesterday.zip", "now.zip").to_frame()  # doctest: +SKIP
+    """
+    return SnapshotDiff(
+        SnapshotComparison(resolve_snapshot("before", before), resolve_snapshot("after", after))
+    )

@@ -1,0 +1,153 @@
+"""Add the changes of a capture to its diagnosis, and select the likely trigger of each cause.
+
+A trigger is a change to the failing object, or to something that it needs, shortly before the onset. This is a
+coincidence in time and place, so it does not affect the ranking.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from meshlab.incident.changes.baseline import merge_baseline
+from meshlab.incident.changes.machines import iter_extra_arguments, iter_machine_changes
+from meshlab.incident.collect.files.source import EvidenceFile
+from meshlab.incident.detect.interface import Evidence
+from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses
+from meshlab.incident.store.events import format_rfc3339
+from meshlab.model.dependencies.services import ServiceResolver
+from meshlab.model.parsing.coercion import as_mapping, dig
+from meshlab.model.snapshot import Record, Snapshot
+from meshlab.model.snapshot.changes.comparison import SnapshotComparison
+from meshlab.model.snapshot.changes.history import list_history
+from meshlab.model.snapshot.changes.interface import ObjectChange, format_object
+from meshlab.model.snapshot.files.captures import MIXED_CAPTURES
+from meshlab.model.snapshot.health import unix_time
+from meshlab.model.snapshot.records import Key
+
+OWN_WINDOW_S, DEPENDENCY_WINDOW_S = 1800.0, 600.0
+"""How long before the onset a change counts. These are estimates."""
+CLOCK_SLACK_S = 15.0
+"""A change can be recorded just after its first effect."""
+MAX_OBJECTS = 20
+Json = dict[str, Any]
+
+
+def add_changes(
+    diagnosis: Json,
+    objects: ObjectIndex,
+    evidence: Evidence,
+    sources: Sequence[EvidenceFile],
+    baseline: Snapshot | None,
+) -> Json:
+    """Return the diagnosis with its ``history`` and ``history_notes``, and a ``trigger`` in each cause."""
+    snapshot = objects.snapshot
+    changes = list_history(snapshot, objects.capture.at)
+    changes += [*iter_machine_changes(evidence, changes), *iter_extra_arguments(sources, evidence)]
+    notes = [note for note in snapshot.source_notes if note.startswith(MIXED_CAPTURES)]
+    if baseline is not None:
+        if baseline.at and snapshot.at and baseline.at > snapshot.at:
+            notes.append(f"{MIXED_CAPTURES} the baseline is the later one, and was not used. Swap them.")
+            baseline = None
+        else:
+            comparison = SnapshotComparison(baseline, snapshot)
+            changes = merge_baseline(changes, comparison)
+            notes += comparison.notes
+    changes.sort(key=lambda change: (-(change.at or 0.0), change.key, change.text))
+    selector = _TriggerSelector(objects, changes, baseline)
+    episodes = [
+        {**episode, "causes": [{**cause, "trigger": selector.select(cause)} for cause in episode["causes"]]}
+        for episode in diagnosis["episodes"]
+    ]
+    return {
+        **diagnosis,
+        "episodes": episodes,
+        "history": list(map(_serialize, changes)),
+        "history_notes": notes,
+        "has_baseline": baseline is not None,
+    }
+
+
+def _serialize(change: ObjectChange) -> Json:
+    label = format_object(change.key)
+    is_sentence = change.action == "upgrade" and not change.differences  # A logged one names its program.
+    return {
+        "at": None if change.at is None else format_rfc3339(change.at),
+        "action": change.action,
+        "object": label,
+        "text": change.text if is_sentence else f"{label} {change.text}",
+        "differences": [difference._asdict() for difference in change.differences],
+        "undo": change.undo,
+        "proof": [change.source] if change.source else [],
+    }
+
+
+class _TriggerSelector:
+    """Relates causes to `changes`, which are sorted from the latest to the undated."""
+
+    def __init__(
+        self, objects: ObjectIndex, changes: Sequence[ObjectChange], baseline: Snapshot | None
+    ) -> None:
+        self._objects = objects
+        self._changes = [change for change in changes if _is_in_effect(change)]
+        self._baseline = baseline
+        self._resolver = ServiceResolver(objects.snapshot)
+        self._keys = {format_object(item.key): item.key for item in (*objects.snapshot, *(baseline or ()))}
+        self._keys |= {format_object(change.key): change.key for change in changes}
+
+    def select(self, cause: Mapping[str, Any]) -> Json | None:
+        """Return the latest change to the cause's own objects, or else to their dependencies."""
+        own = {self._keys[label] for label in cause.get("objects", ())[:MAX_OBJECTS] if label in self._keys}
+        needed = {("Node", "", name) for name in cause["components"]}
+        records = list(filter(None, (self._objects.find(*key) for key in own)))
+        for record in records:
+            own.update(self._iter_owners(record))
+            needed.update(self._iter_dependencies(record))
+        onset = unix_time(cause["at"]) or self._objects.capture.at
+        is_unscheduled = any(
+            record.kind == "Pod" and not self._objects.get_node(record) for record in records
+        )
+        for change in self._changes:
+            if (
+                change.key in own
+                and change.action != "cordon"
+                and self._precedes(change, onset, OWN_WINDOW_S)
+            ):
+                return _serialize(change)
+        for change in self._changes:
+            is_related = is_unscheduled if change.action == "cordon" else change.key in needed
+            if is_related and not change.is_repair and self._precedes(change, onset, DEPENDENCY_WINDOW_S):
+                return _serialize(change)
+        return None
+
+    def _precedes(self, change: ObjectChange, onset: float, window_s: float) -> bool:
+        if change.at is None:  # With a baseline, every undated change was made after it.
+            return self._baseline is not None and not onset < (self._baseline.at or 0.0)
+        return -CLOCK_SLACK_S <= onset - change.at <= window_s
+
+    def _iter_owners(self, record: Record) -> Iterator[Key]:
+        """Yield the workloads of a pod or Service, even if the evidence has only their ReplicaSets or Jobs."""
+        for target in self._objects.find_targets(record) if record.kind == "Service" else [record]:
+            yield self._objects.get_workload(target).key
+            if target.owner and (owner := self._objects.find(*target.owner)):
+                yield from owner.owners
+
+    def _iter_dependencies(self, record: Record) -> Iterator[Key]:
+        """Yield the node, and either the Services of a container that has run or the limits that can prevent that."""
+        yield "Node", "", record.node
+        statuses = list(iter_container_statuses(record))
+        if not statuses:
+            for kind in ("ResourceQuota", "LimitRange"):
+                yield from (limit.key for limit in self._objects.list_records(kind, record.namespace))
+        if any(status.get("restartCount") or not dig(status, "state", "waiting") for status in statuses):
+            for reference in self._resolver.list_references(as_mapping(record.get("spec")), record.namespace):
+                yield "Service", reference.address.namespace, reference.address.name
+                if service := self._resolver.find_service(reference.address):
+                    yield from self._iter_owners(service)
+
+
+def _is_in_effect(change: ObjectChange) -> bool:
+    """Return False for a cordon that was lifted, and for a scaling that started a workload."""
+    if change.action == "cordon":
+        return bool(change.undo)
+    return not (change.action == "scaling" and change.is_repair)

@@ -1,0 +1,59 @@
+"""The trigger and the changes of a diagnosis as entries, for the terminal, the report and the notebook."""
+
+from __future__ import annotations
+
+from meshlab.incident.report.from_logs.content import Entry, excerpt
+from meshlab.incident.report.from_logs.summary import Summary, Times, seconds, selected
+from meshlab.model.snapshot.files.captures import MIXED_CAPTURES
+
+RECENT_S = 600.0
+MAX_TEXT_LENGTH = 200
+
+
+def get_trigger(summary: Summary) -> Summary:
+    """Return the likely trigger of the first cause; empty if there is none."""
+    causes = summary["ranking"]["causes"]
+    return (causes[0].get("trigger") if causes else None) or {}
+
+
+def list_changes(summary: Summary) -> list[Summary]:
+    """Return the history of the capture and the changes logged just before the selected episode, the latest first."""
+    history = summary.get("history", ())
+    cited = {place for change in history for place in change["proof"]}
+    logged = [change for change in selected(summary).get("changes", ()) if cited.isdisjoint(change["proof"])]
+    return sorted([*history, *logged], key=lambda change: -seconds(change["at"]))
+
+
+def describe_trigger(summary: Summary) -> list[Entry]:
+    """Return the trigger, if any, with the command that undoes it while the incident lasts."""
+    if not (trigger := get_trigger(summary)):
+        return []
+    time = Times(summary)(trigger["at"]) or "since the baseline"
+    commands = (trigger["undo"],) if trigger["undo"] and not selected(summary)["resolved"] else ()
+    text = f"{time}: {excerpt(trigger['text'], MAX_TEXT_LENGTH)}" + (". To undo it:" if commands else "")
+    return [Entry(text, commands=commands)]
+
+
+def describe_changes(summary: Summary) -> list[Entry]:
+    """Return every change except the trigger."""
+    return [_describe(summary, change) for change in list_changes(summary) if change != get_trigger(summary)]
+
+
+def describe_recent_changes(summary: Summary) -> list[Entry]:
+    """Return the changes since the baseline, or else those just before an episode that is not over."""
+    changes = summary.get("history", ())
+    if not summary.get("has_baseline"):
+        episode = selected(summary)
+        start = 0.0 if episode.get("resolved") else seconds(episode.get("from"))
+        changes = [change for change in changes if start and 0 <= start - seconds(change["at"]) <= RECENT_S]
+    return [_describe(summary, change) for change in changes]
+
+
+def list_capture_warnings(summary: Summary) -> list[Entry]:
+    """Return the notes on files that show the cluster at different times."""
+    return [Entry(note) for note in summary.get("history_notes", ()) if note.startswith(MIXED_CAPTURES)]
+
+
+def _describe(summary: Summary, change: Summary) -> Entry:
+    time = Times(summary)(change["at"]) or "time unknown"
+    return Entry(f"{time}: {excerpt(change['text'], MAX_TEXT_LENGTH)}", tuple(change["proof"][:1]))

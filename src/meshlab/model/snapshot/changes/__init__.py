@@ -1,0 +1,1 @@
+"""What changed in a cluster: `history` reads it from one snapshot, and `comparison` from two."""

@@ -1,0 +1,152 @@
+"""List the changes that one snapshot records: rollouts, scalings, edits, cordons and reboots.
+
+Scalings, cordons and reboots come from Events, which the API server keeps for an hour by default.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from meshlab.model.parsing.coercion import as_mappings, as_number, as_string, as_strings
+from meshlab.model.snapshot.changes.fields import Difference
+from meshlab.model.snapshot.changes.interface import ObjectChange, build_kubectl
+from meshlab.model.snapshot.changes.rollouts import get_creation, group_revisions, iter_rollouts
+from meshlab.model.snapshot.health import unix_time
+from meshlab.model.snapshot.records import Record
+from meshlab.model.snapshot.snapshot import Snapshot
+
+ROLLOUT_STEP_S = 120.0
+"""Two ReplicaSets that are scaled in opposite directions within this time belong to one rollout."""
+_SCALING_PATTERN = re.compile(
+    r"Scaled (?P<direction>up|down) replica set (?P<name>\S+)(?=.* to (?P<after>\d{1,9}))"
+    r"(?:.* from (?P<before>\d{1,9}))?"
+)
+"""Kubernetes versions write "to 3", "to 3 from 1" or "from 1 to 3"."""
+_DELETED_POD_PATTERN = re.compile(r"delete Pod \S+-(\d{1,9}) in StatefulSet", re.IGNORECASE)
+_EDITED_KINDS = ("Service", "ResourceQuota", "LimitRange", "HorizontalPodAutoscaler", "CronJob", "Node")
+_CONTROLLERS = ("kube-controller-manager", "kubelet", "machined")
+
+
+class _ScalingStep(NamedTuple):
+    at: float
+    replica_set: str
+    is_up: bool
+    before: str
+    after: str
+    source: str
+
+
+def list_history(snapshot: Snapshot, captured_at: float = math.nan) -> list[ObjectChange]:
+    """Return the changes in no particular order. `captured_at` dates the Events that only have an age."""
+    revisions = group_revisions(snapshot)
+    changes = [
+        change for key, records in revisions.items() for change in iter_rollouts(snapshot, key, records)
+    ]
+    for record in snapshot:
+        if record.kind in _EDITED_KINDS:
+            changes += _iter_edits(record)
+        if record.kind not in ("Deployment", "StatefulSet", "Node"):
+            continue
+        events = [(_get_event_time(event, captured_at), event) for event in snapshot.events(record)]
+        events.sort(key=lambda pair: (pair[0], pair[1].name))
+        if record.kind == "Deployment":
+            changes += _iter_deployment_scalings(record, events, revisions.get(record.key, ()))
+        elif record.kind == "StatefulSet":
+            changes += _iter_stateful_set_scalings(record, events)
+        else:
+            changes += _iter_node_changes(record, events)
+    return changes
+
+
+def _get_event_time(event: Record, captured_at: float) -> float:
+    """Return the Unix time of an Event's last occurrence, or 0."""
+    if (age_s := event.get("metadata", "ageSeconds")) is not None and math.isfinite(captured_at):
+        return captured_at - as_number(age_s)
+    times = (event.get("series", "lastObservedTime"), event.get("lastTimestamp"), event.get("eventTime"))
+    return unix_time(next(filter(None, times), None)) or 0.0
+
+
+def _get_message(event: Record) -> str:
+    return as_string(event.get("message") or event.get("note"))
+
+
+def build_scaling(workload: Record, before: str, after: str, at: float | None, source: str) -> ObjectChange:
+    """Return a change of replicas. `before` is empty if unknown. No command scales a workload back to zero."""
+    can_undo = str(workload.get("spec", "replicas")) == after and before not in ("", "0")
+    return ObjectChange(
+        workload.key,
+        "scaling",
+        at or None,
+        f"was scaled from {before} to {after}" if before else f"was scaled to {after}",
+        source,
+        build_kubectl("scale", workload.key, f"--replicas={before}") if can_undo else "",
+        (Difference("spec.replicas", before, after),),
+        is_repair=before == "0",
+    )
+
+
+def _iter_deployment_scalings(
+    deployment: Record, events: Sequence[tuple[float, Record]], revisions: Sequence[Record]
+) -> Iterator[ObjectChange]:
+    """Yield the scalings that were not steps of a rollout, which logs the same Event."""
+    steps = [
+        _ScalingStep(
+            at, match["name"], match["direction"] == "up", match["before"] or "", match["after"], event.source
+        )
+        for at, event in events
+        if (match := _SCALING_PATTERN.search(_get_message(event)))
+    ]
+    created = {revision.name: get_creation(revision) for revision in revisions}
+    for step in steps:
+        if revisions and step.replica_set != revisions[-1].name:
+            continue
+        is_rollout = any(
+            other.replica_set != step.replica_set
+            and other.is_up != step.is_up
+            and abs(other.at - step.at) <= ROLLOUT_STEP_S
+            for other in steps
+        )
+        is_start = step.is_up and step.at - created.get(step.replica_set, step.at) <= 5
+        is_final = (
+            not step.is_up and step is steps[-1] and step.after == str(deployment.get("spec", "replicas"))
+        )
+        if is_final or not (is_rollout or is_start):
+            yield build_scaling(deployment, step.before, step.after, step.at, step.source)
+
+
+def _iter_stateful_set_scalings(
+    workload: Record, events: Sequence[tuple[float, Record]]
+) -> Iterator[ObjectChange]:
+    """A StatefulSet logs no scaling, but it deletes the pods beyond its replicas, the highest ordinal first."""
+    replicas = workload.get("spec", "replicas")
+    first_ordinal = int(as_number(workload.get("spec", "ordinals", "start")))
+    deletions = [
+        (int(match[1]) - first_ordinal, at, event.source)
+        for at, event in events
+        if (match := _DELETED_POD_PATTERN.search(_get_message(event)))
+    ]
+    if deletions and isinstance(replicas, int):
+        position, at, source = max(deletions)
+        if position >= replicas:
+            yield build_scaling(workload, str(position + 1), str(replicas), at, source)
+
+
+def _iter_node_changes(node: Record, events: Sequence[tuple[float, Record]]) -> Iterator[ObjectChange]:
+    for at, event in events:
+        if event.get("reason") == "Rebooted":
+            yield ObjectChange(node.key, "reboot", at or None, "rebooted", event.source)
+        elif event.get("reason") == "NodeNotSchedulable":
+            undo = build_kubectl("uncordon", node.key) if node.get("spec", "unschedulable") else ""
+            yield ObjectChange(node.key, "cordon", at or None, "was cordoned", event.source, undo)
+
+
+def _iter_edits(record: Record) -> Iterator[ObjectChange]:
+    """Managed fields show who wrote last and which fields that writer owns, but not the earlier values."""
+    for write in as_mappings(record.get("metadata", "specWrites")):
+        fields = [f"spec.{field}" for field in as_strings(write.get("fields")) if field != "unschedulable"]
+        if fields and write.get("manager") not in _CONTROLLERS:
+            text = f"was edited by {write.get('manager')}, which set {', '.join(fields)}"
+            yield ObjectChange(record.key, "edit", unix_time(write.get("time")), text, record.source)

@@ -1,0 +1,118 @@
+"""Read the rollouts of workloads from their ReplicaSets and ControllerRevisions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from meshlab.model.parsing.coercion import as_mappings, as_number, as_string, as_strings
+from meshlab.model.sanitize import join_truncated
+from meshlab.model.snapshot.changes.fields import RESTARTED_AT, compare_templates, describe_differences
+from meshlab.model.snapshot.changes.interface import ObjectChange, build_kubectl
+from meshlab.model.snapshot.health import unix_time
+from meshlab.model.snapshot.records import Detail, Key, Record
+from meshlab.model.snapshot.snapshot import Snapshot
+
+ROLLOUT_KINDS = ("Deployment", "StatefulSet", "DaemonSet")
+
+
+def group_revisions(snapshot: Snapshot) -> dict[Key, list[Record]]:
+    """Return the revisions of each workload, the current one last."""
+    groups: dict[Key, list[Record]] = {}
+    for record in (*snapshot.get_records("ReplicaSet"), *snapshot.get_records("ControllerRevision")):
+        if record.owner and record.owner[0] in ROLLOUT_KINDS:
+            groups.setdefault(record.owner, []).append(record)
+    for revisions in groups.values():
+        # Older snapshots have no revision numbers. There, a ReplicaSet with replicas is later than one without.
+        revisions.sort(
+            key=lambda record: (
+                _get_number(record),
+                bool(record.get("spec", "replicas")),
+                get_creation(record),
+            )
+        )
+    return groups
+
+
+def get_creation(record: Record) -> float:
+    """Return the Unix time at which an object was created, or 0."""
+    return unix_time(record.get("metadata", "creationTimestamp")) or 0.0
+
+
+def _get_number(revision: Record) -> int:
+    annotation = revision.get("metadata", "annotations", "deployment.kubernetes.io/revision")
+    return int(as_number(annotation or revision.get("revision")))
+
+
+def _list_earlier_numbers(revision: Record) -> list[int]:
+    """A rollback reuses the old ReplicaSet, and gives it the next number."""
+    history = as_string(revision.get("metadata", "annotations", "deployment.kubernetes.io/revision-history"))
+    return [int(as_number(number)) for number in history.split(",") if number]
+
+
+def iter_rollouts(snapshot: Snapshot, workload: Key, revisions: Sequence[Record]) -> Iterator[ObjectChange]:
+    """Yield each step from one of a workload's revisions to the next."""
+    steps = [
+        (number, revision)
+        for revision in revisions
+        for number in (*_list_earlier_numbers(revision), _get_number(revision))
+    ]
+    steps.sort(key=lambda step: step[0])
+    for index, (number, revision) in enumerate(steps[1:], 1):
+        previous_number, previous = steps[index - 1]
+        if previous is revision:  # The revisions in between were deleted.
+            continue
+        is_current = index == len(steps) - 1
+        earliest = max(get_creation(earlier) for _, earlier in steps[:index])
+        is_rollback = get_creation(revision) < earliest or any(item is revision for _, item in steps[:index])
+        at = get_creation(revision) or None
+        if is_rollback:
+            at = _estimate_rollback_time(snapshot, workload, revision, earliest) if is_current else None
+        is_complete = previous.detail == revision.detail >= Detail.DESCRIBED
+        differences, unknown = (
+            compare_templates(previous, revision, same_snapshot=True) if is_complete else ([], [])
+        )
+        is_restart = [difference.field for difference in differences] == [RESTARTED_AT]
+
+        text = f"rolled out revision {number or revision.name}"
+        if is_rollback:
+            text += ", an earlier template"
+        if number - previous_number > 1:
+            text += f", compared with {previous_number}"
+        detail = "a restart" if is_restart else describe_differences(differences) or _describe_hidden(unknown)
+        undo = ""
+        if is_current and not is_restart:
+            target = [f"--to-revision={_get_number(previous)}"] if previous_number else []
+            undo = build_kubectl("rollout undo", workload, *target)
+        yield ObjectChange(
+            workload,
+            "rollout",
+            at,
+            f"{text}: {detail}",
+            revision.source,
+            undo,
+            tuple(differences),
+            is_rollback,
+        )
+
+
+def _describe_hidden(fields: Sequence[str]) -> str:
+    if not fields:
+        return "the difference cannot be seen; it may be an annotation, and those are masked"
+    return f"the difference cannot be seen, because values are masked: {join_truncated(fields, 3)}"
+
+
+def _estimate_rollback_time(
+    snapshot: Snapshot, workload: Key, revision: Record, earliest: float
+) -> float | None:
+    """Return the time of the last write to the template, or else of the revision's first pod after `earliest`."""
+    record = snapshot.find(*workload)
+    writes = as_mappings(record.get("metadata", "specWrites")) if record else []
+    written = [
+        unix_time(write.get("time")) or 0.0
+        for write in writes
+        if "template" in as_strings(write.get("fields"))
+    ]
+    if max(written, default=0.0) > earliest:
+        return max(written)
+    pods = (pod for pod in snapshot.get_records("Pod", workload[1]) if pod.owner in (workload, revision.key))
+    return min((time for time in map(get_creation, pods) if time > earliest), default=None)
