@@ -557,6 +557,7 @@ ends-again:
       ignores: Back-off pulling image "web:1"
   check:
     - kubectl -n {namespace} logs {pod} --all-containers --previous
+    - kubectl logs {pod} --all-containers --previous
     - kubectl get pods -A -o wide
   advice:
     do: read the log of the previous container
@@ -582,7 +583,7 @@ probes-fail:
     - kubectl -n {namespace} describe pod {pod}
     - kubectl get events -A --field-selector type=Warning
   advice:
-    do: check what it was doing; if it is only slow, give it more CPU or a longer probe timeout
+    do: read the probe's result in the pod's events, and the container's log at that time
     why: a failing liveness probe restarts the container
   injection:
     symptoms: inject-log probes-fail worker-3

@@ -83,9 +83,10 @@ container-exits:
   leads-to: [unhealthy, crash, refused, timeout]
   check:
     - kubectl -n {namespace} logs {pod} --all-containers --previous
+    - kubectl logs {pod} --all-containers --previous
     - kubectl get pods -A -o wide
   advice:
-    do: fix the quoted error, or undo the last change to the workload
+    do: fix the quoted error
     why: the container fails in the same way after every restart
   scenario: 'fail: tron, machine: worker-3'
 
@@ -99,6 +100,7 @@ liveness-fails:
   leads-to: [unhealthy, crash, refused, timeout]
   check:
     - kubectl -n {namespace} describe pod {pod}
+    - kubectl describe pod {pod}
     - kubectl get events -A --field-selector type=Warning
   advice:
     do: compare the probe's port, protocol and path with what the container serves, and its delay with the startup time
@@ -239,3 +241,65 @@ service-unreachable:
   advice:
     do: check the Service proxy (kube-proxy or the CNI agent) on the client's node, then network policies and DNS
     why: the Service and its pods are healthy, so the fault is between them and the client
+
+dependency-fails:
+  title: several clients fail on {component}
+  kind: refused
+  role: intermediate
+  severity: major
+  subject: pod
+  persistent: true
+  leads-to: [crash, refused, timeout, unhealthy]
+  check:
+    - kubectl -n {namespace} logs service/{name} --all-containers --tail=100
+    - kubectl get networkpolicies -A
+  advice:
+    do: check the server's log, connection limit and credentials, and the network path to it
+    why: different workloads fail on the same address
+    never: do not roll back the clients because of this error alone
+
+pod-not-ready:
+  title: '{component} is not ready'
+  kind: unhealthy
+  role: symptom
+  severity: minor
+  subject: pod
+  check:
+    - kubectl -n {namespace} describe pod {pod}
+    - kubectl describe pod {pod}
+    - kubectl get pods -A -o wide
+  advice:
+    do: read the pod's conditions, events and log
+    why: its status does not show why it is not ready
+
+job-failed:
+  title: '{component} failed'
+  kind: crash
+  role: intermediate
+  severity: major
+  subject: pod
+  persistent: true
+  leads-to: [crash, unhealthy]
+  check:
+    - kubectl -n {namespace} logs {pod} --all-containers
+    - kubectl -n {namespace} describe job {name}
+    - kubectl logs {pod} --all-containers
+    - kubectl get jobs -A
+  advice:
+    do: fix the error of the failed run, and check what it left unfinished before you run it again
+    why: Kubernetes does not retry a Job after its backoff limit or deadline
+
+evicted-repeatedly:
+  title: the kubelet keeps evicting the pods of {component}
+  kind: evicted
+  role: cause
+  severity: major
+  subject: pod
+  persistent: true
+  leads-to: [evicted, pending, unhealthy]
+  check:
+    - kubectl -n {namespace} get events --field-selector reason=Evicted
+    - kubectl get events -A --field-selector reason=Evicted
+  advice:
+    do: reduce the pods' use of the resource in the eviction message, or raise their request and limit for it
+    why: each replacement is ready only until it is evicted too

@@ -16,15 +16,17 @@ from typing import Any
 from meshlab.incident.advise.actions import build_advice, build_check_command
 from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
+from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, serialize_citation
 from meshlab.incident.detect.vault.pods import find_vault_pod
 from meshlab.incident.episodes.baseline import GAP_S, Baseline, Burst
-from meshlab.incident.episodes.grouping import NOTABLE, Episode, episodes, uncited
+from meshlab.incident.episodes.grouping import NOTABLE, Episode, uncited
 from meshlab.incident.episodes.selection import MAX_ERRORS
 from meshlab.incident.episodes.signals import RETRY_S, Signal, midpoint, signals
+from meshlab.incident.graph.focus import Focus
 from meshlab.incident.graph.interface import ObjectDiagnosis, RootCause
 from meshlab.incident.graph.subjects import Subjects
-from meshlab.incident.rank.current import rank_current, separate_current
+from meshlab.incident.rank.current import rank_current, select_in_focus, separate_current
 from meshlab.incident.rank.hypotheses import EpisodeRanking, Hypothesis, rank_episode, suspicion
 from meshlab.incident.rank.ranking import SURE, nothing_failed
 from meshlab.incident.store.events import format_rfc3339
@@ -46,6 +48,7 @@ def diagnose(
     baseline: Baseline,
     read_lines: Callable[[Iterable[str]], Mapping[str, str]],
     within: tuple[float, float] = UNBOUNDED_WINDOW,
+    focus: Focus | None = None,
 ) -> Json:
     """Run the episode, rank and advise stages. `episodes.selection.select` completes the result.
 
@@ -57,11 +60,16 @@ def diagnose(
         Returns the original text of each ``file:line``.
     within
         The period that `findings` was limited to, in Unix seconds.
+    focus
+        The objects that `failing` was limited to.
     """
     bursts = uncited(findings, baseline, within)
     capture = subjects.capture
     classified_signals = signals(findings, bursts, evidence, subjects, baseline, within[1])
-    current, others = separate_current(episodes(classified_signals, evidence), failing, evidence)
+    if focus:
+        classified_signals = select_in_focus(classified_signals, failing, focus)
+        bursts = [burst for burst in bursts if subjects.find_object(burst.place) in focus.records]
+    current, others = separate_current(classified_signals, failing, evidence)
     all_episodes = sorted(
         filter(None, (*others, current)),
         key=lambda episode: episode.start if math.isfinite(episode.start) else math.inf,
@@ -71,7 +79,7 @@ def diagnose(
         for episode in all_episodes
     ]
 
-    writer = _DiagnosisWriter(findings, evidence, capture, baseline, bursts)
+    writer = _DiagnosisWriter(findings, evidence, subjects, baseline, bursts)
     context_signals = {signal for episode in all_episodes for signal in episode.context}
     checks_pass = capture.passing and not capture.scope.gaps
     has_errors = not checks_pass and any(burst.template.level != "warning" for burst in bursts)
@@ -107,8 +115,33 @@ def diagnose(
             "quiet": True,
         },
     }
+    if focus:
+        document |= _describe_focus(focus, failing, all_episodes, capture)
     writer.fill_quotes(read_lines)
     return document
+
+
+def _describe_focus(
+    focus: Focus, failing: ObjectDiagnosis, all_episodes: Sequence[Episode], capture: Capture
+) -> Json:
+    """Return the keys that replace those of the whole cluster."""
+    count = sum(map(focus.includes, failing.failures))
+    checked = {check.record for check in capture.checks}
+    pods = {record for record in focus.records if record.kind == "Pod" and record.health.state != "finished"}
+    is_checked = pods <= checked and not checked.isdisjoint(focus.records)
+    if count:
+        state = f"{focus.about} has {format_count(count, 'failing object')}."
+    elif failing.causes:
+        state = f"A dependency of {focus.about} fails."
+    elif is_checked:
+        state = f"{focus.about} passes its checks."
+    else:
+        state = f"The state of {focus.about} is not fully known."
+    states = {episode.status.resolved for episode in all_episodes}
+    ongoing: bool | None = bool(failing.causes) or False in states
+    if not ongoing and (None in states or not is_checked):
+        ongoing = None
+    return {"ongoing": ongoing, "about": {"name": focus.about, "summary": state}}
 
 
 def _is_ongoing(
@@ -147,13 +180,14 @@ class _DiagnosisWriter:
         self,
         findings: Sequence[IncidentFinding],
         evidence: Evidence,
-        capture: Capture,
+        subjects: Subjects,
         baseline: Baseline,
         bursts: Sequence[Burst],
     ) -> None:
         self.finding_indexes = {id(finding): number for number, finding in enumerate(findings)}
         self._evidence = evidence
-        self._capture = capture
+        self._capture = subjects.capture
+        self._logs = subjects.logs
         self._baseline = baseline
         self._bursts = [burst for burst in bursts if burst.reason != "background"]
         events = (
@@ -252,7 +286,11 @@ class _DiagnosisWriter:
         if top_hypothesis is None or top_hypothesis.lead.finding is None:
             return {"decide_by": [], "advice": []}
         is_ambiguous = len(hypotheses) > 1 and top_hypothesis.probability < SURE and not top_hypothesis.root
-        command = build_check_command(top_hypothesis.lead.finding, self._evidence) if is_ambiguous else ""
+        command = (
+            build_check_command(top_hypothesis.lead.finding, self._evidence, self._capture)
+            if is_ambiguous
+            else ""
+        )
         cautious = bool(top_hypothesis.lead.resolved) or top_hypothesis.confidence == "low"
         advice = build_advice(
             top_hypothesis.lead.finding, self._evidence, resolved=cautious, capture=self._capture
@@ -261,7 +299,9 @@ class _DiagnosisWriter:
         if root and root.explanation.fault.id == "api-server-exits":
             # kubectl may not work without this API server.
             commands = [command for command in advice["commands"] if not command.startswith("kubectl ")]
-            advice["commands"] = commands or [build_check_command(root.finding, self._evidence)]
+            advice["commands"] = commands or [
+                build_check_command(root.finding, self._evidence, self._capture)
+            ]
         return {
             "decide_by": [{"between": list(map(_describe_cause, hypotheses[:2])), "command": command}]
             if command
@@ -281,6 +321,8 @@ class _DiagnosisWriter:
             locations = [lead.burst.place]
         else:
             locations = [location for finding in (*findings, *effects) for location in finding.proof]
+        if locations and (fatal := self._logs.find_later_fatal_line(locations[0])):
+            locations.insert(0 if lead.burst else 1, fatal)
         chain = dict.fromkeys((finding.kind, finding.component) for finding in effects)
         pods = [str(finding.details["pod"]) for finding in findings if finding.details.get("pod")]
         if lead.fault and lead.fault.subject == "vault":
@@ -342,7 +384,7 @@ class _DiagnosisWriter:
             "clients": list(root.clients),
         }
         if cause.lead.finding is not root.finding:
-            return {**keys, "for": [*other_lines[:2], *own_lines, *other_lines[2:]][:MAX_LINES]}
+            return {**keys, "for": [*other_lines[:1], *own_lines, *other_lines[1:]][:MAX_LINES]}
         names = (
             name for failure in root.failures[:MAX_LINES] for name in (failure.check.name, failure.check.node)
         )

@@ -73,6 +73,7 @@ def get_stored_options(incident: Incident) -> dict[str, Any]:
         "aliases": options.get("map"),
         "zone": options.get("zone", ""),
         "year": options.get("year"),
+        "about": options.get("about"),
         "period": get_requested_period(incident),
     }
 

@@ -34,6 +34,8 @@ from meshlab.incident.edits.applying import apply_saved_edits
 from meshlab.incident.episodes.baseline import Baseline
 from meshlab.incident.episodes.selection import select, with_episodes
 from meshlab.incident.graph.causes import add_findings, diagnose_objects
+from meshlab.incident.graph.clients import Clients
+from meshlab.incident.graph.focus import Focus
 from meshlab.incident.graph.interface import ObjectDiagnosis
 from meshlab.incident.graph.logs import LogIndex, LogStore
 from meshlab.incident.graph.objects import ObjectIndex
@@ -118,6 +120,7 @@ def analyse_files(
     progress: Progress | None = None,
     at: float | None = None,
     rules: str | Path | Sequence[str | Path] | None = None,
+    about: str | None = None,
 ) -> PipelineResult:
     """Diagnose files, folders, archives or standard input, and store the incident in `folder`.
 
@@ -134,6 +137,8 @@ def analyse_files(
         Select the episode at this time (Unix seconds) instead of the ongoing or most severe one.
     rules
         Files or directories with additional fault signatures.
+    about
+        Diagnose only this namespace or object, and what it depends on.
 
     Raises
     ------
@@ -168,6 +173,8 @@ def analyse_files(
     options = {"designed": topology is not None, "map": dict(aliases or {}), "zone": zone, "year": year}
     if period != UNBOUNDED_WINDOW:
         options["within"] = [end if math.isfinite(end) else None for end in period]
+    if about is not None:
+        options["about"] = about
     base_incident = Incident(
         name or folder.name,
         topology or build_provisional_topology(ingested.names, name or folder.name),
@@ -337,9 +344,12 @@ def _analyse(
     ]
     objects = ObjectIndex(capture)
     logs = LogIndex(objects, all_evidence, LogStore(folder, ingested.sources, messages))
+    about = base_incident.about.get("asked", {}).get("about")
+    focus = None if about is None else Focus(about, Clients(objects, logs))
     failing = ObjectDiagnosis()
     if not samples and not within[1] < capture.at:
         failing = diagnose_objects(objects, logs, all_evidence, catalogue)
+        failing = focus.limit(failing) if focus else failing
         log_findings = tuple(add_findings(failing, log_findings, capture.at, evidence))
     subjects = Subjects(replace(capture, derived=failing.derived_checks), objects, logs)
     recording, recorded_findings = (
@@ -349,7 +359,14 @@ def _analyse(
 
     baseline = Baseline(messages, read_log_spans(folder), catalogue.is_harmless)
     diagnosis = diagnose(
-        all_findings, all_evidence, subjects, failing, baseline, partial(read_original_lines, folder), within
+        all_findings,
+        all_evidence,
+        subjects,
+        failing,
+        baseline,
+        partial(read_original_lines, folder),
+        within,
+        focus,
     )
 
     summary = select(

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from meshlab.incident.parse.located import LineCounts, LocatedRecord
 from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.interface import LogParser, LogRecord
+from meshlab.incident.parse.parsers.table import READERS
 from meshlab.incident.parse.records import FileParser
 from support.clock import WAIT_TIMEOUT_S
 
@@ -164,7 +165,8 @@ def test_document_ends_previous_record():
 def test_go_panic_is_one_record():
     stack = "panic: no\n\ngoroutine 1 [running]:\nexample.org/a/b.(*T).do(0x1, 0x2)\n\t/a/b.go:7 +0x1\ncreated by a.b"
     records, counts = read(f"{TEXT_LINE}\n{stack}")
-    assert [(located.line, located.lines) for located in records] == [(1, 7)]
+    assert [(located.line, located.lines) for located in records] == [(1, 1), (2, 6)]
+    assert (records[1].record.level, records[1].record.timestamp) == ("critical", records[0].record.timestamp)
     assert counts.not_understood == 0
 
 
@@ -252,3 +254,26 @@ def test_every_line_of_arbitrary_bytes_is_counted(data, begin):
     data = begin + data + b"\n" + JSON_LINE.encode()
     _, counts = read(data)
     assert counts.lines == counts.rows + counts.blank + counts.not_understood == data.count(b"\n") + 1
+
+
+def test_parser_exceptions_are_counted():
+    class Faulty(LogParser):
+        name = "faulty"
+
+        def parse_line(self, text):
+            raise TypeError(text)
+
+    parser = FileParser([Faulty()])
+    assert list(parser.read(io.BytesIO(b"one\ntwo\n"))) == []
+    assert parser.counts.parser_errors == {"faulty: TypeError": 2}
+
+
+@pytest.mark.parametrize("blank", ["", "      "])
+def test_blank_line_does_not_end_a_description(blank):
+    text = (
+        f"Name:  web\nNamespace:  shop\nNode:  n1/10.0.0.1\nStatus:  Running\nContainers:\n  app:\n    Args:\n{blank}\n"
+        "    State:  Waiting\n      Reason:  CrashLoopBackOff\n    Ready:  False\n\nError: unrelated\n"
+    )
+    records = [located.record for located in FileParser(READERS).read(io.BytesIO(text.encode()))]
+    assert [record.state.health.reason for record in records if record.state] == ["CrashLoopBackOff"]
+    assert records[-1].text == "Error: unrelated"

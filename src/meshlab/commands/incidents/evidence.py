@@ -87,6 +87,10 @@ def triage(
         ),
     ] = None,
     timeout: Timeout = "2m",
+    about: Annotated[
+        str | None,
+        typer.Option("--about", metavar="NAME", help="diagnose only a namespace or object: shop, shop/api"),
+    ] = None,
 ) -> None:
     """Show what is failing and why, keeping no files. Example: `meshlab triage saved`
 
@@ -99,6 +103,8 @@ def triage(
 
     options = _parse_ingest_options(spec, given, zone, year, since, until, rules)
     time = parse_selection_time(at, episode)
+    if about is not None:
+        options["about"] = about
     sources = list(map(Path, paths or ()))
     if from_cluster is None and (kubeconfig or talosconfig):
         raise InputError.single("triage", "--kubeconfig and --talosconfig need --from-cluster")

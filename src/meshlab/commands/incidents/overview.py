@@ -16,7 +16,7 @@ from meshlab.incident.report.from_logs.summary import Summary, cause_line, cover
 from meshlab.model.sanitize import sanitize_text
 from meshlab.views.terminal import get_terminal_width
 
-MAX_LINES, MAX_WIDTH = 30, 120
+MAX_LINES, MAX_WIDTH = 25, 120
 LABEL_WIDTH = 9
 DECISIVE_LENGTH, QUOTE_LENGTH, TEXT_LENGTH = 460, 300, 210
 MAX_COMMANDS = 3

@@ -7,6 +7,7 @@ import shlex
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from meshlab.incident.advise.adaptation import adapt_to_error, adapt_to_system
 from meshlab.incident.advise.confirmation import STATE_TESTS, is_confirmed
 from meshlab.incident.catalogue.interface import VARIABLE_PATTERN, FaultDefinition, fill_template
 from meshlab.incident.detect.capture import Capture
@@ -31,7 +32,7 @@ def build_advice(
     A step that can lose data is included only if the finding is not resolved and the state in `capture` confirms it.
     Otherwise ``confirm`` is the read-only command that shows this state.
     """
-    fault = get_fault_definition(finding)
+    fault = _get_adapted_fault(finding, capture)
     if fault is None:
         raise ValueError(f"a finding of kind {finding.kind!r} is not a fault")
     confirmed = (
@@ -44,9 +45,11 @@ def build_advice(
     return _render_advice(fault, finding.component, _collect_variables(finding, evidence), confirmed)
 
 
-def build_check_command(finding: IncidentFinding, evidence: Evidence | None = None) -> str:
+def build_check_command(
+    finding: IncidentFinding, evidence: Evidence | None = None, capture: Capture | None = None
+) -> str:
     """Return the read-only command that shows most about a finding, or an empty string if it has none."""
-    fault = get_fault_definition(finding)
+    fault = _get_adapted_fault(finding, capture)
     return _select_check(fault, _collect_variables(finding, evidence)) if fault else ""
 
 
@@ -61,6 +64,15 @@ def build_fault_advice(
 def build_fault_check_command(fault: FaultDefinition, component: str, topology: Topology) -> str:
     """Return `build_check_command` for a simulated or user-stated fault."""
     return _select_check(fault, identify(component, Evidence((), topology)))
+
+
+def _get_adapted_fault(finding: IncidentFinding, capture: Capture | None) -> FaultDefinition | None:
+    fault = get_fault_definition(finding)
+    if fault is None:
+        return None
+    if capture is not None:
+        fault = adapt_to_system(fault, finding.details.get("node", finding.component), capture.snapshot)
+    return adapt_to_error(fault, finding.text)
 
 
 def _render_advice(
@@ -90,7 +102,13 @@ def _render_advice(
 
 
 def _collect_variables(finding: IncidentFinding, evidence: Evidence | None) -> dict[str, str]:
-    return {**(identify(finding.component, evidence) if evidence else {}), **finding.details}
+    values = {**(identify(finding.component, evidence) if evidence else {}), **finding.details}
+    # A pod whose node is unknown is listed among the machines under its own name.
+    return {
+        name: value
+        for name, value in values.items()
+        if name not in ("node", "address") or value != values.get("pod")
+    }
 
 
 def _select_check(fault: FaultDefinition, values: Mapping[str, str]) -> str:

@@ -16,7 +16,7 @@ from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.parse.parsers.state import CHECK_KINDS
 from meshlab.incident.store.events import format_rfc3339
-from meshlab.model.parsing.coercion import as_mappings, as_number
+from meshlab.model.parsing.coercion import as_mappings, as_number, dig
 from meshlab.model.snapshot import Health, Record, Snapshot
 from meshlab.model.snapshot.health import unix_time
 from meshlab.model.snapshot.kinds import SYSTEM_KINDS
@@ -39,6 +39,10 @@ DERIVED_LABELS = {
     "pressure": ("node", "under resource pressure"),
     "scheduler": ("scheduler", "idle"),
     "container": ("pod", "restarting"),
+    "run": ("pod", "in phase Failed"),
+    "job": ("Job", "marked Failed"),
+    "eviction": ("workload", "repeatedly evicted"),
+    "sealed": ("Vault pod", "sealed"),
     "claim": ("claim", "not bound"),
     "endpoints": ("Service", "not serving"),
     "reference": ("reference", "broken"),
@@ -58,7 +62,8 @@ CHECK_LABELS = {
     **DERIVED_LABELS,
 }
 """The noun for each kind of check, and the words for its failure."""
-_WORKLOAD_CHECKS = ("pod", *CONTROLLER_CHECKS, "container", "claim", "endpoints", "reference")
+POD_CHECKS = ("pod", "container", "run", "sealed")
+_WORKLOAD_CHECKS = (*POD_CHECKS, *CONTROLLER_CHECKS, "job", "eviction", "claim", "endpoints", "reference")
 _PASSING_LABELS = {"node": "Ready", "machine": "ready", "tunnel": "up", "seal": "unsealed", "pod": "ready"}
 _MAX_NAMES = 3
 _MAX_PROOFS = 3
@@ -205,6 +210,8 @@ def capture_state(
     undecided_records = []
     for record in _select_records(snapshot):
         health = snapshot.health(record)
+        if health.state == "down" and is_shutting_down(record, at):
+            continue
         in_rollout = health.state == "degraded" and record.key in controllers_in_rollout
         if health.state == "unknown" or record in starting_pods or in_rollout:
             undecided_records.append(record)
@@ -250,9 +257,10 @@ def _select_records(snapshot: Snapshot) -> Iterator[Record]:
 def _is_irrelevant(record: Record) -> bool:
     health = record.health
     if record.kind == "Pod":
-        # Failed pods stay in the API until they are garbage collected, often for months.
+        # Failed pods stay in the API until they are garbage collected, often for months. `graph.finished` finds
+        # the recent ones. A Job's pod is not ready once its main container has finished.
         owned_by_job = record.owner is not None and record.owner[0] == "Job"
-        return record.status.get("phase") == "Failed" or (owned_by_job and health.state == "down")
+        return record.status.get("phase") == "Failed" or (owned_by_job and health.reason == "NotReady")
     if record.kind == "TalosService":
         # An extension service without its optional configuration waits indefinitely.
         unconfigured = record.name.startswith("ext-") and health.reason == "Waiting"
@@ -263,9 +271,17 @@ def _is_irrelevant(record: Record) -> bool:
     return record.kind == "OmniMachine" and health.state != "down"
 
 
+def is_shutting_down(record: Record, at: float) -> bool:
+    """Return whether a pod was deleted, and is not yet overdue. Its deletion timestamp includes the grace period."""
+    deadline = unix_time(record.get("metadata", "deletionTimestamp")) if record.kind == "Pod" else None
+    return deadline is not None and at < deadline + STUCK_GRACE_S
+
+
 def _is_starting(pod: Record, snapshot: Snapshot, at: float) -> bool:
     restarted = any(
-        container.get("restartCount") for container in as_mappings(pod.status.get("containerStatuses"))
+        container.get("restartCount") or dig(container, "state", "terminated", "exitCode")
+        for key in ("initContainerStatuses", "containerStatuses")
+        for container in as_mappings(pod.status.get(key))
     )
     since = pod.health.since
     if pod.health.reason not in _STARTING_REASONS or restarted or since is None:

@@ -9,6 +9,7 @@ from meshlab.incident.detect.bursts import build_finding, get_subject, group_bur
 from meshlab.incident.detect.formatting import format_occurrences, summarize_names
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, deduplicate_rows, get_machine_name
 from meshlab.incident.detect.row_fields import collect_values, get_float
+from meshlab.incident.store.rows import EvidenceRow
 
 _NO_ROUTE_PATTERN = re.compile(r"dial \w+ \d+\.[\d.]+:\d+: connect: network is unreachable")
 _NO_IPV6_ROUTE_PATTERN = re.compile(
@@ -111,7 +112,7 @@ def detect_dns_failures(evidence: Evidence) -> Iterator[IncidentFinding]:
         row for row in evidence.rows if "dns" in (row.kind, row.keys.get("failure"))
     )
     for client, rows in group_bursts(
-        (row for row in failure_rows if not _NO_ROUTE_PATTERN.search(row.text)), get_subject
+        (row for row in failure_rows if not _NO_ROUTE_PATTERN.search(row.text)), _get_dns_client
     ):
         # "asked" is the DNS name that was looked up.
         names = collect_values(rows, "asked")
@@ -124,6 +125,11 @@ def detect_dns_failures(evidence: Evidence) -> Iterator[IncidentFinding]:
         )
         fault = "name-gone" if len(names) == 1 and not collect_values(rows, "servfail") else "dns"
         yield build_finding(fault, client, text, rows)
+
+
+def _get_dns_client(row: EvidenceRow) -> str:
+    """A line of curl is about the host that it looked up, which is not the client."""
+    return row.actor if row.actor == "curl" else get_subject(row)
 
 
 def detect_tcp_health_checks(evidence: Evidence) -> Iterator[IncidentFinding]:

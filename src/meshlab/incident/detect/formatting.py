@@ -12,6 +12,12 @@ from meshlab.model.units import humanize_duration
 
 MAX_UNCERTAINTY_S = 30.0
 """A timestamp with a larger uncertainty is left out of the text."""
+_REASON_PATTERN = re.compile(
+    r"\b(?:err(?:or)?|fail(?:ed|ure)|fatal|panic|cannot|not|no|unable|denied|refused|invalid|unknown|exceeded"
+    r"|timeout|timed out|caused by|too many|missing|corrupt\w*)\b",
+    re.IGNORECASE,
+)
+_MAX_WORD_LENGTH = 40
 
 
 def join_names(names: Iterable[str]) -> str:
@@ -56,10 +62,34 @@ def format_duration_range(low_s: float, high_s: float) -> str:
 
 
 def shorten_text(text: str, max_length: int = 300) -> str:
-    """Return a text on one printable line. A long one loses its middle, because errors end with their reason."""
-    line = " ".join(text.split())
-    line = line if len(line) <= max_length else f"{line[: max_length // 2]} … {line[-max_length // 2 :]}"
-    return "".join(filter(str.isprintable, line))
+    """Return a text on one printable line. A long one keeps its start and the words around its last reason."""
+    line = "".join(filter(str.isprintable, " ".join(text.split())))
+    if len(line) <= max_length:
+        return line
+    head_length = max_length // 3
+    tail_length = max_length - head_length - 2
+    start = len(line) - tail_length
+    # Wrapped errors end with their reason, but fields or a stack trace can follow it.
+    reasons = [match.start() for match in _REASON_PATTERN.finditer(line, head_length)]
+    if reasons and reasons[-1] < start + tail_length // 4:
+        start = reasons[-1] - tail_length // 2
+    if start <= head_length:
+        return f"{_cut_at_spaces(line, 0, max_length)} …"
+    start = min(start, len(line) - tail_length)
+    rest = " …" if start + tail_length < len(line) else ""
+    return (
+        f"{_cut_at_spaces(line, 0, head_length)} … {_cut_at_spaces(line, start, start + tail_length)}{rest}"
+    )
+
+
+def _cut_at_spaces(line: str, start: int, end: int) -> str:
+    """Return a slice without the partial words at its ends, unless they are long."""
+    slack = min(_MAX_WORD_LENGTH, (end - start) // 2)
+    if start and (space := line.find(" ", start - 1, start + slack)) >= 0:
+        start = space + 1
+    if end < len(line) and (space := line.rfind(" ", end - slack, end + 1)) >= 0:
+        end = space
+    return line[start:end]
 
 
 def summarize_names(names: Sequence[str], limit: int = 4) -> str:

@@ -16,6 +16,7 @@ from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFi
 from meshlab.incident.episodes.baseline import GAP_S, SURGE_FACTOR, SURGE_LINES, Baseline, Burst
 from meshlab.incident.episodes.consequences import Consequences
 from meshlab.incident.episodes.signals import RETRY_S, Signal
+from meshlab.incident.graph.objects import guess_workload_name
 
 _SEVERITY = {"critical": 6.0, "major": 4.0, "minor": 1.5}
 _ROLE = {"cause": 1.0, "intermediate": 0.8, "symptom": 0.5}
@@ -160,10 +161,10 @@ def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
     links = list(_iter_causal_links(finding_signals, evidence))
     current = _select_current(foreground, links)
     sets = _DisjointSets()
-    for pair in _iter_neighbours(
-        [signal for signal in foreground if not (signal.resolved and signal in current)], boots
-    ):
-        sets.union(*pair)
+    by_time = (signal for signal in foreground if not (signal.resolved and signal in current))
+    for candidates in group_by(by_time, _get_recovered_workload).values():
+        for pair in _iter_neighbours(candidates, boots):
+            sets.union(*pair)
     related: dict[Signal, list[Signal]] = defaultdict(list)
     for cause, effect in links:
         if cause.background or effect.background:
@@ -186,6 +187,17 @@ def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
     return sorted(
         _merge_recurrences(separate_episodes),
         key=lambda episode: episode.start if math.isfinite(episode.start) else math.inf,
+    )
+
+
+def _get_recovered_workload(signal: Signal) -> str:
+    """Return the workload of a pod's outdated fault. Closeness in time does not relate it to those of others."""
+    is_about_pod = signal.fault is not None and signal.fault.subject == "pod"
+    is_about_node = signal.check is not None and signal.check.kind == "node"
+    return (
+        guess_workload_name(signal.component)
+        if signal.outdated and is_about_pod and not is_about_node
+        else ""
     )
 
 
@@ -246,6 +258,8 @@ def _select_current(foreground: Sequence[Signal], links: Sequence[tuple[Signal, 
 
 def _are_concurrent(cause: Signal, effect: Signal) -> bool:
     """Return whether a possible cause and effect are close enough in time to share an episode."""
+    if _get_recovered_workload(cause) not in ("", _get_recovered_workload(effect)):
+        return False
     if not cause.resolved and not effect.resolved:
         return True
     if cause.role == "symptom" and effect.start > cause.start + GAP_S:

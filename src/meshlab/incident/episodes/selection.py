@@ -146,6 +146,7 @@ def _build_headline(diagnosis: Document, episode: Document | None, captured: flo
     coverage = diagnosis["capture"].get("coverage", {}).get("summary", "")
     # Incomplete coverage qualifies a healthy state, but not a failure.
     opening = state if diagnosis["capture"]["healthy"] is False else f"{state} {coverage}".strip()
+    opening = diagnosis.get("about", {}).get("summary", opening)
     if episode is None:
         return f"{opening} No known failure pattern was found.".strip()
     start = _parse_time(episode["from"])

@@ -14,6 +14,7 @@ from meshlab.incident.detect.interface import Evidence, IncidentFinding, TimeBou
 from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.episodes.baseline import CHRONIC_BURSTS, CHRONIC_S, GAP_S, Baseline, Burst
 from meshlab.incident.graph.subjects import Subjects
+from meshlab.model.snapshot import Record
 from meshlab.model.units import humanize_duration
 
 RETRY_S = 120.0
@@ -23,7 +24,7 @@ SUSTAINED_LINES = 5
 _EXITED_LOG_SUFFIX = "-exited.log"
 """How a Talos support bundle marks the log of a container that is not running."""
 _CONTROL_PLANE = ("etcd", "kube-apiserver", "kubelet")
-_NODE_PROGRAMS = ("talos", "kernel", "kubelet", "containerd", "cri", "machined", "kubernetes", "etcd")
+NODE_PROGRAMS = ("talos", "kernel", "kubelet", "containerd", "cri", "machined", "kubernetes", "etcd")
 
 
 @dataclass(frozen=True, eq=False)
@@ -44,6 +45,10 @@ class Signal:
         Whether a failing status check at capture shows it.
     refuted
         Whether `check` passed well after its last line.
+    outdated
+        Whether its node or pod has become Ready, finished or been deleted since. This also refutes it.
+    source
+        The object that wrote its line, or whose Event or status that is.
     failing
         Whether it is among the last messages of a pod or service that fails at capture.
     truncated
@@ -71,6 +76,15 @@ class Signal:
     age_s: float = 0.0
     check: StatusCheck | None = None
     refuted: bool = False
+    outdated: bool = False
+    source: Record | None = None
+
+    @property
+    def places(self) -> tuple[str, ...]:
+        """The ``file:line`` of the lines that it cites."""
+        if self.burst:
+            return (self.burst.place,)
+        return self.finding.proof if self.finding else ()
 
     @property
     def dated(self) -> bool:
@@ -223,15 +237,21 @@ class _History:
         if check := self._confirming(signal):
             reason = f"{check.label} is still failing at capture"
             return replace(signal, resolved=False, resolution=reason, confirmed=True, check=check)
-        location = (
-            signal.burst.place
-            if signal.burst
-            else next(iter(signal.finding.proof if signal.finding else ()), "")
-        )
+        current_places = [place for place in signal.places if not self._is_outdated(place)]
+        location = next(iter(current_places or signal.places), "")
         check = self._subjects.find_check(signal.component, signal.service or signal.program, location)
         is_later = not self._capture.checked_at - signal.last < RETRY_S
-        signal = replace(signal, check=check, refuted=bool(check and check.healthy and is_later))
-        if check and not check.healthy and self._is_among_last_lines(signal):
+        outdated = bool(location and not current_places) or (
+            check is not None and self._subjects.became_ready_after(check, signal.last)
+        )
+        signal = replace(
+            signal,
+            check=check,
+            refuted=outdated or bool(check and check.healthy and is_later),
+            outdated=outdated,
+            source=self._subjects.find_object(location),
+        )
+        if check and not check.healthy and not outdated and self._is_among_last_lines(signal):
             reason = f"{check.label} is still failing at capture"
             return replace(signal, resolved=False, resolution=reason, failing=True)
         chronic = repeats or self._is_routine(signal) or self._is_tolerated(signal)
@@ -295,7 +315,7 @@ class _History:
             (signal.file in self._status_files and not self._capture.scope.gaps)
             or any(folder in self._namespaces or folder in self._nodes for folder in signal.file.split("/"))
             or (
-                signal.program in _NODE_PROGRAMS
+                signal.program in NODE_PROGRAMS
                 and not self._nodes.isdisjoint((signal.component, signal.node))
             )
         )
@@ -303,8 +323,8 @@ class _History:
     def _decide_status(self, signal: Signal, chronic: bool) -> tuple[bool | None, str]:
         if signal.finding and signal.finding.recovery:
             return True, f"recovery is logged at {signal.finding.recovery}"
-        if self._concerns_deleted_pods(signal):
-            return True, "the pods that it concerns no longer exist"
+        if signal.outdated:
+            return True, "the objects that it concerns have since become Ready, finished or been deleted"
         vouched = self._vouched_for(signal)
         passing = "the status checks pass at capture"
         if not signal.dated:
@@ -354,10 +374,9 @@ class _History:
             return False, "no recovery is logged before the evidence ends"
         return None, "the evidence ends too soon to show a recovery"
 
-    def _concerns_deleted_pods(self, signal: Signal) -> bool:
-        locations = (signal.burst.place,) if signal.burst else signal.finding.proof if signal.finding else ()
-        rows = [self._rows.get(location) for location in locations]
-        return bool(rows) and all(row and self._subjects.is_about_deleted_pod(row) for row in rows)
+    def _is_outdated(self, place: str) -> bool:
+        row = self._rows.get(place)
+        return bool(row and self._subjects.is_about_deleted_pod(row)) or self._subjects.is_outdated(place)
 
     def _is_in_back_off(self, signal: Signal) -> bool:
         """Return whether a signal shows a crashed container. The kubelet waits up to five minutes to restart one."""

@@ -9,16 +9,19 @@ from dataclasses import replace
 
 from meshlab.incident.catalogue.table import Catalogue
 from meshlab.incident.detect.bursts import build_finding
-from meshlab.incident.detect.capture import CHECK_LABELS, CONTROLLER_CHECKS, StatusCheck
+from meshlab.incident.detect.capture import CHECK_LABELS, CONTROLLER_CHECKS, POD_CHECKS, StatusCheck
+from meshlab.incident.detect.coverage import CONTROLLERS
 from meshlab.incident.detect.formatting import shorten_text, summarize_names
 from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding, get_fault_definition
 from meshlab.incident.detect.subjects import identify
 from meshlab.incident.graph.clients import Clients
 from meshlab.incident.graph.dependencies import Dependencies
+from meshlab.incident.graph.finished import find_failed_jobs, find_repeated_evictions
 from meshlab.incident.graph.interface import CONFIDENCES, LAYERS, Failure, Line, ObjectDiagnosis, RootCause
 from meshlab.incident.graph.logs import LogIndex
 from meshlab.incident.graph.machines import explain_platform_check, find_node_pressure
 from meshlab.incident.graph.objects import ObjectIndex
+from meshlab.incident.graph.servers import ServerChecks
 from meshlab.incident.graph.services import ServiceFailures
 from meshlab.incident.graph.workloads import WorkloadFailures
 from meshlab.incident.store.templates import mask_message
@@ -37,33 +40,45 @@ def diagnose_objects(
 ) -> ObjectDiagnosis:
     """Return the objects that are failing at capture time, and the root causes among them."""
     clients = Clients(objects, logs)
-    failures = list(_find_failures(objects, logs, evidence, catalogue))
-    services = ServiceFailures(objects, clients, {failure.record for failure in failures if failure.record})
+    failures = _quote_original_lines(list(_find_failures(objects, logs, evidence, catalogue)), logs)
+    named = {
+        address[:2]
+        for failure in failures
+        if failure.record and failure.explanation.role == "cause"
+        for address, _ in clients.find_addresses(failure.explanation.text, failure.record)
+    }
+    failing = {failure.record for failure in failures if failure.record}
+    services = ServiceFailures(objects, clients, failing, named)
     services.find()
     failures += services.failures
 
-    roots, consequences = _find_roots(failures, Dependencies(failures, objects, clients))
-    groups = sorted(
-        _group_roots(roots),
-        key=lambda group: _get_priority(group, sum(len(consequences[one]) for one in group)),
-    )
-    originals = _read_log_lines([group[0] for group in groups], logs)
+    dependencies = Dependencies(failures, objects, clients)
+    servers = ServerChecks(clients, dependencies)
+    edges = _link_failures(failures, dependencies, servers)
+    consequences = _find_roots(edges)
+    groups = _group_roots(sorted(consequences, key=_get_order))
     causes = []
-    for lead, *others in groups:
-        lines = tuple(Line(place, originals.get(place) or text) for place, text in lead.explanation.lines)
-        group = (replace(lead, explanation=replace(lead.explanation, lines=lines)), *others)
+    for (lead, *others), is_needed in _order_groups(groups, consequences, dependencies):
         affected = {failure for root in (lead, *others) for failure in consequences[root]}
+        api_error_at = _get_error_time(lead, logs, objects) if dependencies.fails_on_api(lead) else None
+        group = (lead.with_doubt(servers.find_doubt(lead)), *others)
         name = name_cause(group)
         finding = _build_cause_finding(name, group, objects.capture.at, evidence)
         paths = (failure.path for failure in (*group, *affected) if failure.kind == "Service")
         callers = sorted({caller for path in paths for caller in clients.callers.get(path, ())})
         causes.append(
-            RootCause(name, group, tuple(sorted(affected, key=_get_order)), tuple(callers), finding)
+            RootCause(
+                name,
+                group,
+                tuple(sorted(affected, key=_get_order)),
+                tuple(callers),
+                finding,
+                is_needed,
+                api_error_at,
+            )
         )
     names = {failure: name_cause([failure]) for failure in services.unused}
-    return ObjectDiagnosis(
-        tuple(sorted(failures, key=_get_order)), tuple(causes), tuple(services.unused), names
-    )
+    return ObjectDiagnosis(tuple(sorted(edges, key=_get_order)), tuple(causes), tuple(services.unused), names)
 
 
 def _find_failures(
@@ -81,30 +96,91 @@ def _find_failures(
     yield from pods
     yield from find_node_pressure(objects, evidence)
     yield from workloads.find_restarting_pods()
+    yield from workloads.find_sealed_pods()
+    yield from find_failed_jobs(workloads)
+    yield from find_repeated_evictions(objects)
     yield from workloads.find_exited_containers()
     yield from workloads.find_unbound_claims(pods)
     yield from workloads.find_idle_schedulers(pods)
 
 
-def _find_roots(
-    failures: Sequence[Failure], dependencies: Dependencies
-) -> tuple[list[Failure], dict[Failure, set[Failure]]]:
+def _link_failures(
+    failures: Sequence[Failure], dependencies: Dependencies, servers: ServerChecks
+) -> dict[Failure, list[Failure]]:
+    """Return what each failure depends on, without recovered clients and with shared servers."""
+    recovered = set(filter(servers.has_recovered, failures))
+    edges = {
+        failure: [other for other in dependencies.find(failure) if other not in recovered]
+        for failure in failures
+        if failure not in recovered
+    }
+    for server, clients in servers.find_shared_servers([failure for failure in edges if not edges[failure]]):
+        edges[server] = []
+        workloads = {client.workload for client in clients}
+        for failure, others in edges.items():
+            is_unexplained_replica = failure.workload in workloads and failure.explanation.role == "symptom"
+            if failure in clients or is_unexplained_replica:
+                others.append(server)
+    return edges
+
+
+def _find_roots(edges: Mapping[Failure, list[Failure]]) -> dict[Failure, set[Failure]]:
     """Return the failures that depend on no other, and the consequences of each.
 
     Of failures that depend on each other, the one with the best explanation counts.
     """
-    if not failures:
-        return [], {}
+    if not any(edges.values()):
+        return {failure: set() for failure in edges}
     import networkx as nx
 
     graph: nx.DiGraph[Failure] = nx.DiGraph()
-    graph.add_nodes_from(failures)
-    graph.add_edges_from((failure, other) for failure in failures for other in dependencies.find(failure))
+    graph.add_nodes_from(edges)
+    graph.add_edges_from((failure, other) for failure, others in edges.items() for other in others)
     roots = [
-        min(component, key=lambda failure: (failure.kind == "Service", _get_priority([failure], 0)))
+        min(
+            component,
+            key=lambda failure: (
+                failure.kind == "Service",
+                failure.kind in CONTROLLERS,
+                _get_priority([failure], 0),
+            ),
+        )
         for component in nx.attracting_components(graph)
     ]
-    return sorted(roots, key=_get_order), {root: nx.ancestors(graph, root) for root in roots}
+    return {root: nx.ancestors(graph, root) for root in roots}
+
+
+def _order_groups(
+    groups: Sequence[list[Failure]], consequences: Mapping[Failure, set[Failure]], dependencies: Dependencies
+) -> Iterator[tuple[list[Failure], bool]]:
+    """Yield the groups by priority, but each before its clients, and with whether it has any among them."""
+    groups = sorted(
+        groups, key=lambda group: _get_priority(group, sum(len(consequences[one]) for one in group))
+    )
+    positions = {
+        failure: position
+        for position, group in enumerate(groups)
+        for root in group
+        for failure in (root, *consequences[root])
+    }
+    needs = [
+        sorted({positions.get(other, position) for other in dependencies.find_needed(group[0])} - {position})
+        for position, group in enumerate(groups)
+    ]
+    needed = {other for others in needs for other in others}
+    # The needs are transitive, so a server has fewer of them than its client.
+    order = (
+        other
+        for position, others in enumerate(needs)
+        for other in (*sorted(others, key=lambda other: len(needs[other])), position)
+    )
+    for position in dict.fromkeys(order):
+        yield groups[position], position in needed
+
+
+def _get_error_time(failure: Failure, logs: LogIndex, objects: ObjectIndex) -> float:
+    log = logs.find(failure.explanation.lines[0].place)
+    return logs.get_end_time(log) if log else objects.capture.at
 
 
 def _group_roots(roots: Sequence[Failure]) -> list[list[Failure]]:
@@ -126,7 +202,9 @@ def _group_roots(roots: Sequence[Failure]) -> list[list[Failure]]:
         if failure.kind == "Pod" and failure.explanation.role != "symptom":
             best_replicas.setdefault(_get_replica_key(failure), failure)
     groups: dict[object, list[Failure]] = {}
-    for failure in sorted(roots, key=lambda failure: failure.explanation.role == "symptom"):
+    for failure in sorted(
+        roots, key=lambda failure: (failure.explanation.role == "symptom", failure.is_dormant)
+    ):
         is_unexplained_pod = failure.kind == "Pod" and failure.explanation.role == "symptom"
         lead = best_replicas.get(_get_replica_key(failure), failure) if is_unexplained_pod else failure
         groups.setdefault(get_key(lead), []).append(failure)
@@ -143,25 +221,32 @@ def _get_replica_key(failure: Failure) -> object:
 
 
 def _get_priority(group: Sequence[Failure], consequence_count: int) -> tuple[object, ...]:
-    """Sort by layer. Within one, prefer a stated reason, and then the larger impact.
+    """Sort what does harm now first, and then by layer. Within one, prefer a stated reason, and then the larger impact.
 
     A momentary failure cannot explain older ones, so it ranks with the workloads.
     """
     lead = group[0]
     confidence = CONFIDENCES.index(lead.explanation.confidence)
     layer = "workload" if lead.is_momentary else lead.layer
-    return LAYERS.index(layer), confidence, -len(group) - consequence_count, lead.label
+    is_dormant = not consequence_count and all(failure.is_dormant for failure in group)
+    return is_dormant, LAYERS.index(layer), confidence, -len(group) - consequence_count, lead.label
 
 
 def _get_order(failure: Failure) -> tuple[int, str]:
     return LAYERS.index(failure.layer), failure.label
 
 
-def _read_log_lines(failures: Sequence[Failure], logs: LogIndex) -> Mapping[str, str]:
+def _quote_original_lines(failures: Sequence[Failure], logs: LogIndex) -> list[Failure]:
+    """Replace the examples of message templates by the cited lines, which can name other addresses."""
     places = [
         line.place for failure in failures for line in failure.explanation.lines if logs.find(line.place)
     ]
-    return logs.read_lines(places)
+    originals = logs.read_lines(places)
+    quoted = []
+    for failure in failures:
+        lines = tuple(Line(place, originals.get(place) or text) for place, text in failure.explanation.lines)
+        quoted.append(replace(failure, explanation=replace(failure.explanation, lines=lines)))
+    return quoted
 
 
 def name_cause(failures: Sequence[Failure]) -> str:
@@ -171,7 +256,7 @@ def name_cause(failures: Sequence[Failure]) -> str:
     fault = explanation.fault
     # A title that has the objects as the subject of a singular verb.
     each = "each of " if len(failures) > 1 and re.match(r"\{component\} (?!cannot)", fault.title) else ""
-    if fault.id == "unhealthy" and lead.check.kind in CHECK_LABELS:
+    if fault.id in ("unhealthy", "pod-not-ready") and lead.check.kind in CHECK_LABELS:
         verb = "is" if len(failures) == 1 else "are"
         title = f"{_name_objects(failures)} {verb} {CHECK_LABELS[lead.check.kind][1]}"
     elif lead.layer in _NODE_LAYERS or fault.id == "api-server-exits":
@@ -232,12 +317,12 @@ def _identify(check: StatusCheck, evidence: Evidence) -> tuple[str, dict[str, st
     host = {**identify(check.node, evidence), "node": check.node} if check.node else {}
     host = {key: value for key, value in host.items() if key in ("node", "address")}
     namespace = {"namespace": check.namespace} if check.namespace else {}
-    if check.kind in ("pod", "container"):
-        return check.name, {**host, **identify(check.name, evidence), "pod": check.name, **namespace}
+    if check.kind in POD_CHECKS:
+        return check.name, {**identify(check.name, evidence), **host, "pod": check.name, **namespace}
     if check.record and check.record.namespace and check.kind not in ("service", "tunnel"):
         return f"{check.record.kind.lower()}/{check.name}", {**host, **namespace, "name": check.name}
     if check.kind == "reference":
-        return f"service/{check.name}", {**namespace, "name": check.name}
+        return f"service/{check.name}" if check.namespace else check.name, {**namespace, "name": check.name}
     component = check.node or check.name
     programs = {"service": check.name, "etcd": "etcd"}
     program = {"program": programs[check.kind]} if check.kind in programs else {}

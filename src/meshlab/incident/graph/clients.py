@@ -9,10 +9,17 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
+from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.graph.interface import Line
 from meshlab.incident.graph.logs import ERROR_LEVELS, LogIndex, Message, ProgramLog
-from meshlab.incident.graph.objects import ObjectIndex
-from meshlab.model.parsing.coercion import as_mappings, as_string
+from meshlab.incident.graph.objects import ObjectIndex, guess_workload_name
+from meshlab.model.dependencies.services import (
+    ServiceAddress,
+    ServiceReference,
+    ServiceResolver,
+    uses_cluster_dns,
+)
+from meshlab.model.parsing.coercion import as_mapping
 from meshlab.model.snapshot import Record
 
 RECENT_S = 600.0
@@ -22,50 +29,65 @@ MIN_ONGOING_LINES, MIN_ONGOING_S = 5, 20.0
 QUOTED_LINES = 4
 """The lines of a message that are searched for addresses. One message can name several."""
 
-_CONNECTION_ERROR_PATTERN = re.compile(
-    r"connection ?(?:refused|reset|timed? ?out)|(?:unable|failed) ?to ?connect|could not connect|no route to host"
-    r"|i/o timeout|connect timed out|ECONNREFUSED|ETIMEDOUT|EHOSTUNREACH|no endpoints available|dial tcp"
-    r"|no such host|UnknownHost|ENOTFOUND|not (?:resolve|translate) host|resolution failed|host not found",
+LOOKUP_ERROR_PATTERN = re.compile(
+    r"no such host|UnknownHost|ENOTFOUND|EAI_AGAIN|(?:not|n't|to) (?:resolve|translate host)|resolution failed"
+    r"|name ?resolution|host not found|bad address '|Name or service not known|getaddrinfo|gaierror"
+    r"|\blookup \S+(?: on|:) |Unknown \w* ?server host|dns error",
     re.IGNORECASE,
 )
+_CONNECTION_ERROR_PATTERN = re.compile(
+    r"connection ?(?:refused|reset|timed? ?out)|(?:unable|failed) ?to ?connect|(?:not|n't) connect|no route to host"
+    r"|i/o timeout|connect timed out|ECONNREFUSED|ETIMEDOUT|EHOSTUNREACH|no endpoints available|dial tcp|"
+    + LOOKUP_ERROR_PATTERN.pattern,
+    re.IGNORECASE,
+)
+REMOTE_ERROR_PATTERN = re.compile(
+    r"(?<![a-z_])connect(?:ions?|ing)?(?![a-z_])|Connect(?:ion)?(?:Error|Exception)|timed out"
+    r"|timeout (?:expired|exceeded)"
+    r"|deadline exceeded|unavailable|unreachable|not (?:reach|respond)|no response|upstream|link failure|broken pipe"
+    r"|waiting for|too many clients|number of clients|access denied for|authentication failed|"
+    + _CONNECTION_ERROR_PATTERN.pattern,
+    re.IGNORECASE,
+)
+"""Words which suggest that an error comes from another program, or from the network path to it."""
 _UNRESOLVED_PATTERN = re.compile(
     r"lookup ([\w.-]+)(?: on \S+)?: no such host"
     r"|(?:UnknownHostException:|ENOTFOUND|resolve host:?|translate host name|resolution failed for"
-    r"|host not found in upstream) \W{0,3}([\w.-]+)",
+    r"|host not found in upstream|bad address|EAI_AGAIN) \W{0,3}([\w.-]+)",
     re.IGNORECASE,
 )
-_ADDRESS_PATTERN = re.compile(r"(?<![\w.-])([a-z0-9][a-z0-9.-]{0,252}):(\d{1,5})\b")
-_SERVICE_NAME_PATTERN = re.compile(r"([a-z][a-z0-9-]*)(?:\.([a-z0-9-]+)(\.svc(?:\.cluster\.local)?)?)?\.?")
-_WEBHOOK_SERVICE_PATTERN = re.compile(r"https://([\w.-]+\.svc)\b")
-
-
-class Address(NamedTuple):
-    """A Service's namespace and name, and a port (0 if none is stated). The Service need not exist."""
-
-    namespace: str
-    name: str
-    port: int = 0
+_HOST_PATTERN = re.compile(
+    r"(?P<prefix>//|@|\bhost[=:] ?\W{0,2})?(?<![\w.-])(?P<host>[a-z0-9][a-z0-9.-]{0,252}+)(?!\w)"
+    r"(?:(?::|\W{1,4}port[ =])(?P<port>\d{1,5})\b)?"
+)
+_EXTERNAL_HOST_PATTERN = re.compile(
+    r"(?!127\.|0\.)\d+(?:\.\d+){3}|(?:[a-z\d-]+\.)+(?!(?:go|py|js|ts|rs|rb|cc|cpp|cs|php|java|ya?ml|conf)$)[a-z]{2,}"
+)
+"""A routable address or a domain name, but not a source file, whose line number looks like a port."""
 
 
 class Setting(NamedTuple):
-    """An environment variable of a workload that holds the address of a Service."""
+    """An environment variable or argument of a workload that holds the address of a Service."""
 
     workload: Record
-    address: Address
+    address: ServiceAddress
     line: Line
 
 
 class ClientError(NamedTuple):
     """A recent error in the log of a pod or controller that names a Service.
 
-    `is_ongoing` means that it is sustained and continues to the end of the log.
+    `is_ongoing` means that it is sustained and continues to the end of the log. `is_connection_error` means that
+    the request got no answer. `at` is the Unix time of its last line, or NaN.
     """
 
     client: Record
-    address: Address
+    address: ServiceAddress
     line: Line
     is_unresolved: bool
     is_ongoing: bool
+    is_connection_error: bool
+    at: float
 
 
 @dataclass(frozen=True)
@@ -76,67 +98,110 @@ class Clients:
     logs: LogIndex
 
     @cached_property
-    def _services_by_ip(self) -> dict[str, Record]:
-        services = self.objects.snapshot.get_records("Service")
-        return {as_string(self.objects.get(service, "spec", "clusterIP")): service for service in services}
+    def _resolver(self) -> ServiceResolver:
+        return ServiceResolver(self.objects.snapshot)
 
-    def resolve(self, host: str, port: int, namespace: str) -> Address | None:
-        """Return the Service that a pod of `namespace` means by a host; None if that is outside the cluster."""
-        if service := self._services_by_ip.get(host):
-            return Address(service.namespace, service.name, port)
-        match = _SERVICE_NAME_PATTERN.fullmatch(host)
-        if match is None or host == "localhost":
-            return None
-        name, other_namespace, suffix = match.groups()
-        if (
-            other_namespace
-            and not suffix
-            and not self.objects.snapshot.get_records("Service", other_namespace)
-        ):
-            return None
-        return Address(other_namespace or namespace, name, port)
+    def find_service(self, address: ServiceAddress) -> Record | None:
+        namespace, name, _ = self._resolver.follow_alias(address)
+        return self.objects.find("Service", namespace, name)
 
-    def find_service(self, address: Address) -> Record | None:
-        return self.objects.find("Service", address.namespace, address.name)
+    def find_addresses(self, text: str, client: Record) -> list[tuple[ServiceAddress, bool]]:
+        """Return the Services that an error of a client names, each with whether its name did not resolve.
 
-    def find_addresses(self, text: str, namespace: str) -> list[tuple[Address, bool]]:
-        """Return the Services that a connection error names, each with whether its name did not resolve."""
-        if not _CONNECTION_ERROR_PATTERN.search(text):
-            return []
+        A Service's name can also be an ordinary word. So a bare name counts only if the client is configured with it,
+        or if the error is about a connection.
+        """
+        namespace = client.namespace or "default"
         if unresolved := _UNRESOLVED_PATTERN.search(text):
-            address = self.resolve(unresolved[1] or unresolved[2], 0, namespace)
+            address = self._resolver.resolve(unresolved[1] or unresolved[2], 0, namespace)
             return [(address, True)] if address else []
-        hosts = [(host, int(port)) for host, port in _ADDRESS_PATTERN.findall(text)]
-        hosts += [(host, 0) for host in _WEBHOOK_SERVICE_PATTERN.findall(text)]
-        addresses = (self.resolve(host, port, namespace) for host, port in dict.fromkeys(hosts))
-        return [(address, False) for address in addresses if address]
+        is_remote = bool(REMOTE_ERROR_PATTERN.search(text))
+        configured = {address.name for address in self.list_configured(client)}
+        ports: dict[tuple[str, str], int] = {}
+        for prefix, word, port in _HOST_PATTERN.findall(text):
+            host = word.rstrip(".-")
+            address = self._resolver.resolve(host, int(port or 0), namespace)
+            if address is None:
+                continue
+            is_address = bool(prefix or port or "." in host)
+            servers = self.list_servers(address)
+            if self.find_service(address) or servers:
+                is_own_name = self.objects.get_workload(client) in map(self.objects.get_workload, servers)
+                is_named = is_address or (not is_own_name and (is_remote or host in configured))
+            else:
+                is_named = is_address and is_remote
+            if is_named:
+                ports[address[:2]] = ports.get(address[:2]) or address.port
+        return [(ServiceAddress(*key, port), False) for key, port in ports.items()]
+
+    def find_external_hosts(self, text: str, client: Record) -> list[str]:
+        """Return the hosts in an error that are not Services, with their ports."""
+        return [
+            f"{host}:{port}" if port else host
+            for prefix, host, port in _HOST_PATTERN.findall(text)
+            if (prefix or port) and _EXTERNAL_HOST_PATTERN.fullmatch(host)
+            if self._resolver.resolve(host, 0, client.namespace) is None
+        ]
+
+    def list_servers(self, address: ServiceAddress) -> list[Record]:
+        """Return the pods and controllers behind an address. Without labels, assume the pods that have its name."""
+        service = self.find_service(address)
+        if service and (targets := self.objects.find_targets(service)):
+            return list(dict.fromkeys(part for one in targets for part in (one, *self.objects.get_pods(one))))
+        pods = self._pods_by_name.get(address[:2], [])
+        return [pod for pod in pods if not (service and self.objects.get_labels(pod))]
+
+    @cached_property
+    def _pods_by_name(self) -> dict[tuple[str, str], list[Record]]:
+        return group_by(self.objects.pods, lambda pod: (pod.namespace, guess_workload_name(pod.name)))
+
+    @cached_property
+    def dns(self) -> ServiceAddress:
+        """The Service of the cluster DNS. If none is listed, the name of its usual Deployment."""
+        for service in self.objects.snapshot.get_records("Service", "kube-system"):
+            if "kube-dns" in (service.name, service.labels.get("k8s-app")):
+                return ServiceAddress(service.namespace, service.name)
+        return ServiceAddress("kube-system", "coredns")
 
     @cached_property
     def settings(self) -> list[Setting]:
-        """The addresses in the environment of each workload that has pods."""
-        settings: dict[tuple[Record, str], Setting] = {}
+        """The addresses in the environment and arguments of each workload that has pods."""
+        settings: dict[tuple[Record, str, ServiceAddress], Setting] = {}
         for record in (*self.objects.pods, *self.objects.controllers):
             workload = self.objects.get_workload(record)
-            containers = self.objects.get_containers(record) if self.objects.get_pods(workload) else []
-            for variable in (
-                variable for container in containers for variable in as_mappings(container.get("env"))
-            ):
-                host, _, port = as_string(variable.get("address")).partition(":")
-                name = as_string(variable.get("name"))
-                if not host or (workload, name) in settings:
-                    continue
-                if address := self.resolve(host, int(port) if port.isdecimal() else 0, record.namespace):
-                    line = Line(record.source, f"{name}={variable['address']}")
-                    settings[workload, name] = Setting(workload, address, line)
+            for reference in self._list_references(record) if self.objects.get_pods(workload) else ():
+                line = Line(record.source, f"{reference.setting}={reference.text}".lstrip("="))
+                key = workload, reference.setting, reference.address
+                settings.setdefault(key, Setting(workload, reference.address, line))
         return list(settings.values())
+
+    def _list_references(self, record: Record) -> list[ServiceReference]:
+        spec = record.get("spec") if record.kind == "Pod" else record.get("spec", "template", "spec")
+        return self._resolver.list_references(as_mapping(spec), record.namespace)
+
+    def list_configured(self, client: Record) -> list[ServiceAddress]:
+        """Return the Services that a pod or controller is configured to call."""
+        return list(dict.fromkeys(reference.address for reference in self._list_references(client)))
+
+    def list_needed(self, client: Record) -> list[ServiceAddress]:
+        """Return the Services that a client needs, directly or through other Services, including the cluster DNS."""
+        pending = self.list_configured(client)
+        needed = dict.fromkeys([self.dns] if uses_cluster_dns(as_mapping(client.get("spec"))) else [])
+        while pending:
+            if (address := pending.pop()) not in needed:
+                needed[address] = None
+                for server in self.list_servers(address)[:1]:
+                    pending += self.list_configured(server)
+        return list(needed)
 
     @cached_property
     def errors(self) -> list[ClientError]:
-        """The recent connection errors of all pods, the ongoing ones first."""
+        """The recent errors of all pods that name a Service, the ongoing ones first."""
         candidates = [
             (log, message)
             for log, message in self._iter_recent_messages()
-            if _CONNECTION_ERROR_PATTERN.search(message.template.text)
+            if message.template.level in ERROR_LEVELS
+            or _CONNECTION_ERROR_PATTERN.search(message.template.text)
         ]
         places = [
             (log, message, f"{log.file}:{number}")
@@ -144,13 +209,17 @@ class Clients:
             for number in reversed(message.lines[-QUOTED_LINES:])
         ]
         texts = self.logs.read_lines([place for _, _, place in places])
-        errors: dict[tuple[Record, Address, bool], ClientError] = {}
+        errors: dict[tuple[Record, ServiceAddress, bool, bool], ClientError] = {}
         for log, message, place in places:
             assert log.owner is not None
             is_ongoing = self._is_ongoing(log, message)
-            for address, is_unresolved in self.find_addresses(texts.get(place, ""), log.owner.namespace):
-                error = ClientError(log.owner, address, Line(place, texts[place]), is_unresolved, is_ongoing)
-                errors.setdefault((log.owner, address, is_ongoing), error)
+            line = Line(place, texts.get(place, ""))
+            is_unanswered = bool(_CONNECTION_ERROR_PATTERN.search(line.text))
+            for address, is_unresolved in self.find_addresses(line.text, log.owner):
+                error = ClientError(
+                    log.owner, address, line, is_unresolved, is_ongoing, is_unanswered, message.times[-1]
+                )
+                errors.setdefault((log.owner, address, is_ongoing, is_unanswered), error)
         return sorted(errors.values(), key=lambda error: not error.is_ongoing)
 
     @cached_property
@@ -175,7 +244,7 @@ class Clients:
         }
 
     def _iter_recent_messages(self) -> Iterator[tuple[ProgramLog, Message]]:
-        if not self._services_by_ip:
+        if not self.objects.snapshot.get_records("Service"):
             return
         for log in self.logs.logs:
             if log.owner is not None and log.owner.kind != "TalosService":

@@ -7,14 +7,16 @@ depend on a failing etcd member.
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
 from meshlab.incident.detect.bursts import group_by
-from meshlab.incident.graph.clients import Clients
+from meshlab.incident.graph.clients import LOOKUP_ERROR_PATTERN, REMOTE_ERROR_PATTERN, Clients
 from meshlab.incident.graph.interface import Failure
 from meshlab.incident.graph.objects import ObjectIndex
 from meshlab.incident.graph.workloads import is_ignored_by_scheduler, list_claims
-from meshlab.model.parsing.coercion import as_strings
+from meshlab.model.dependencies.services import ServiceAddress
+from meshlab.model.parsing.coercion import as_mapping, as_strings
 
 _SERVICE_DEPENDENCIES = {
     "kubelet": ("cri", "containerd"),
@@ -28,7 +30,14 @@ _CNI_POD_PATTERN = re.compile(
     r"cilium|calico-node|flannel|weave-net|kube-router|aws-node|antrea-agent|canal|kube-ovn"
 )
 _ETCD_PATTERN = re.compile(r"etcd|:2379\b|storage backend|creating leases|deadline exceeded", re.IGNORECASE)
-_API_PATTERN = re.compile(r":(?:6443|7445)\b|leader ?election|kubernetes\.default", re.IGNORECASE)
+_API_PATTERN = re.compile(
+    r":(?:6443|7445)\b|leader ?election|kubernetes\.default|renew lease|(?:lease|leadership) lost|lost (?:lease|leader)"
+    r"|etcdserver: |https://\S+/apis/\S+k8s\.io/|:443/api/v1/namespaces/",
+    re.IGNORECASE,
+)
+_APPLICATION_FAULTS = ("container-exits", "ends-again", "job-failed", "pod-not-ready", "service-unreachable")
+_PROBE_FAULTS = ("probes-fail", "liveness-fails")
+_OWN_LIMIT_PATTERN = re.compile(r"exceeds the (?:total )?limit|exceeded its local")
 _NODE_TAINT_PATTERN = re.compile(
     r"node\.kubernetes\.io/(?:not-ready|unreachable|[a-z]+-pressure)|untolerated taint\(s\)"
 )
@@ -55,6 +64,10 @@ class Dependencies:
             ),
             lambda failure: failure.check.node,
         )
+        self._proxies = group_by(
+            (one for one in failures if one.kind == "Pod" and one.check.name.startswith("kube-proxy-")),
+            lambda failure: failure.check.node,
+        )
         self._missing_services = {
             failure.path: failure
             for failure in self._by_kind.get("reference", ())
@@ -78,6 +91,11 @@ class Dependencies:
             "autopilot": self._find_for_vault,
             "pod": self._find_for_pod,
             "container": self._find_for_pod,
+            "run": self._find_for_pod,
+            "sealed": self._find_for_pod,
+            "job": self._find_for_job,
+            "eviction": self._find_for_eviction,
+            "reference": self._find_for_client,
             "deployment": self._find_for_controller,
             "statefulset": self._find_for_controller,
             "daemonset": self._find_for_controller,
@@ -154,6 +172,7 @@ class Dependencies:
 
     def _find_for_api(self, _: Failure) -> Iterator[Failure]:
         yield from self._find_static_pods("kube-apiserver")
+        yield from self._find_static_pods("etcd")
         yield from self._by_kind.get("etcd", ())
         yield from (failure for failure in self._by_kind.get("service", ()) if failure.check.name == "etcd")
 
@@ -185,7 +204,7 @@ class Dependencies:
     def _find_for_pod(self, pod: Failure) -> Iterator[Failure]:
         node = pod.check.node
         explanation = pod.explanation
-        text = " ".join(line.text for line in explanation.lines)
+        text = explanation.text
         is_cni = pod in self._cni_pods.get(node, ())
         hosts = list(self._find_host(node))
         # Static pods and the CNI agent start before their node is Ready, so a missing CNI does not stop them.
@@ -202,8 +221,9 @@ class Dependencies:
         if pod.check.name.startswith("kube-apiserver"):
             if explanation.role != "cause" or _ETCD_PATTERN.search(explanation.lines[0].text):
                 yield from self._find_etcd(node)
-        elif _API_PATTERN.search(text) or (pod.is_static and explanation.role != "cause"):
-            yield from self._find_static_pods("kube-apiserver")
+        elif self.fails_on_api(pod):
+            yield from self._find_for_api(pod)
+            yield from self._by_kind.get("apiserver", ())
         if explanation.fault.id in ("network-plugin", "addresses-used-up") and not is_cni:
             yield from self._cni_pods.get(node, ())
         if explanation.fault.id == "no-place" and _NODE_TAINT_PATTERN.search(text):
@@ -213,33 +233,113 @@ class Dependencies:
         for claim in list_claims(pod, self._objects):
             yield from self._by_record.get(claim, ())
         yield from (seal for seal in self._by_kind.get("seal", ()) if seal.check.name == pod.check.name)
-        yield from self._find_called_services(pod, text)
+        if explanation.role == "symptom":
+            yield from self._find_evictions(pod)
+        yield from self._find_for_client(pod)
 
-    def _find_called_services(self, failure: Failure, text: str) -> Iterator[Failure]:
-        """Yield the failing Services that an object's explanation, or the log of an unready pod, fails to reach."""
+    def fails_on_api(self, failure: Failure) -> bool:
+        """Return whether a pod's error is about the API server or etcd, or it is their client and states no reason."""
+        explanation = failure.explanation
+        name = failure.check.name
+        if failure.kind != "Pod" or (failure.is_static and name.startswith("etcd")):
+            return False
+        if failure.is_static and explanation.role != "cause":
+            return True
+        if name.startswith("kube-apiserver"):
+            return bool(_ETCD_PATTERN.search(explanation.lines[0].text))
+        names_api = any(address[:2] == ("default", "kubernetes") for address in self.list_named(failure))
+        return names_api or bool(_API_PATTERN.search(explanation.text))
+
+    def list_named(self, failure: Failure) -> list[ServiceAddress]:
+        """Return the Services that an object's explanation, or the log of an unready pod, fails on."""
+        if failure.record is None:
+            return []
         addresses = [
-            address for address, _ in self._clients.find_addresses(text, failure.check.namespace or "default")
+            address
+            for text in list_own_errors(failure)
+            for address, _ in self._clients.find_addresses(text, failure.record)
         ]
         if failure.workload and failure.explanation.role != "cause":
             addresses += [
                 error.address for error in self._calls.get(failure.workload, ()) if error.is_ongoing
             ]
-        for address in addresses:
-            if service := self._clients.find_service(address):
-                yield from self._by_record.get(service, ())
-            elif missing := self._missing_services.get(f"{address.namespace}/{address.name}"):
-                yield missing
-        if addresses and failure.workload:
+        return list(dict.fromkeys(addresses))
+
+    def find_needed(self, failure: Failure) -> list[Failure]:
+        """Return the failing Services that a pod is configured to need, whether or not they explain how it fails."""
+        if failure.record is None or failure.kind != "Pod" or failure.is_static:
+            return []
+        needed = self._clients.list_needed(failure.record)
+        return [other for address in needed for other in self._find_outage(address, failure)]
+
+    def _find_for_client(self, client: Failure) -> Iterator[Failure]:
+        if not is_application_failure(client):
+            return
+        text = " ".join(list_own_errors(client))
+        named = self.list_named(client)
+        if LOOKUP_ERROR_PATTERN.search(text):
+            yield from self._find_outage(self._clients.dns, client)
+        yield from self._find_called_services(client, named)
+        is_remote = bool(REMOTE_ERROR_PATTERN.search(text))
+        if is_remote:
+            agents = (*self._proxies.get(client.check.node, ()), *self._cni_pods.get(client.check.node, ()))
             yield from (
-                one for one in self._by_record.get(failure.workload, ()) if one.check.kind == "reference"
+                agent for agent in agents if not (agent.is_dormant or client.is_static or client in agents)
             )
+        is_external = client.record and self._clients.find_external_hosts(text, client.record)
+        if named or (is_remote and not is_external) or client.explanation.role != "cause":
+            yield from self.find_needed(client)
+
+    def _find_outage(self, address: ServiceAddress, client: Failure) -> list[Failure]:
+        """Return the failures because of which an address does not serve, unless the client is behind it."""
+        servers = self._clients.list_servers(address)
+        if client.record in servers:
+            return []
+        service = self._clients.find_service(address)
+        if service and (failures := self._by_record.get(service)):
+            return failures
+        if missing := self._missing_services.get(f"{address.namespace}/{address.name}"):
+            return [missing]
+        if any(
+            server.kind == "Pod" and self._objects.snapshot.health(server).state == "up" for server in servers
+        ):
+            return []
+        return [failure for server in servers for failure in self._by_record.get(server, ())]
+
+    def _find_called_services(
+        self, client: Failure, addresses: Sequence[ServiceAddress]
+    ) -> Iterator[Failure]:
+        """Yield the failures of the Services that an error names. One failing replica can explain it."""
+        for address in addresses:
+            yield from self._find_outage(address, client)
+            servers = self._clients.list_servers(address)
+            if client.record not in servers:
+                failures = (one for server in servers for one in self._by_record.get(server, ()))
+                yield from (one for one in failures if not one.is_dormant or one.kind == "Pod")
+        if addresses and client.workload:
+            yield from (
+                one for one in self._by_record.get(client.workload, ()) if one.check.kind == "reference"
+            )
+
+    def _find_for_job(self, job: Failure) -> list[Failure]:
+        return self._pods_by_workload.get(job.record, [])
+
+    def _find_for_eviction(self, eviction: Failure) -> list[Failure]:
+        return (
+            []
+            if _OWN_LIMIT_PATTERN.search(eviction.explanation.text)
+            else self._on(eviction.check.node, "pressure")
+        )
+
+    def _find_evictions(self, failure: Failure) -> list[Failure]:
+        return [one for one in self._by_record.get(failure.workload, ()) if one.check.kind == "eviction"]
 
     def _find_for_controller(self, controller: Failure) -> Iterator[Failure]:
         explanation = controller.explanation
         if explanation.role != "symptom":
-            yield from self._find_called_services(controller, explanation.lines[0].text)
+            yield from self._find_called_services(controller, self.list_named(controller))
             return
-        pods = self._pods_by_workload.get(controller.record, [])
+        pods = [*self._pods_by_workload.get(controller.record, ()), *self._find_evictions(controller)]
         yield from pods
         if not pods:
             yield from self._by_kind.get("node", ())
@@ -248,8 +348,32 @@ class Dependencies:
     def _find_for_endpoints(self, service: Failure) -> Iterator[Failure]:
         if service.record is None or service.check.status != "no endpoints":
             return
-        for target in self._objects.find_targets(service.record):
+        targets = self._objects.find_targets(service.record)
+        selector = as_mapping(service.record.get("spec", "selector"))
+        if not targets and len(selector) > 1:
+            # A Service for a role, such as the active server, is empty while no pod can take that role.
+            matches = Counter(
+                record
+                for label in selector.items()
+                for record in self._objects.get_labelled(service.record.namespace, *label)
+            )
+            targets = [record for record, count in matches.items() if count == len(selector) - 1]
+        for target in targets:
             yield from self._by_record.get(target, ())
+
+
+def is_application_failure(failure: Failure) -> bool:
+    """Return whether a program ran and failed in a way that one of its dependencies can cause."""
+    explanation = failure.explanation
+    if explanation.fault.id in _PROBE_FAULTS:
+        return explanation.role != "cause"
+    return explanation.fault.id in _APPLICATION_FAULTS
+
+
+def list_own_errors(failure: Failure) -> list[str]:
+    """Return the lines of an explanation without the results of probes, which only name the pod itself."""
+    texts = (line.text for line in failure.explanation.lines)
+    return [text for text in texts if not text.startswith(("Unhealthy: ", "Killing: "))]
 
 
 def _is_waiting(machine: Failure) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from meshlab.incident.catalogue.interface import FaultDefinition
@@ -69,6 +69,10 @@ class Explanation:
     doubt: str = ""
 
     @property
+    def text(self) -> str:
+        return " ".join(line.text for line in self.lines)
+
+    @property
     def confidence(self) -> str:
         return CONFIDENCES[min(ROLES.index(self.role) + bool(self.doubt), len(CONFIDENCES) - 1)]
 
@@ -95,6 +99,8 @@ class Failure:
         Whether it is a static pod.
     is_momentary
         Whether it began to fail just before the capture without a stated reason, and may recover by itself.
+    is_dormant
+        Whether it is not seen to do harm right now, as a pod between two restarts or a Service without failing clients.
     """
 
     kind: str
@@ -103,6 +109,11 @@ class Failure:
     workload: Record | None = None
     is_static: bool = False
     is_momentary: bool = False
+    is_dormant: bool = False
+
+    def with_doubt(self, doubt: str) -> Failure:
+        """Return a copy with a doubt, unless its explanation already has one."""
+        return replace(self, explanation=replace(self.explanation, doubt=self.explanation.doubt or doubt))
 
     @property
     def record(self) -> Record | None:
@@ -143,6 +154,9 @@ class RootCause:
 
     `consequences` are the failing objects that depend on them, and `clients` the workloads that log failed
     connections to a Service among all those. `finding` places the cause in an episode.
+
+    `is_needed` means that a later cause is one of its clients. `api_error_at` is the Unix time at which it failed on
+    the API server or etcd: NaN if that is unknown, and None if it did not.
     """
 
     name: str
@@ -150,6 +164,8 @@ class RootCause:
     consequences: tuple[Failure, ...]
     clients: tuple[str, ...]
     finding: IncidentFinding
+    is_needed: bool = False
+    api_error_at: float | None = None
 
     @property
     def lead(self) -> Failure:

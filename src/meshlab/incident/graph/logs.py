@@ -16,15 +16,17 @@ from meshlab.incident.collect.files.layouts import find_node_folders, infer_node
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.graph.interface import Line
-from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses
+from meshlab.incident.graph.objects import DEPLOYMENT_POD_PATTERN, ObjectIndex, iter_container_statuses
 from meshlab.incident.parse.located import SECTION
+from meshlab.incident.parse.parsers.fallback import strip_timestamp
 from meshlab.incident.store.lines import read_original_lines
 from meshlab.incident.store.store import ENTRIES_FILE, is_in, iter_values, read_batches
 from meshlab.incident.store.templates import LogTemplate
 from meshlab.model.snapshot import Record
 
 LAST_LINES = 60
-"""An error explains the end of a log only if it is among this many last lines. A stack trace often follows it."""
+"""An error explains the end of a log only if it is among this many last lines, before any final stack trace."""
+MAX_TRACE_LINES = 500
 MAX_ERRORS = 3
 MAX_NAME_WORDS = 12
 ERROR_LEVELS = ("error", "critical")
@@ -36,7 +38,9 @@ _NO_LOG_PATTERN = re.compile(
     r"Request log error: |Error from server|unable to retrieve container logs|failed to try resolving symlinks"
 )
 """What kubectl prints instead of a log that it cannot read."""
-_STACK_FRAME_PATTERN = re.compile(r'\s*(?:at |File "|\.\.\. |--- |/|raise |\S+\(.*\)$)')
+_STACK_FRAME_PATTERN = re.compile(
+    r'\s*(?:at |File "|\.\.\. |--- |/\S+:\d|raise |goroutine \d|created by |\S+\(.*\)$)'
+)
 
 
 @dataclass(frozen=True, eq=False)
@@ -90,6 +94,8 @@ class LogIndex:
         self._by_file = group_by(self.logs, lambda log: log.file)
         self._by_owner = group_by(self.logs, lambda log: log.owner)
         self._messages: dict[ProgramLog, list[Message]] = {}
+        self._last_errors: dict[str, list[Message]] = {}
+        self._object_files = {record.file for record in objects.snapshot}
 
     def read_lines(self, places: Sequence[str]) -> Mapping[str, str]:
         """Return the original text at each ``file:line``."""
@@ -141,15 +147,24 @@ class LogIndex:
 
     def find_last_errors(self, log: ProgramLog) -> list[Message]:
         """Return the errors among the last lines of a log: fatal ones first, then the latest first."""
-        messages = self.get_messages(log)
-        errors = [
-            message
-            for message in reversed(messages)
-            if message.lines[-1] > messages[-1].lines[-1] - LAST_LINES
-            if message.template.level in ERROR_LEVELS or _is_fatal(message)
-            if not _STACK_FRAME_PATTERN.match(message.template.example)
-        ]
-        return sorted(errors, key=lambda message: not _is_fatal(message))[:MAX_ERRORS]
+        return _select_last_errors(self.get_messages(log))
+
+    def find_later_fatal_line(self, place: str) -> str:
+        """Return the ``file:line`` of the fatal error with which a log ends, if that follows `place`."""
+        file, _, number = place.rpartition(":")
+        if not number.isdecimal() or file in self._object_files:
+            return ""
+        if file not in self._last_errors:
+            messages = (
+                Message(template, template.lines[-1:].tolist(), template.times[-1:].tolist())
+                for template in self._templates.get(file, ())
+            )
+            self._last_errors[file] = _select_last_errors(sorted(messages, key=lambda message: message.lines))
+        for error in self._last_errors[file][:1]:
+            is_later = 0 < error.lines[-1] - int(number) < MAX_TRACE_LINES
+            if is_later and _is_fatal(error) and self.find(error.place) is self.find(place):
+                return error.place
+        return ""
 
     def ends_in_error(self, log: ProgramLog) -> bool:
         """Return whether a log has a fatal error among its last lines, or an error as its last message."""
@@ -162,12 +177,28 @@ def quote_messages(messages: Iterable[Message]) -> tuple[Line, ...]:
     return tuple(Line(message.place, message.template.example) for message in messages)
 
 
+def _select_last_errors(messages: Sequence[Message]) -> list[Message]:
+    messages = [
+        message
+        for message in messages
+        if not _STACK_FRAME_PATTERN.match(strip_timestamp(message.template.example))
+    ]
+    errors = [
+        message
+        for message in reversed(messages)
+        if message.lines[-1] > messages[-1].lines[-1] - LAST_LINES
+        if message.template.level in ERROR_LEVELS or _is_fatal(message)
+    ]
+    return sorted(errors, key=lambda message: not _is_fatal(message))[:MAX_ERRORS]
+
+
 def _is_fatal(message: Message) -> bool:
     template = message.template
     if template.level == "critical":
         return True
-    return bool(_FATAL_PATTERN.search(template.example, 0, 120)) and (
-        template.level in ERROR_LEVELS or bool(_FATAL_PATTERN.match(template.example))
+    text = strip_timestamp(template.example)
+    return bool(_FATAL_PATTERN.search(text, 0, 120)) and (
+        template.level in ERROR_LEVELS or bool(_FATAL_PATTERN.match(text))
     )
 
 
@@ -249,9 +280,14 @@ class _LogFinder:
             for start in range(len(words))
             for end in range(start + 1, len(words) + 1)
         ]
+        # The log of a pod of `cart-worker` is not that of `cart`.
+        if pod_name := DEPLOYMENT_POD_PATTERN.fullmatch("-".join(words)):
+            names = [name for name in names if pod_name[0].endswith(name) or pod_name[1].endswith(name)]
         for name in (*sorted(names, key=len, reverse=True), *folders[-1:]):
             namespaces = (record.namespace for record in self._by_name.get(name, ()))
-            stated = next((namespace for namespace in namespaces if namespace in (*folders, *names)), "")
+            stated = next(
+                (namespace for namespace in namespaces if namespace in (*folders, *names, *words)), ""
+            )
             if record := self._find_by_name(name, stated):
                 return record
         return None

@@ -12,6 +12,7 @@ from meshlab.incident.detect.capture import capture_state
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.graph.causes import diagnose_objects
 from meshlab.incident.graph.clients import Clients
+from meshlab.incident.graph.dependencies import is_application_failure
 from meshlab.incident.graph.interface import Failure, ObjectDiagnosis
 from meshlab.incident.graph.logs import LogIndex
 from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses
@@ -41,7 +42,7 @@ class MachineLog(NamedTuple):
 
 
 def list_needed_logs(snapshot: Snapshot, topology: Topology) -> list[ContainerLog | MachineLog]:
-    """Return the logs of the root causes, and then those of the clients of broken Services; at most `MAX_LOGS`."""
+    """Return the logs of the root causes, and then those of their clients and servers; at most `MAX_LOGS`."""
     evidence = Evidence((), topology)
     objects = ObjectIndex(capture_state(snapshot, evidence, math.nan))
     no_logs = LogIndex(objects, evidence)
@@ -53,7 +54,14 @@ def list_needed_logs(snapshot: Snapshot, topology: Topology) -> list[ContainerLo
     for cause in diagnosis.causes:
         for failure in cause.failures[:MAX_OBJECTS_PER_CAUSE]:
             logs += _list_own_logs(failure)
-    logs += _list_client_logs(diagnosis, objects, Clients(objects, no_logs))
+    clients = Clients(objects, no_logs)
+    # Only its log shows whether a client fails because of a server or for a reason of its own.
+    applications = {one.workload: one for one in reversed(diagnosis.failures) if is_application_failure(one)}
+    for failure in applications.values():
+        logs += _list_own_logs(failure)
+    logs += _list_client_logs(diagnosis, objects, clients)
+    for failure in applications.values():
+        logs += _list_server_logs(failure, clients)
     return list(islice(dict.fromkeys(logs), MAX_LOGS))
 
 
@@ -97,4 +105,13 @@ def _list_client_logs(
     )
     for workload in workloads:
         for pod in objects.get_pods(workload)[:1]:
+            yield from _list_container_logs(pod, only_failing=False)
+
+
+def _list_server_logs(client: Failure, clients: Clients) -> Iterator[ContainerLog]:
+    """Yield the logs of one ready pod behind each Service that a failing pod calls."""
+    snapshot = clients.objects.snapshot
+    for address in clients.list_configured(client.record) if client.record else ():
+        ready = (one for one in clients.list_servers(address) if snapshot.health(one).state == "up")
+        for pod in islice(ready, 1):
             yield from _list_container_logs(pod, only_failing=False)

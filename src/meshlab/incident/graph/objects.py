@@ -6,6 +6,7 @@ kubectl prints an object in several forms, each with other fields. Lookups use a
 from __future__ import annotations
 
 import math
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from functools import cached_property
@@ -23,6 +24,8 @@ CONTROL_PLANE_PODS = ("kube-apiserver", "kube-controller-manager", "kube-schedul
 _CONTROL_PLANE_LABELS = tuple(
     f"node-role.kubernetes.io/{role}" for role in ("control-plane", "controlplane", "master")
 )
+DEPLOYMENT_POD_PATTERN = re.compile(r"(.+)-[b-df-hj-np-tv-z\d]{5,10}-\w{5}")
+_OTHER_POD_PATTERN = re.compile(r"(.+)-(?:\d+|[b-df-hj-np-tv-z\d]{5})")
 
 
 class ObjectIndex:
@@ -154,6 +157,8 @@ class ObjectIndex:
         if selected := self.select(service):
             return selected
         namesake = self.find_namesake(service.namespace, service.name)
+        if namesake is None and service.name == "kube-dns":
+            namesake = self.find_namesake(service.namespace, "coredns")
         is_comparable = namesake and self.get(service, "spec", "selector") and self.get_labels(namesake)
         return [namesake] if namesake and not is_comparable else []
 
@@ -227,6 +232,12 @@ class ObjectIndex:
                     text = f"ResourceQuota {quota.name} is exhausted ({resource}: {limit} of {limit})"
                     return Line(quota.source, text)
         return None
+
+
+def guess_workload_name(pod_name: str) -> str:
+    """Return the name of a pod without the suffix that its controller generated."""
+    match = DEPLOYMENT_POD_PATTERN.fullmatch(pod_name) or _OTHER_POD_PATTERN.fullmatch(pod_name)
+    return match[1] if match else pod_name
 
 
 def get_namespace(record: Record) -> str:

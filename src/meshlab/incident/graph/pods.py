@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -27,6 +28,9 @@ _SCHEDULER_REASONS_PATTERN = re.compile(
     r"nodes are available: (.+?)(?:\. +(?:preemption:|no new claims).*|\.?)$"
 )
 _CONTROL_PLANE_REASON_PATTERN = re.compile(r"node-role\.kubernetes\.io/(?:control-plane|master)")
+_CONTAINER_PATTERN = re.compile(r"(?:ontainers\{|Killing: Container )([\w-]+)")
+_SEAL_LABELS = ("vault-sealed", "openbao-sealed")
+"""The labels that Vault and OpenBao maintain with ``service_registration "kubernetes"``."""
 _BAD_PROBE_PATTERN = re.compile(
     r"malformed HTTP|HTTP response to HTTPS|statuscode: 40[45]|not found in \$PATH"
 )
@@ -47,15 +51,25 @@ class PodExplainer:
             or self._explain_image()
             or self._explain_memory_limit()
             or self._explain_waiting()
+            or self._explain_seal()
             or self._explain_liveness()
             or self._explain_exit()
             or self._explain_readiness()
-            or explain("unhealthy", self._status_line, source=STATUS, detail=self._reasons[0])
+            or explain("pod-not-ready", self._status_line, source=STATUS, detail=self._reasons[0])
         )
 
     @cached_property
     def _events(self) -> list[Record]:
-        return self.objects.list_events(self.pod)
+        """The pod's Events, without those of a fault that it has been Ready after.
+
+        The kubelet throttles repeated Events to one in five minutes, so their timestamps can lag.
+        """
+        events = self.objects.list_events(self.pod)
+        changed_s = self.objects.get_age(self.pod.condition("Ready").get("lastTransitionTime"))
+        if changed_s is None:
+            return events
+        limit_s = changed_s + 2 * RESTART_WINDOW_S
+        return [event for event in events if not limit_s < self.objects.get_event_age(event) < math.inf]
 
     @cached_property
     def _statuses(self) -> list[dict[str, Any]]:
@@ -105,9 +119,13 @@ class PodExplainer:
             return True
         return get_restart_age(self.pod, self.objects) is not None
 
-    def _find_events(self, pattern: str) -> Iterator[Line]:
-        lines = (quote_event(event) for event in self._events)
-        return (line for line in lines if re.search(pattern, line.text))
+    def _find_events(self, pattern: str, container: str = "") -> Iterator[Line]:
+        """Yield the matching Events. With `container`, leave out those that name another one."""
+        for event in self._events:
+            line = quote_event(event)
+            named = _CONTAINER_PATTERN.search(f"{event.get('involvedObject', 'fieldPath')} {line.text}")
+            if re.search(pattern, line.text) and not (container and named and named[1] != container):
+                yield line
 
     def _explain_scheduling(self) -> Explanation | None:
         if self.objects.get_node(self.pod) or "Pending" not in self._reasons:
@@ -211,18 +229,32 @@ class PodExplainer:
         )
         return refine(explain(fault, line, source=source, role="cause"), self.catalogue, subject="pod")
 
+    def _explain_seal(self) -> Explanation | None:
+        # A server that has exited cannot update its labels.
+        if self.pod.health.reason not in ("Running", "NotReady") or any(
+            dig(status, "state", "terminated", "exitCode") for status in self._statuses
+        ):
+            return None
+        if label := find_seal_label(self.pod, self.objects):
+            line = Line(self.pod.source, f"label {label}=true")
+            return explain("sealed", line, *self._last_errors[:1], source="its labels", role="cause")
+        # The probe of the Helm chart prints the output of `vault status`.
+        probe = next(self._find_events(r"^Unhealthy: .*\bSealed true"), None)
+        return explain("sealed", probe, source=EVENT, role="cause") if probe else None
+
     def _explain_liveness(self) -> Explanation | None:
         if not self._is_restarting:
             return None
-        _, terminated = self._termination
-        kills = list(self._find_events(r"^Killing: .*failed (?:liveness|startup) probe"))
-        probes = list(self._find_events(r"^Unhealthy: (?:Liveness|Startup) probe"))
-        if not kills and not (probes and terminated.get("exitCode", 0) in _SIGNAL_EXIT_CODES):
+        container, terminated = self._termination
+        kills = list(self._find_events(r"^Killing: .*failed (?:liveness|startup) probe", container))
+        probes = list(self._find_events(r"^Unhealthy: (?:Liveness|Startup) probe", container))
+        was_stopped = terminated.get("exitCode") in _SIGNAL_EXIT_CODES
+        # Without an exit code, a failed startup probe may only show that a sidecar was slow to start.
+        may_be_stopped = not terminated and any("Liveness" in probe.text for probe in probes)
+        if not (kills or may_be_stopped or (probes and was_stopped)):
             return None
         # A probe also fails while the application is exiting for a reason of its own.
-        if terminated.get("exitCode", 0) not in _SIGNAL_EXIT_CODES and any(
-            map(self.logs.ends_in_error, self._own_logs)
-        ):
+        if not was_stopped and any(map(self.logs.ends_in_error, self._own_logs)):
             return None
         lines = [*probes[:1], *kills[:1]]
         role = "cause" if _BAD_PROBE_PATTERN.search(lines[0].text) else "intermediate"
@@ -230,12 +262,16 @@ class PodExplainer:
 
     @cached_property
     def _own_logs(self) -> list[ProgramLog]:
-        """The logs of the failing container, that of its exited instance first."""
+        """The logs of the failing container, that of its last exit first."""
         failing = self._termination[0] or as_string(next(iter(self._statuses), {}).get("name"))
         names = {status.get("name") for status in self._statuses}
         logs = self.logs.get_logs(self.pod)
         own = [log for log in logs if not failing or log.container == failing or log.container not in names]
-        return sorted(own, key=lambda log: log.exited != self._is_restarting)
+        # Until a terminated container is restarted, its current log is that of its last run.
+        is_terminated = any(dig(status, "state", "terminated") for status in self._statuses[:1])
+        if not self._is_restarting:
+            own = [log for log in own if not log.exited] or own
+        return sorted(own, key=lambda log: log.exited == is_terminated)
 
     @cached_property
     def _last_errors(self) -> tuple[Line, ...]:
@@ -270,6 +306,12 @@ class PodExplainer:
             doubt = "no event shows which probe fails"
             return explain("probes-fail", *self._last_errors, source=LOG, role="intermediate", doubt=doubt)
         return None
+
+
+def find_seal_label(pod: Record, objects: ObjectIndex) -> str:
+    """Return the label with which a Vault pod reports that it is sealed, or an empty string."""
+    labels = objects.get_labels(pod)
+    return next((label for label in _SEAL_LABELS if labels.get(label) == "true"), "")
 
 
 def get_restart_age(pod: Record, objects: ObjectIndex) -> float | None:

@@ -15,10 +15,11 @@ from typing import Any
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.capture import StatusCheck
 from meshlab.incident.detect.formatting import join_names, summarize_names
-from meshlab.incident.graph.clients import Address, ClientError, Clients, Setting
+from meshlab.incident.graph.clients import ClientError, Clients, Setting
 from meshlab.incident.graph.interface import Explanation, Failure, Line, explain
-from meshlab.incident.graph.objects import ObjectIndex
+from meshlab.incident.graph.objects import ObjectIndex, guess_workload_name
 from meshlab.incident.graph.workloads import build_check
+from meshlab.model.dependencies.services import ServiceAddress
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, dig
 from meshlab.model.snapshot import Detail, Record
 
@@ -26,16 +27,22 @@ SPEC = "a comparison of the objects"
 NO_CLIENT = "no client is seen to fail on it"
 SETTLED_AGE_S = 86_400.0
 """An object that has been unused at this age is assumed to be unused on purpose."""
+PROPAGATION_S = 10.0
+"""Requests can still fail for this long after a pod became Ready."""
 Port = dict[str, Any]
 
 
 @dataclass
 class ServiceFailures:
-    """Checks every Service and every reference to one. `failing` are the pods and controllers that fail."""
+    """Checks every Service and every reference to one.
+
+    `failing` are the pods and controllers that fail, and `named` the Services that their explanations name.
+    """
 
     objects: ObjectIndex
     clients: Clients
     failing: set[Record]
+    named: set[tuple[str, str]]
     failures: list[Failure] = field(default_factory=list)
     unused: list[Failure] = field(default_factory=list)
     _labels_known: dict[str, bool] = field(default_factory=dict)
@@ -68,7 +75,7 @@ class ServiceFailures:
             explanation, lines=(*explanation.lines, *errors), doubt="" if errors else NO_CLIENT
         )
         (self.failures if errors or is_certain else self.unused).append(
-            replace(failure, explanation=explanation)
+            replace(failure, explanation=explanation, is_dormant=not errors)
         )
 
     def _check_service(self, service: Record) -> None:
@@ -104,9 +111,13 @@ class ServiceFailures:
 
     def _explain_missing_endpoints(self, service: Record, selected: list[Record]) -> None:
         selector = as_mapping(self.objects.get(service, "spec", "selector"))
-        namesake = self.objects.find_namesake(service.namespace, service.name)
+        namesake = self._find_intended_workload(service)
         errors = self._find_error(service.namespace, service.name)
-        is_used = (service.namespace, service.name) in self._configured
+        key = service.namespace, service.name
+        is_dns = key == self.clients.dns[:2]
+        if is_dns and not errors:
+            errors = tuple(error.line for error in self.clients.errors if error.is_unresolved)[:1]
+        is_used = is_dns or key in self._configured or key in self.named
         check = build_check("endpoints", service, "no endpoints")
         idle = [record for record in selected if record.kind != "Pod" and record.get("spec", "replicas") == 0]
         if not self.failing.isdisjoint(selected):
@@ -129,7 +140,7 @@ class ServiceFailures:
             if namesake and (labels := self.objects.get_labels(namesake)):
                 text += f"; the pods of {namesake.kind} {namesake.name} have {_format_labels(labels)}"
             explanation = explain("no-endpoints", Line(service.source, text), source=SPEC)
-            is_certain = is_used or not self._may_be_empty(service, selector, namesake)
+            is_certain = is_used or (namesake is not None and not self._may_be_empty(service, selector))
             self._add(Failure("Service", check, explanation, service), errors, is_certain=is_certain)
         elif namesake and not self.objects.select(service) and namesake.health.state == "up":
             line = Line(service.source, f"no endpoints, although {namesake.kind} {namesake.name} is ready")
@@ -153,30 +164,26 @@ class ServiceFailures:
             and not self.objects.list_events(controller)
         )
 
-    def _is_leftover(self, service: Record) -> bool:
-        """Return whether a Service is old and internal, in a namespace whose pods' environments are all known."""
-        age_s = self.objects.get_object_age(service)
-        return (
-            age_s is not None
-            and age_s > SETTLED_AGE_S
-            and self.objects.get(service, "spec", "type") in (None, "ClusterIP")
-            and all(
-                pod.detail >= Detail.DESCRIBED for pod in self.objects.list_records("Pod", service.namespace)
-            )
-        )
+    def _find_intended_workload(self, service: Record) -> Record | None:
+        """Return the workload that a Service is named after."""
+        names = service.name, service.name.removesuffix("-svc").removesuffix("-service")
+        for name in names:
+            if controller := self.objects.find_namesake(service.namespace, name):
+                return controller
+        if self.objects.select(service):
+            return None
+        for pod in self.objects.list_records("Pod", service.namespace):
+            if (
+                guess_workload_name(pod.name) in names
+                and pod.health.state == "up"
+                and self.objects.get_labels(pod)
+            ):
+                return self.objects.get_workload(pod)
+        return None
 
-    def _may_be_empty(self, service: Record, selector: dict[str, Any], namesake: Record | None) -> bool:
-        """Return whether a Service is of a type that often has no endpoints in a healthy cluster.
-
-        Those are scrape targets, Services of operators, Services for a role such as the standby of a database, and
-        those left over from a deleted application.
-        """
-        if self.objects.get(service, "spec", "clusterIP") == "None" or service.owner or not selector:
-            return True
-        matches_some = any(self.objects.get_labelled(service.namespace, *label) for label in selector.items())
-        return namesake is None and (
-            matches_some or service.namespace == "kube-system" or self._is_leftover(service)
-        )
+    def _may_be_empty(self, service: Record, selector: dict[str, Any]) -> bool:
+        """Return whether a Service often has no endpoints in a healthy cluster: a scrape target or an operator's."""
+        return self.objects.get(service, "spec", "clusterIP") == "None" or bool(service.owner) or not selector
 
     def _check_ports(self, service: Record, targets: list[Record]) -> None:
         ports = [port for port in as_mappings(service.get("spec", "ports")) if port.get("targetPort")]
@@ -243,7 +250,7 @@ class ServiceFailures:
         )
         self._add(failure, lines, is_certain=is_certain)
 
-    def _find_similar_service(self, address: Address) -> str:
+    def _find_similar_service(self, address: ServiceAddress) -> str:
         names = [service.name for service in self.objects.list_records("Service", address.namespace)]
         extended = [name for name in names if address.name.startswith(name) or address.name.endswith(name)]
         return next(iter(get_close_matches(address.name, names, 1, 0.85)), max(extended, key=len, default=""))
@@ -269,7 +276,7 @@ class ServiceFailures:
                 check = build_check("reference", workload, "wrong address")
                 self.failures.append(Failure(workload.kind, check, explanation, workload))
 
-    def _add_missing_service(self, address: Address, lines: tuple[Line, ...]) -> None:
+    def _add_missing_service(self, address: ServiceAddress, lines: tuple[Line, ...]) -> None:
         namespace, name, _ = address
         if any(
             (failure.check.status, failure.path) == ("missing", f"{namespace}/{name}")
@@ -293,9 +300,11 @@ class ServiceFailures:
         errors = [
             error
             for error in self.clients.errors
-            if error.is_ongoing and self.objects.get_workload(error.client) not in explained
+            if error.is_ongoing and error.is_connection_error
+            if self.objects.get_workload(error.client) not in explained
             if (service := self.clients.find_service(error.address)) and service not in explained
             if (targets := self.objects.select(service)) and self.failing.isdisjoint(targets)
+            if not any(error.at < (target.health.since or 0.0) + PROPAGATION_S for target in targets)
         ]
         for workload, own_errors in group_by(
             errors, lambda error: self.objects.get_workload(error.client)

@@ -6,11 +6,12 @@ import math
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from typing import Any
 
 from meshlab.incident.catalogue.table import Catalogue
-from meshlab.incident.detect.capture import STARTUP_GRACE_S, StatusCheck
+from meshlab.incident.detect.capture import STARTUP_GRACE_S, StatusCheck, is_shutting_down
 from meshlab.incident.detect.formatting import format_count, summarize_names
-from meshlab.incident.graph.interface import EVENT, LOG, STATUS, Explanation, Failure, Line, explain
+from meshlab.incident.graph.interface import EVENT, LOG, STATUS, Failure, Line, explain
 from meshlab.incident.graph.logs import LogIndex, ProgramLog, quote_messages
 from meshlab.incident.graph.naming import refine
 from meshlab.incident.graph.objects import (
@@ -21,7 +22,7 @@ from meshlab.incident.graph.objects import (
     iter_container_statuses,
     quote_event,
 )
-from meshlab.incident.graph.pods import RESTART_WINDOW_S, PodExplainer, get_restart_age
+from meshlab.incident.graph.pods import RESTART_WINDOW_S, PodExplainer, find_seal_label, get_restart_age
 from meshlab.model.parsing.coercion import as_mappings, as_number, as_string, dig
 from meshlab.model.snapshot import Detail, Record
 from meshlab.model.snapshot.health import replica_counts, unix_time
@@ -30,6 +31,10 @@ MIN_RESTARTS = 2
 """A ready pod with fewer restarts is not in a crash loop, unless it reached its memory limit."""
 EXIT_WINDOW_S = 3 * RESTART_WINDOW_S
 """A container that exited earlier than this before capture is not being restarted."""
+BOOT_S = 120.0
+"""Applications can exit for this long after their node became Ready, until its network is up."""
+MAX_BACK_OFF_INTERVAL_S = 60.0
+"""The kubelet counts a BackOff Event several times a minute. A lower rate means that the pod recovered in between."""
 
 
 @dataclass(frozen=True)
@@ -56,7 +61,7 @@ class WorkloadFailures:
         starts = (
             unix_time(event.get("firstTimestamp") or event.get("eventTime"))
             for event in back_offs
-            if self.objects.get_event_age(event) < EXIT_WINDOW_S
+            if self.objects.get_event_age(event) < EXIT_WINDOW_S and not _has_pauses(event)
         )
         since = min(filter(None, (check.since, *starts)), default=None)
         check = replace(check, node=check.node or self.objects.get_node(pod), since=since)
@@ -112,26 +117,57 @@ class WorkloadFailures:
                 failure = self.explain_pod(
                     replace(check, kind="container", healthy=False, status=restarts, since=None)
                 )
-                yield replace(failure, explanation=_add_doubt(failure.explanation, pod, self.objects))
+                if not self._has_failing_copy(pod):
+                    failure = replace(failure, is_dormant=True).with_doubt(
+                        "the pod is ready again since its last restart"
+                    )
+                yield failure
+
+    def find_sealed_pods(self) -> Iterator[Failure]:
+        """Yield the Vault pods that are sealed, although their readiness probe passes."""
+        for check in self.objects.capture.checks:
+            pod = check.record
+            if check.kind == "pod" and check.healthy and pod and find_seal_label(pod, self.objects):
+                yield self.explain_pod(
+                    replace(check, kind="sealed", healthy=False, status="sealed", since=None)
+                )
+
+    def _has_failing_copy(self, pod: Record) -> bool:
+        return any(copy.health.state == "down" for copy in self.objects.get_copies(pod))
+
+    def _has_outlasted_last_run(self, pod: Record, restart_age_s: float) -> bool:
+        """Return whether every restarted container has now run for clearly longer than before its last exit."""
+        for status in iter_container_statuses(pod):
+            exit_age_s = self.objects.get_age(dig(status, "lastState", "terminated", "finishedAt")) or 0.0
+            is_settled = exit_age_s > RESTART_WINDOW_S + restart_age_s or dig(status, "state", "terminated")
+            if is_settled or not status.get("restartCount"):
+                continue
+            running_s = self.objects.get_age(dig(status, "state", "running", "startedAt")) or 0.0
+            last_run_s = _measure_last_run(status)
+            if last_run_s is None or min(running_s, restart_age_s) <= 2 * last_run_s + 10:
+                return False
+        return not self._has_failing_copy(pod)
 
     def _is_in_crash_loop(self, pod: Record) -> bool:
         restarts = max(map(_count_restarts, self.objects.get_copies(pod)))
-        if not restarts or pod.health.state == "finished" or get_restart_age(pod, self.objects) is None:
+        if not restarts or pod.health.state == "finished" or is_shutting_down(pod, self.objects.capture.at):
             return False
+        restart_age_s = get_restart_age(pod, self.objects)
+        if restart_age_s is None or self._has_outlasted_last_run(pod, restart_age_s):
+            return False
+        statuses = list(iter_container_statuses(pod))
+        if any(dig(status, "lastState", "terminated", "reason") == "OOMKilled" for status in statuses):
+            return True
         node = self.objects.find("Node", "", self.objects.get_node(pod))
         ready_s = self.objects.get_age(node.condition("Ready").get("lastTransitionTime")) if node else None
         # While a node boots, its containers exit until the API server and the network are up.
-        if ready_s is not None and ready_s < 2 * RESTART_WINDOW_S:
+        boot_s = 2 * RESTART_WINDOW_S if pod.namespace == "kube-system" else BOOT_S + restart_age_s
+        is_probed = any(
+            "failed liveness" in quote_event(event).text for event in self.objects.list_events(pod)
+        )
+        if ready_s is not None and ready_s < boot_s and (self.objects.is_static(pod) or not is_probed):
             return False
-        exits = [dig(status, "lastState", "terminated") for status in iter_container_statuses(pod)]
-        if any(dig(terminated, "reason") == "OOMKilled" for terminated in exits):
-            return True
-        runs_s = [
-            finished - started
-            for terminated in exits
-            if (started := unix_time(dig(terminated, "startedAt")))
-            if (finished := unix_time(dig(terminated, "finishedAt")))
-        ]
+        runs_s = [run_s for run_s in map(_measure_last_run, statuses) if run_s is not None]
         mean_run_s = (self.objects.get_object_age(pod) or math.inf) / restarts
         is_system_pod = self.objects.is_static(pod) and ready_s is None
         return (
@@ -254,7 +290,14 @@ def _count_restarts(pod: Record) -> int:
     )
 
 
-def _add_doubt(explanation: Explanation, pod: Record, objects: ObjectIndex) -> Explanation:
-    if any(copy.health.state == "down" for copy in objects.get_copies(pod)):
-        return explanation
-    return replace(explanation, doubt=explanation.doubt or "the pod is ready again since its last restart")
+def _measure_last_run(status: dict[str, Any]) -> float | None:
+    """Return the seconds for which a container ran before its last exit."""
+    started = unix_time(dig(status, "lastState", "terminated", "startedAt"))
+    finished = unix_time(dig(status, "lastState", "terminated", "finishedAt"))
+    return finished - started if started and finished else None
+
+
+def _has_pauses(event: Record) -> bool:
+    first = unix_time(event.get("firstTimestamp"))
+    last = unix_time(event.get("lastTimestamp"))
+    return bool(first and last and last - first > MAX_BACK_OFF_INTERVAL_S * as_number(event.get("count")))

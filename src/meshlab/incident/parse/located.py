@@ -5,6 +5,7 @@ A routine line took the fast path in `parsers.shapes`. Its message and fields ar
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -89,6 +90,8 @@ class LineCounts:
     """The line number and opening text of the first unparsed lines."""
     cut: int = 0
     """The number of truncated lines."""
+    parser_errors: Counter[str] = field(default_factory=Counter)
+    """How often each parser raised each exception, by ``parser: Exception``."""
 
 
 class LineRun(NamedTuple):

@@ -35,7 +35,7 @@ from meshlab.incident.parse.multiline.documents import is_empty_list, iter_list_
 from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
 from meshlab.incident.parse.multiline.table import LAYOUTS
 from meshlab.incident.parse.parsers.bare_errors import parse_bare_error
-from meshlab.incident.parse.parsers.fallback import make_unparsed_record
+from meshlab.incident.parse.parsers.fallback import EXCEPTION_PATTERN, PANIC_PATTERN, make_unparsed_record
 from meshlab.incident.parse.parsers.interface import LogParser, LogRecord, Reader
 from meshlab.incident.parse.parsers.shapes import ShapeCache
 from meshlab.incident.parse.tolerant import TolerantReader
@@ -53,8 +53,8 @@ _CODE_FENCE_PATTERN = re.compile(r"\s*(?:```|~~~)[\w-]*\s*$")
 _MARKDOWN_QUOTE_PATTERN = re.compile(r"(?:[>*-] +)*`*(?<=[ `])([^\s`].*?)`*$", re.S)
 """A line quoted in Markdown: as a block quote, a list item or inline code."""
 _CONTINUATION_LINE_PATTERN = re.compile(
-    r"\s|Caused by:|Trace\[\d+\]:|\.\.\. |\}|\)|\]|[\w$.]+(?:Exception|Error)\b(?::|$)"
-    r"|goroutine \d|panic[:(]|\[signal SIG|created by |(?:[\w-]+\.)+[a-z]+/\S+$|[\w/@~%-]++\.[\w./@~%-]*+\(.*\)$"
+    r"\s|Trace\[\d+\]:|\.\.\. |\}|\)|\]"
+    r"|goroutine \d|panic\(|\[signal SIG|created by |(?:[\w-]+\.)+[a-z]+/\S+$|[\w/@~%-]++\.[\w./@~%-]*+\(.*\)$"
 )
 _SECTION_MARKER_PATTERN = re.compile(
     r"==== (START|END) logs for (?:container (\S+) of pod )?([^\s/]+)/(\S+) ====$"
@@ -83,7 +83,9 @@ class FileParser:
     def __init__(self, readers: Sequence[Reader], max_listed: int = MAX_LISTED_UNPARSED) -> None:
         self.counts = LineCounts()
         self._max_listed = max_listed
-        self._readers: tuple[Reader, ...] = tuple(TolerantReader(reader.for_new_file()) for reader in readers)
+        self._readers: tuple[Reader, ...] = tuple(
+            TolerantReader(reader.for_new_file(), self.counts.parser_errors) for reader in readers
+        )
         fast_path_names = {
             reader.name for reader in readers if type(reader).detect_shape is not LogParser.detect_shape
         }
@@ -234,7 +236,7 @@ class FileParser:
             yield from self._accept_line(line, text, results)
             return
         if self._pending_record is not None and (
-            _CONTINUATION_LINE_PATTERN.match(text)
+            self._continues_trace(text)
             or _completes_json(self._pending_text, text)
             or _completes_quote(self._pending_text, text)
         ):
@@ -257,6 +259,9 @@ class FileParser:
             if results:
                 self._indent = text[: -len(text.lstrip())]
         if not results and (record := parse_bare_error(quote_match[1] if quote_match else text)):
+            if self._pending_record is not None and PANIC_PATTERN.match(text):
+                previous = self._pending_record.record
+                record = record._replace(timestamp=previous.timestamp, program=previous.program)
             results = [(record, (), "errors")]
         if results:
             yield from self._accept_line(line, text, results)
@@ -315,7 +320,16 @@ class FileParser:
     def _is_continuation(self, text: str) -> bool:
         """Return whether an unwrapped line continues the pending record."""
         pattern = self._pending_record.record.continuation if self._pending_record else None
-        return bool(_CONTINUATION_LINE_PATTERN.match(text) or (pattern and pattern.match(text)))
+        return self._continues_trace(text) or bool(pattern and pattern.match(text))
+
+    def _continues_trace(self, text: str) -> bool:
+        """Return whether a line is part of a stack trace. A panic or exception after a routine line starts a record."""
+        level = self._pending_record.record.level if self._pending_record else ""
+        if PANIC_PATTERN.match(text):
+            return level == "critical"
+        if EXCEPTION_PATTERN.match(text):
+            return level in ("warning", "error", "critical")
+        return bool(_CONTINUATION_LINE_PATTERN.match(text))
 
     def _has_pending_source(self, layers: tuple[LogRecord, ...]) -> bool:
         """Return whether the wrappers identify the same source as those of the pending record."""

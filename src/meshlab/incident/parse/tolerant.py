@@ -1,7 +1,8 @@
-"""Treat lines that raise parser errors as unparsed, and discard implausible timestamps and durations."""
+"""Count the exceptions of parsers, and discard implausible timestamps and durations."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 
 from meshlab.incident.parse.parsers.interface import Item, LogRecord, Reader
@@ -13,11 +14,18 @@ _MALFORMED_INPUT_ERRORS = (ArithmeticError, AttributeError, LookupError, TypeErr
 
 
 class TolerantReader(Reader):
-    """Wraps a parser so that it declines malformed input instead of raising."""
+    """Wraps a parser so that it declines malformed input instead of raising.
 
-    def __init__(self, reader: Reader) -> None:
+    An exception can also be a bug, so `errors` counts them. Their messages can quote secrets and are left out.
+    """
+
+    def __init__(self, reader: Reader, errors: Counter[str] | None = None) -> None:
         self.name = reader.name
         self._reader = reader
+        self.errors = Counter[str]() if errors is None else errors
+
+    def _count(self, error: Exception) -> None:
+        self.errors[f"{self.name}: {type(error).__name__}"] += 1
 
     def for_new_file(self) -> Reader:
         return TolerantReader(self._reader.for_new_file())
@@ -26,27 +34,31 @@ class TolerantReader(Reader):
         try:
             record = self._reader.parse_line(text)
             return record and _drop_implausible_times(record)
-        except _MALFORMED_INPUT_ERRORS:
+        except _MALFORMED_INPUT_ERRORS as error:
+            self._count(error)
             return None
 
     def parse_item(self, item: Item) -> list[LogRecord] | None:
         try:
             records = self._reader.parse_item(item)
             return None if records is None else [_drop_implausible_times(record) for record in records]
-        except _MALFORMED_INPUT_ERRORS:
+        except _MALFORMED_INPUT_ERRORS as error:
+            self._count(error)
             return None
 
     def parse_row(self, cells: Mapping[str, str]) -> LogRecord | None:
         try:
             record = self._reader.parse_row(cells)
             return record and _drop_implausible_times(record)
-        except _MALFORMED_INPUT_ERRORS:
+        except _MALFORMED_INPUT_ERRORS as error:
+            self._count(error)
             return None
 
     def detect_shape(self, text: str) -> LineShape | None:
         try:
             return self._reader.detect_shape(text)
-        except _MALFORMED_INPUT_ERRORS:
+        except _MALFORMED_INPUT_ERRORS as error:
+            self._count(error)
             return None
 
 

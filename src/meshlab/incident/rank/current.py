@@ -9,13 +9,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import groupby, islice
+from pathlib import PurePosixPath
 
+from meshlab.incident.detect.capture import POD_CHECKS
 from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.episodes.baseline import GAP_S
 from meshlab.incident.episodes.grouping import Episode, episodes
-from meshlab.incident.episodes.signals import RETRY_S, Signal
+from meshlab.incident.episodes.signals import NODE_PROGRAMS, RETRY_S, Signal
+from meshlab.incident.graph.focus import Focus
 from meshlab.incident.graph.interface import LOG, ROLES, Failure, ObjectDiagnosis, RootCause
+from meshlab.incident.graph.objects import guess_workload_name
 from meshlab.incident.rank.hypotheses import EpisodeRanking, Hypothesis, rank_episode
 
 MAX_ROOT_CAUSES = 20
@@ -28,12 +32,21 @@ _UNEXPLAINED_SHARE = {"high": 0.05, "medium": 0.2, "low": 0.5}
 
 
 def separate_current(
-    all_episodes: Sequence[Episode], diagnosis: ObjectDiagnosis, evidence: Evidence
+    all_signals: Sequence[Signal], diagnosis: ObjectDiagnosis, evidence: Evidence
 ) -> tuple[Episode | None, list[Episode]]:
     """Return the episode of the failing objects, and the others. Unrelated signals get episodes of their own."""
     findings = {id(cause.finding) for cause in diagnosis.causes}
+    all_episodes = episodes(all_signals, evidence)
+    stalls = {
+        signal: None
+        for cause in diagnosis.causes[:MAX_ROOT_CAUSES]
+        for signal in all_signals
+        if _stalled_api(signal, cause)
+    }
     current = [
-        episode for episode in all_episodes if any(id(one.finding) in findings for one in episode.signals)
+        episode
+        for episode in all_episodes
+        if any(id(one.finding) in findings or one in stalls for one in episode.signals)
     ]
     if not current:
         return None, list(all_episodes)
@@ -42,12 +55,46 @@ def separate_current(
     related = {
         signal: None
         for signal in signals
-        if id(signal.finding) in findings or scope.includes(signal) or _is_client_symptom(signal)
+        if id(signal.finding) in findings
+        or (not signal.outdated and (scope.includes(signal) or _is_client_symptom(signal)))
+    } | stalls
+    context = {
+        signal: None
+        for episode in current
+        for signal in episode.context
+        if scope.includes(signal) and signal not in stalls
     }
-    context = {signal: None for episode in current for signal in episode.context if scope.includes(signal)}
     others = [episode for episode in all_episodes if all(episode is not one for one in current)]
     others += episodes([signal for signal in signals if signal not in related], evidence)
     return Episode(tuple(related), tuple(context)), others
+
+
+def select_in_focus(signals: Sequence[Signal], diagnosis: ObjectDiagnosis, focus: Focus) -> list[Signal]:
+    """Return the signals of the objects in focus, of their servers and nodes, and of the causes of their failures."""
+    findings = {id(cause.finding) for cause in diagnosis.causes}
+    scope = _Scope(diagnosis.failures)
+
+    def is_selected(signal: Signal) -> bool:
+        if id(signal.finding) in findings or scope.owns(signal):
+            return True
+        if any(_stalled_api(signal, cause) for cause in diagnosis.causes):
+            return True
+        subject = signal.check.record if signal.check else signal.source
+        if subject is not None and subject.kind not in ("Node", "TalosService"):
+            return subject in focus.records or subject in focus.servers
+        return signal.component in focus.nodes or scope.shares_node(signal)
+
+    return list(filter(is_selected, signals))
+
+
+def _stalled_api(signal: Signal, cause: RootCause) -> bool:
+    """Return whether etcd or its disk had a fault when an object failed on the API. etcd may have recovered since."""
+    at = cause.api_error_at
+    if at is None or signal.fault is None or not signal.serious:
+        return False
+    if signal.fault.group != "etcd" and signal.program != "etcd":
+        return False
+    return not (at < signal.start - RETRY_S / 2 or at > signal.last + RETRY_S)
 
 
 def _is_client_symptom(signal: Signal) -> bool:
@@ -76,7 +123,8 @@ class _Scope:
         if self.owns(signal) or _is_control_plane(signal):
             return True
         check = signal.check
-        if check and (check.kind not in ("node", "service", "pressure")):
+        is_from_other_pod = check is None and signal.source is not None and signal.source.kind == "Pod"
+        if is_from_other_pod or (check and check.kind not in ("node", "service", "pressure")):
             # The clients and peers of a failing node report it too.
             return self._has_platform_failure and signal.role == "symptom"
         if signal.finding and signal.fault and signal.fault.subject == "pod":
@@ -88,6 +136,16 @@ class _Scope:
         if check is None:
             return True
         return self._has_platform_failure and signal.role == "symptom"
+
+    def may_have_written(self, signal: Signal) -> bool:
+        """Return False for a line of another object, or in a file that is named after a pod of another workload."""
+        if self.owns(signal):
+            return True
+        if signal.source is not None:
+            return signal.source.kind != "Pod"
+        stem = PurePosixPath(signal.file).stem
+        workload = guess_workload_name(stem)
+        return workload == stem or any(workload.endswith(guess_workload_name(name)) for name in self._names)
 
     def shares_node(self, signal: Signal) -> bool:
         return not self._nodes.isdisjoint(signal.component.split("--"))
@@ -113,12 +171,18 @@ def rank_current(episode: Episode, diagnosis: ObjectDiagnosis, evidence: Evidenc
         repeats = [one for one in from_logs if one.lead.fault is signal.fault and scope.includes(one.lead)]
         from_logs = [one for one in from_logs if all(one is not repeat for repeat in repeats)]
         own = _build_hypothesis(cause, signal, repeats)
-        deeper = next((one for one in from_logs if _explains(one, cause, signal, scope)), None)
+        stalls = (one for one in from_logs if any(_stalled_api(other, cause) for other in one.signals))
+        deeper = min(stalls, key=lambda one: ROLES.index(one.lead.role), default=None) or next(
+            (one for one in from_logs if _explains(one, cause, signal, scope)), None
+        )
         if deeper is None:
             candidates.append([own])
             continue
         from_logs = [one for one in from_logs if one is not deeper]
         explained = replace(deeper, root=cause)
+        if scope.owns(deeper.lead) and cause.explanation.doubt and deeper.confidence == "high":
+            reasons = (*deeper.confidence_evidence, cause.explanation.doubt)
+            explained = replace(explained, confidence="medium", confidence_evidence=reasons)
         candidates.append([explained] if scope.owns(deeper.lead) else [explained, own])
     ranked = _move_unexplained_last(candidates)
     quoted = {line.place for cause in diagnosis.causes for line in cause.explanation.lines}
@@ -139,11 +203,14 @@ def rank_current(episode: Episode, diagnosis: ObjectDiagnosis, evidence: Evidenc
 def _move_unexplained_last(candidates: Sequence[Sequence[Hypothesis]]) -> list[Hypothesis]:
     """Flatten the hypotheses of each root cause. Within a layer, those that remain mere symptoms come last."""
 
-    def get_layer(hypotheses: Sequence[Hypothesis]) -> str:
-        return hypotheses[0].root.lead.layer if hypotheses[0].root else ""
+    def get_layer(hypotheses: Sequence[Hypothesis]) -> object:
+        root = hypotheses[0].root
+        return root and (root.lead.layer, root.lead.is_dormant)
 
     def is_unexplained(hypotheses: Sequence[Hypothesis]) -> bool:
         first = hypotheses[0]
+        if first.root and first.root.is_needed:
+            return False
         if first.root and first.lead.finding is first.root.finding:
             return first.root.explanation.role == "symptom"
         return not first.lead.serious
@@ -158,7 +225,7 @@ def _move_unexplained_last(candidates: Sequence[Sequence[Hypothesis]]) -> list[H
 
 def _build_hypothesis(cause: RootCause, signal: Signal, repeats: Sequence[Hypothesis]) -> Hypothesis:
     explanation = cause.explanation
-    reasons = ["nothing that it depends on is seen to fail", f"the line is from {explanation.source}"]
+    reasons = ["no other failure is seen to explain it", f"the line is from {explanation.source}"]
     if cause.consequences:
         reasons.append(f"it explains {format_count(len(cause.consequences), 'other failing object')}")
     if explanation.doubt:
@@ -181,8 +248,14 @@ def _explains(hypothesis: Hypothesis, cause: RootCause, signal: Signal, scope: _
     explanation = cause.explanation
     if lead.refuted or lead.background or not scope.includes(lead) or _missed_onset(lead, cause):
         return False
-    is_from_failing_pod = lead.check and not lead.check.healthy and lead.check.kind in ("pod", "container")
+    is_from_failing_pod = lead.check and not lead.check.healthy and lead.check.kind in POD_CHECKS
     if is_from_failing_pod and not scope.owns(lead):
+        return False
+    is_from_platform = _is_control_plane(lead) or lead.program in NODE_PROGRAMS
+    if cause.lead.kind == "Pod" and not is_from_platform and not scope.may_have_written(lead):
+        return False
+    # A kubelet reports the faults of its pods and its CNI plugin. They do not stop it from reporting.
+    if explanation.fault.id == "node-unreachable" and lead.fault and lead.fault.subject == "pod":
         return False
     if explanation.role == "symptom":
         return lead.serious or (

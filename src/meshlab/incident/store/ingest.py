@@ -226,6 +226,7 @@ def summarize_ingest(
                 "rows": counts.rows,
                 "blank": counts.blank,
                 "not_understood": counts.not_understood,
+                "parser_errors": dict(sorted(counts.parser_errors.items())),
             }
             for name, counts in ingested.tallies.items()
         ],

@@ -12,6 +12,7 @@ from meshlab.incident.collect.files.names import sanitize_path
 from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.parse.blocks import clean_line, read_blocks
 from meshlab.incident.parse.located import OBJECT
+from meshlab.incident.parse.parsers.fallback import EXCEPTION_PATTERN, strip_timestamp
 from meshlab.incident.store.store import ENTRIES_FILE, is_in, read_batches
 
 MAX_QUOTE_LENGTH = 4_000
@@ -90,7 +91,15 @@ def _summarize_records(folder: Path, lines: dict[str, str]) -> dict[str, str]:
                 ]
             elif row["program"] in _RESULT_LAST_COMMANDS:
                 texts[location][0] = [" ".join((line, "…", *_read_continuation(folder, row)[-2:]))]
+            elif exception := _find_last_exception(_read_continuation(folder, row)):
+                texts[location][0] = [f"{line} … {exception}"]
     return {location: "; ".join(dict.fromkeys(levels[max(levels)])) for location, levels in texts.items()}
+
+
+def _find_last_exception(lines: list[str]) -> str:
+    """Return the line of a stack trace that names its innermost cause, or an empty string."""
+    messages = map(strip_timestamp, reversed(lines))
+    return next(filter(EXCEPTION_PATTERN.match, messages), "")
 
 
 def _read_continuation(folder: Path, row: dict[str, Any]) -> list[str]:

@@ -6,7 +6,9 @@ The snapshot also stores its coverage, which is the kinds and namespaces that we
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from functools import cached_property
+from itertools import groupby
 
 from meshlab.model.parsing.coercion import as_mapping, as_string
 from meshlab.model.snapshot.coverage import Coverage
@@ -169,16 +171,40 @@ def _described_object(record: Record) -> tuple[str, str]:
 
 
 def _with_namespaces(records: list[Record]) -> Iterator[Record]:
-    """Give a table row the namespace of the only other object of its name. `kubectl get` prints it only with -A."""
+    """Give table rows the namespace of the other records of their objects. `kubectl get` prints it only with -A.
+
+    All rows of a table share one namespace. If several fit, a pod's row is dropped unless only it shows a failure.
+    """
     namespaces: dict[tuple[str, str], set[str]] = {}
+    rows = []
     for record in records:
         if record.get("metadata", "namespace"):
             namespaces.setdefault((record.kind, record.name), set()).add(record.namespace)
+        elif record.detail == Detail.TABLE and record.namespace:
+            rows.append(record)
+    candidates: dict[Record, set[str]] = {}
+    for table in _split_tables(rows):
+        own = {row: namespaces.get(_described_object(row), set()) for row in table}
+        known = list(filter(None, own.values()))
+        shared = set.intersection(*known) if known else set()
+        candidates |= dict.fromkeys(table, shared) if len(shared) == 1 else own
+    placed_pods = (one for one in records if one.kind == "Pod" and one not in candidates)
+    failing = {pod.name for pod in placed_pods if pod.health.state == "down"} if rows else set()
     for record in records:
-        if record.detail == Detail.TABLE and not record.get("metadata", "namespace"):
-            candidates = namespaces.get(_described_object(record), set())
-            if len(candidates) == 1:
-                metadata = {**as_mapping(record.get("metadata")), "namespace": next(iter(candidates))}
-                data = {**record.data, "metadata": metadata}
-                record = Record(record.kind, data, record.file, record.line, record.detail)
-        yield record
+        choices = candidates.get(record, set())
+        if len(choices) == 1:
+            metadata = {**as_mapping(record.get("metadata")), "namespace": next(iter(choices))}
+            yield replace(record, data={**record.data, "metadata": metadata})
+        elif (
+            not choices
+            or record.kind != "Pod"
+            or (record.health.state == "down" and record.name not in failing)
+        ):
+            yield record
+
+
+def _split_tables(rows: list[Record]) -> Iterator[list[Record]]:
+    """Group the rows that are on consecutive lines of one file."""
+    ordered = enumerate(sorted(rows, key=lambda row: (row.file, row.line)))
+    for _, table in groupby(ordered, lambda pair: (pair[1].file, pair[1].line - pair[0])):
+        yield [row for _, row in table]

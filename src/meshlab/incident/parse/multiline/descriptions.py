@@ -10,21 +10,29 @@ from meshlab.model.parsing.columns import split_cells
 
 _NAME_LINE_PATTERN = re.compile(r"Name:(?: {2,}|\t+)\S")
 _KEY_VALUE_PATTERN = re.compile(r"\s*(?P<key>[^\s:][^:]{0,80}):(?:\s+(?P<value>.*))?$")
+_FIELD_PATTERN = re.compile(r"[A-Z][\w -]{0,40}:(?: {2,}|\t|$)")
 _EVENTS_HEADING_PATTERN = re.compile(r"Events:\s*$")
 
 
 class DescribeBlock(MultilineBlock):
-    """The description of one object, from its ``Name:`` up to an empty line."""
+    """The description of one object, from its ``Name:`` to the end of its events or the first line of other text.
+
+    Empty arguments, scripts and annotations put blank lines inside it.
+    """
+
+    _has_events = False
 
     def _continues(self, text: str) -> object:
-        return (
-            text.strip()
-            and (text[0].isspace() or _KEY_VALUE_PATTERN.match(text))
-            and not _NAME_LINE_PATTERN.match(text)
-        )
+        if not text.strip():
+            return not self._has_events
+        self._has_events = self._has_events or text.startswith("Events:")
+        key_pattern = _KEY_VALUE_PATTERN if self._lines[-1].strip() else _FIELD_PATTERN
+        return (text[0].isspace() or key_pattern.match(text)) and not _NAME_LINE_PATTERN.match(text)
 
     def iter_records(self) -> Iterator[BlockRecord]:
         """Yield the text of the object, then each of its events with the object's name."""
+        while not self._lines[-1].strip():
+            self._lines.pop()
         events_start = next(
             (index for index, line in enumerate(self._lines) if _EVENTS_HEADING_PATTERN.match(line)),
             len(self._lines),

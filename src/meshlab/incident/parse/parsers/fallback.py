@@ -10,7 +10,12 @@ from meshlab.incident.parse.timestamps import parse_iso_timestamp
 
 MAX_TEXT_LENGTH = 8_000
 """Characters of a line that are stored. The copy of the file has the rest."""
+PANIC_PATTERN = re.compile(r'(?:panic|fatal error): |Exception in thread "main" |Unhandled exception\. ')
+"""The first line that the Go, Java or .NET runtime prints when it ends a program."""
+EXCEPTION_PATTERN = re.compile(r"Caused by:|[\w$.]+(?:Exception|Error)(?::|$)")
+"""The line of a stack trace that names an exception."""
 _TIMESTAMP_PREFIX_PATTERN = re.compile(r'(?:\[?|\{.{0,2000}?"@?(?:time|timestamp|ts)": ?")(?=2\d{3}-)')
+_RUNTIME_PREFIX_PATTERN = re.compile(r"\d{4}-\S+ (?:std(?:out|err) [FP] )?")
 _LOG_LEVEL_PATTERN = re.compile(
     r"\b(TRACE|DEBUG|INFO|NOTICE|WARN|ERR|FATAL|CRIT|PANIC)(?:ING|OR?|ICAL)?\b"
     r'|(?:\[|"(?:level|severity)": ?"|\blevel=)(trace|debug|info|notice|warn|err|fatal|crit|panic)'
@@ -23,6 +28,12 @@ _ERROR_WORD_PATTERN = re.compile(
 )
 
 
+def strip_timestamp(text: str) -> str:
+    """Return a line without the timestamp that a container runtime or log collector put before it."""
+    prefix = _RUNTIME_PREFIX_PATTERN.match(text)
+    return text[prefix.end() :] if prefix else text
+
+
 def guess_level(text: str) -> str:
     """Return the level that a line names, ``error`` if its words describe a failure, or an empty string.
 
@@ -31,6 +42,11 @@ def guess_level(text: str) -> str:
     >>> guess_level("exec /app: no such file or directory"), guess_level("12 passed, 0 failed")
     ('error', '')
     """
+    message = strip_timestamp(text)
+    if PANIC_PATTERN.match(message):
+        return "critical"
+    if EXCEPTION_PATTERN.match(message):
+        return "error"
     if level_match := _LOG_LEVEL_PATTERN.search(text, 0, 120):
         return normalize_level(level_match[1] or level_match[2])
     return "error" if _ERROR_WORD_PATTERN.search(text.lower()) else ""

@@ -208,6 +208,9 @@ def missing(known: Summary) -> Iterator[str]:
     """Describe the files that could not be read or were only partly parsed."""
     for file in known["unread"]:
         yield f"{file['path']} {file['why']}"
+    for file in known["files"]:
+        for error, count in file.get("parser_errors", {}).items():
+            yield f"{file['path']}: {format_count(count, 'parser exception')} ({error})"
     for file in sorted(known["files"], key=lambda file: -file["not_understood"]):
         if file["not_understood"]:
             yield f"{file['path']}: {file['not_understood']:,} of {file['lines'] - file['blank']:,} lines unparsed"

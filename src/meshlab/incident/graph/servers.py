@@ -1,0 +1,131 @@
+"""Judge the failures of clients whose servers appear healthy or were not checked."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from meshlab.incident.detect.capture import StatusCheck
+from meshlab.incident.detect.formatting import summarize_names
+from meshlab.incident.graph.clients import LOOKUP_ERROR_PATTERN, REMOTE_ERROR_PATTERN, Clients
+from meshlab.incident.graph.dependencies import Dependencies, is_application_failure, list_own_errors
+from meshlab.incident.graph.interface import Failure, Line, explain
+from meshlab.incident.graph.logs import ERROR_LEVELS, quote_messages
+from meshlab.incident.graph.objects import guess_workload_name
+from meshlab.model.dependencies.services import ServiceAddress
+
+
+@dataclass(frozen=True)
+class ServerChecks:
+    """Compares the errors of clients with each other, and with the state of the servers that they call."""
+
+    clients: Clients
+    dependencies: Dependencies
+
+    def has_recovered(self, failure: Failure) -> bool:
+        """Return whether a pod exited because of a server, and both pass their checks again."""
+        if not (failure.is_dormant and failure.check.kind == "container" and failure.record):
+            return False
+        containers = self.clients.objects.get_containers(failure.record)
+        is_probed = any("readinessProbe" in container for container in containers)
+        return is_probed and _has_remote_error(failure) and not self.dependencies.find(failure)
+
+    def find_shared_servers(self, roots: Sequence[Failure]) -> Iterator[tuple[Failure, list[Failure]]]:
+        """Yield a failure for each address that several workloads fail on, with those clients."""
+        by_address: dict[ServiceAddress, list[Failure]] = defaultdict(list)
+        for root in roots:
+            if (
+                is_application_failure(root)
+                and not root.is_dormant
+                and not self.dependencies.fails_on_api(root)
+            ):
+                for address in self._list_suspects(root):
+                    by_address[address].append(root)
+        explained: set[Failure] = set()
+        for address, clients in sorted(by_address.items(), key=lambda pair: (-len(pair[1]), pair[0])):
+            workloads = {(one.check.namespace, guess_workload_name(one.check.name)) for one in clients}
+            if len(workloads) < 2 or explained.issuperset(clients):
+                continue
+            # Clients that fail on several addresses point to the network, as do ready clients on a single node.
+            is_ambiguous = sum(others == clients for others in by_address.values()) > 1
+            nodes = {client.check.node for client in clients}
+            is_local = len(nodes) == 1 and "" not in nodes and all(one.kind != "Pod" for one in clients)
+            if not (is_ambiguous or is_local):
+                explained.update(clients)
+                yield self._build_failure(address, clients), clients
+
+    def _list_suspects(self, client: Failure) -> list[ServiceAddress]:
+        """Return the addresses that a client's error can be about. One outside the cluster has no namespace."""
+        text = " ".join(list_own_errors(client))
+        if client.record is None or LOOKUP_ERROR_PATTERN.search(text):
+            return []
+        addresses = self.dependencies.list_named(client)
+        if not addresses and _has_remote_error(client):
+            hosts = self.clients.find_external_hosts(text, client.record)
+            addresses = [ServiceAddress("", host) for host in hosts] or self.clients.list_configured(
+                client.record
+            )
+            addresses = [address for address in addresses if self._find_server_errors(address)] or addresses
+        return list(dict.fromkeys(address._replace(port=0) for address in addresses))
+
+    def _find_server_errors(self, address: ServiceAddress) -> tuple[Line, ...]:
+        logs = self.clients.logs
+        return quote_messages(
+            message
+            for server in self.clients.list_servers(address)
+            for log in logs.get_logs(server)
+            for message in reversed(logs.get_messages(log)[-3:])
+            if message.template.level in (*ERROR_LEVELS, "warning")
+            or REMOTE_ERROR_PATTERN.search(message.template.example)
+        )
+
+    def _build_failure(self, address: ServiceAddress, clients: Sequence[Failure]) -> Failure:
+        service = self.clients.find_service(address)
+        errors = list_own_errors(clients[0])
+        line = min(clients[0].explanation.lines, key=lambda line: line.text not in errors)
+        names = sorted({guess_workload_name(client.check.name) for client in clients})
+        explanation = explain(
+            "dependency-fails",
+            line,
+            *self._find_server_errors(address)[:1],
+            source="the log of a client",
+            detail=summarize_names(names, 3),
+        )
+        since = min(filter(None, (client.check.since for client in clients)), default=None)
+        check = StatusCheck(
+            "reference",
+            address.name,
+            "",
+            False,
+            "clients fail",
+            since,
+            line.place,
+            address.namespace,
+            service,
+        )
+        return Failure("Service" if address.namespace else "address", check, explanation, service)
+
+    def find_doubt(self, root: Failure) -> str:
+        """Return why a dependency may be to blame for a failure that the object's own error appears to explain."""
+        if root.explanation.role != "cause" or not is_application_failure(root):
+            return ""
+        if self.dependencies.fails_on_api(root):
+            return "its error is about the API server or etcd, which may be the cause"
+        if needed := self.dependencies.find_needed(root):
+            return f"it needs {needed[0].label}, which also fails"
+        if named := self.dependencies.list_named(root):
+            return f"its error names {named[0].name}, which may be the cause"
+        if _has_remote_error(root):
+            return "its error is about a connection, so the server or the network may be the cause"
+        for address in self.clients.list_configured(root.record) if root.record else ():
+            is_checked = self.clients.list_servers(address) or self.clients.objects.is_listed(
+                "Pod", address.namespace
+            )
+            if not is_checked:
+                return f"it needs {address.name}, which was not checked"
+        return ""
+
+
+def _has_remote_error(failure: Failure) -> bool:
+    return is_application_failure(failure) and any(map(REMOTE_ERROR_PATTERN.search, list_own_errors(failure)))
