@@ -300,7 +300,9 @@ def _rename_machines(document: PartialSpec, names: Mapping[str, str]) -> Partial
 
 def _apply_renames(component: PartialComponent, names: Mapping[str, str]) -> PartialComponent:
     values = {
-        key: tuple(names.get(item, item) for item in value) if key in _LIST_FIELDS else value
+        key: tuple(names.get(item, item) for item in value)
+        if key in (*_LIST_FIELDS, "not_ready", "not_started") and not isinstance(value, bool)
+        else value
         for key, value in component.fields.items()
     }
     name = names.get(component.name, component.name) if component.kind is Machine else component.name

@@ -77,6 +77,11 @@ class DisruptionBudget:
     evicts_unhealthy: bool = False
     blocked: str = ""
 
+    @property
+    def is_relative(self) -> bool:
+        """Whether Kubernetes needs the scale of the pods' controllers to evaluate the limit."""
+        return not isinstance(self.min_available, int)
+
     def count_allowed_evictions(self, replicas: int, healthy: int | None = None) -> int:
         """Return how many pods may be evicted while `healthy` (default: all) of `replicas` are ready.
 

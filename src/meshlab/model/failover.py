@@ -35,7 +35,7 @@ __all__ = [
 
 _SIZE_FIELDS = ("cores", "memory")
 _RELEVANT_FIELDS_BY_KIND = {
-    "application": (*_SIZE_FIELDS, "replicas", "volume", "affinity"),
+    "application": (*_SIZE_FIELDS, "replicas", "volume", "affinity", "needs", "template", "budget-status"),
     "machine": ("host",),
 }
 # Defaults of kube-controller-manager.

@@ -13,11 +13,12 @@ from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Literal
 
 from meshlab.model.failover import failover_assumptions, initial_placement
+from meshlab.model.platform.budgets import find_budget
 from meshlab.model.sanitize import join_truncated
-from meshlab.model.serving import list_dependency_edges
+from meshlab.model.serving import HealthyCluster, list_dependency_edges
 
 if TYPE_CHECKING:
-    from meshlab.model import Topology
+    from meshlab.model import Topology, Workload
     from meshlab.model.scheduling.scheduler import Pod, Scheduler
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.plan.step import Step
@@ -194,10 +195,12 @@ def take_down(
     }
     remaining_pods = dict(leaving_pods)
     stopped_workloads = set[int]()
+    already_cut_off = _find_cut_off(scheduler, topology)
     displaced: dict[Pod, int] = {}
     # Each round evicts what the budgets allow, then waits for the replacements.
     while evicted := _evict_round(scheduler, topology, list(remaining_pods), action, paces_replicas):
         stopped_workloads |= _find_below_minimum(scheduler, topology, evicted)
+        stopped_workloads |= _find_cut_off(scheduler, topology) - already_cut_off
         displaced = scheduler.run(evicted) | displaced
         remaining_pods = {pod: node for pod, node in remaining_pods.items() if pod not in displaced}
     stopped_workloads |= _find_below_minimum(scheduler, topology, list(displaced))
@@ -214,9 +217,29 @@ def take_down(
     return pods, [cluster.workloads[workload_index].name for workload_index in sorted(stopped_workloads)]
 
 
-def _count_running(scheduler: Scheduler, workload_index: int) -> int:
-    # An unscheduled replica has node index -1.
-    return sum(node >= 0 for node in scheduler.where[workload_index])
+def _list_ready_nodes(scheduler: Scheduler, workload: Workload) -> list[str]:
+    """Return the machine of each replica; empty for one that is unscheduled or not Ready."""
+    cluster = scheduler.cluster
+    unready = workload.unready_replicas
+    return [
+        cluster.names[node] if node >= 0 and replica not in unready else ""
+        for replica, node in enumerate(scheduler.where[cluster.workload_index[workload.name]])
+    ]
+
+
+def _count_ready(scheduler: Scheduler, workloads: Sequence[Workload]) -> int:
+    return sum(bool(node) for workload in workloads for node in _list_ready_nodes(scheduler, workload))
+
+
+def _find_cut_off(scheduler: Scheduler, topology: Topology) -> set[int]:
+    """Return the workloads that have too few pods with a network path to what they need."""
+    if HealthyCluster(topology, {}).network_is_intact:
+        return set()
+    workloads = scheduler.cluster.workloads
+    conditions = HealthyCluster(
+        topology, {workload.name: _list_ready_nodes(scheduler, workload) for workload in workloads}
+    )
+    return {index for index, workload in enumerate(workloads) if not conditions.is_connected(workload.name)}
 
 
 def _find_below_minimum(scheduler: Scheduler, topology: Topology, pods: Sequence[Pod]) -> set[int]:
@@ -225,10 +248,7 @@ def _find_below_minimum(scheduler: Scheduler, topology: Topology, pods: Sequence
     for workload_index in {workload_index for workload_index, _ in pods}:
         workload = cluster.workloads[workload_index]
         group = topology.platform.get_group(workload)
-        running = sum(
-            _count_running(scheduler, cluster.workload_index[member.name]) for member in group.members
-        )
-        if running < max(group.min_ready, topology.pods_needed(workload)):
+        if _count_ready(scheduler, group.members) < max(group.min_ready, topology.pods_needed(workload)):
             below_minimum.add(workload_index)
     return below_minimum
 
@@ -250,18 +270,22 @@ def _evict_round(
 
 def _evict(scheduler: Scheduler, topology: Topology, pod: Pod, action: DrainAction) -> bool:
     workload = scheduler.cluster.workloads[pod[0]]
-    budget = workload.disruption_budget
-    members = [
-        scheduler.cluster.workload_index[m.name] for m in topology.platform.list_budget_members(workload)
-    ]
-    exhausted = budget is not None and not budget.count_allowed_evictions(
-        sum(len(scheduler.where[member]) for member in members),
-        sum(_count_running(scheduler, member) for member in members),
-    )
-    if action != "reboot" and (exhausted or workload.controller == "none"):
+    if action != "reboot" and (workload.controller == "none" or not _budget_allows(scheduler, topology, pod)):
         return False
     scheduler.remove(pod)
     return True
+
+
+def _budget_allows(scheduler: Scheduler, topology: Topology, pod: Pod) -> bool:
+    cluster = scheduler.cluster
+    workload = cluster.workloads[pod[0]]
+    budget = find_budget(topology.platform, workload)
+    return budget is None or budget.allows_eviction(
+        _count_ready(scheduler, budget.workloads),
+        budget.count_desired_pods(lambda member: len(scheduler.where[cluster.workload_index[member.name]])),
+        is_ready=pod[1] not in workload.unready_replicas,
+        has_started=workload.unready_replicas.get(pod[1], True),
+    )
 
 
 def _classify_pod(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,6 +16,9 @@ from meshlab.provision.maintenance.installers import InstallerChoice
 from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.protection.prediction import predict_interruptions
+from meshlab.simulate import parse_scenario, simulate
+from meshlab.simulate.layers.pod_history import PodHistory
 from support.workload_clusters import make_app, make_rack
 
 ONE_AT_A_TIME = DisruptionBudget(max_unavailable=1)
@@ -87,7 +91,7 @@ def test_notices_list_blocked_node_first() -> None:
         workers=30,
     )
     lines = format_approval_notices(build_maintenance_plan(topology, "upgrade", *names), topology)
-    assert len(lines) <= 11 and "w29" in lines[1] and "ledger" in lines[1]
+    assert len(lines) <= 12 and "w29" in lines[1] and "ledger" in lines[1]
 
 
 @pytest.mark.parametrize("mode", ["direct", "omni"])
@@ -96,3 +100,33 @@ def test_a_talos_upgrade_drains_every_machine_once(cluster, target, mode) -> Non
     drains = preview_drains(upgrade_plan, cluster)
     assert sorted(drain.machines for drain in drains) == [(machine.name,) for machine in cluster.machines]
     assert {name for drain in drains for name in drain.interrupted} == {"solana", "ethereum", "tron"}
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_preview_and_simulator_agree_on_blocks_and_downtime(seed: int) -> None:
+    rng = random.Random(seed)
+    machines = ["w0", *rng.sample(["w1", "w2"], rng.randint(0, 2))]
+    budgets = [None, None, ONE_AT_A_TIME, DisruptionBudget(1), DisruptionBudget("50%", evicts_unhealthy=True)]
+    unready = tuple(rng.sample(machines, rng.randint(0, len(machines) - 1)))
+    server = make_app(
+        "server",
+        " ".join(machines),
+        controller=rng.choice(["deployment", "statefulset"]),
+        volume=rng.choice(["network", "attached"]),
+        disruption_budget=rng.choice(budgets),
+        **{rng.choice(["not_ready", "not_started"]): unready},
+    )
+    topology = make_rack(
+        server, make_app("client", "w1", needs=("server",)), make_app("slow", "w0", startup=200)
+    )
+    plan = build_maintenance_plan(topology, "upgrade", "w0")
+    scenario = parse_scenario("horizon: 1h\nfaults: [{at: 1m, drain: w0, timeout: 30m}]", topology)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(PodHistory, "_draw", lambda self, distribution, stream: distribution.quantile(0.5))
+        [timeline] = simulate(topology, scenario, replicates=1).timelines
+
+    [drain] = preview_drains(plan, topology)
+    predicted = {row.application: row.seconds for row in predict_interruptions(plan, topology)}
+    assert bool(drain.count("blocked")) == (timeline.nodes[0].outcome == "timed-out")
+    for name in ("server", "client", "slow"):
+        assert predicted.get(name, 0.0) == pytest.approx(timeline.downtime(name), abs=0.1)

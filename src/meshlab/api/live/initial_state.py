@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
@@ -70,6 +71,7 @@ def observe(topology: Topology, snapshot: Snapshot) -> InitialClusterState:
     unobserved_names = [name for name, reading in assessment.readings.items() if reading.state == UNKNOWN]
     failed_members: dict[tuple[str, str], str] = {}
     leaders = {}
+    recorded_names = []
     for name, group in assessment.groups.items():
         running_members = {
             machine: reading for machine, reading in group.members.items() if machine not in down_names
@@ -100,7 +102,17 @@ def observe(topology: Topology, snapshot: Snapshot) -> InitialClusterState:
         hosts = [machine for machine in workload.bound if machine not in down_names]
         state = assessment.readings[workload.name].state
         pods = assessment.inventory.get_pods(workload)
-        if state == "down" and (hosts or not pods):
+        failed_hosts = Counter(
+            assessment.inventory.find_pod_host(pod) for pod in pods if assessment.assess_pod(pod)[0] == "down"
+        )
+        unrecorded_hosts = failed_hosts - Counter((*workload.not_ready, *workload.not_started))
+        if (
+            workload.unready_replicas
+            and len(pods) >= len(list(filter(None, hosts)))
+            and unrecorded_hosts.keys().isdisjoint(filter(None, hosts))
+        ):
+            recorded_names.append(workload.name)  # The spec has the same failures, pod by pod.
+        elif state == "down" and (hosts or not pods):
             down_names.append(workload.name)
         elif state == "degraded":
             serving_hosts = {
@@ -111,7 +123,7 @@ def observe(topology: Topology, snapshot: Snapshot) -> InitialClusterState:
             failed_members |= {
                 (workload.name, host): "not Ready" for host in hosts if host and host not in serving_hosts
             }
-    reported_names = {*down_names, *(name for name, _ in failed_members)}
+    reported_names = {*down_names, *recorded_names, *(name for name, _ in failed_members)}
     names_by_label = {
         "Already failed, and assumed not to recover": [
             f"{name} ({assessment.readings[name].state})" for name in down_names

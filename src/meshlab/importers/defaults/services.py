@@ -177,6 +177,8 @@ def map_nodes_to_machines(partial: PartialComponent, names: Mapping[str, str]) -
     fields = {**partial.fields, "machines": machines}
     if "leader" in fields:
         fields["leader"] = names.get(fields["leader"], "")
+    for key in fields.keys() & {"not_ready", "not_started"}:
+        fields[key] = tuple(names.get(node, "") for node in fields[key] if not node or node in names)
     unmapped_count = len(nodes) - len(machines)
     if not unmapped_count:
         return replace(partial, fields=fields)

@@ -108,8 +108,14 @@ class _Loss:
         for member in group.members:
             nodes = self.finder.initial_nodes[member.name]
             total += len(nodes)
-            running = self.count_running(member.name)
-            surviving = sum(bool(node) and node not in self.lost for node in nodes)
+            unready = member.unready_replicas
+            surviving = sum(
+                bool(node) and node not in self.lost
+                for replica, node in enumerate(nodes)
+                if replica not in unready
+            )
+            scheduled = self.count_running(member.name)
+            running = max(scheduled - len(unready), min(scheduled, surviving))
             if running > surviving and (
                 find_failover_blocker(member)
                 or not self._admits(topology.admission_webhooks_of(member), waiting | {group.name})

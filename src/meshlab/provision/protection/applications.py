@@ -69,7 +69,15 @@ def unbind_unready_pods(snapshot: Snapshot, draining_node: str = "") -> Snapshot
         if is_ready(snapshot, pod):
             return pod
         node = draining_node if not pod.node and pod.owner in draining_owners else ""
-        return replace(pod, data={**pod.data, "spec": {**(pod.get("spec") or {}), "nodeName": node}})
+        # The node alone now says whether the pod counts, so its status is dropped.
+        return replace(
+            pod,
+            data={
+                **pod.data,
+                "spec": {**(pod.get("spec") or {}), "nodeName": node},
+                "status": {"reason": "Unbound"},
+            },
+        )
 
     return Snapshot(
         (rebind(record) if record.kind == "Pod" else record for record in snapshot), snapshot.reads
@@ -98,7 +106,7 @@ def _is_service(workload: Workload) -> bool:
 
 
 def list_needed_groups(topology: Topology, name: str) -> list[str]:
-    """Return the groups that a workload needs directly, such as cluster DNS."""
+    """Return the groups that a workload needs, directly or not, such as cluster DNS."""
     workloads = {workload.name for workload in topology.all_workloads}
     needed = (dependency for _, dependency in list_dependency_edges(topology, topology.workload(name)))
     return sorted({topology.platform.get_group(other).name for other in needed if other in workloads})

@@ -8,9 +8,10 @@ from dataclasses import dataclass
 from meshlab.model import Topology, Workload
 from meshlab.model.platform.platform import ServingGroup
 from meshlab.parameters import Parameters
+from meshlab.parameters.pod_timing import PodTiming
 from meshlab.provision.drain_preview import NodeDrain, preview_drains
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.protection.applications import count_required_pods, list_services
+from meshlab.provision.protection.applications import count_required_pods, list_needed_groups, list_services
 
 
 @dataclass(frozen=True)
@@ -44,22 +45,26 @@ def predict_interruptions(plan: Plan, topology: Topology) -> list[PredictedInter
     if not drains:
         return []
     platform = topology.platform
-    parameters = Parameters.defaults()
+    timing = PodTiming(Parameters.defaults())
     outages: dict[str, dict[tuple[str, ...], float]] = {}
     handovers: dict[str, float] = {}
     for drain in drains:
         stopped = {platform.get_group(name).name for name in drain.interrupted}
         durations: dict[str, float] = {}
-        for group, seconds in _iter_pod_downtimes(plan, topology, drain, parameters):
+        for group, seconds in _iter_pod_downtimes(plan, topology, drain, timing):
             outages.setdefault(group.name, {})
             if group.name in stopped:
                 durations[group.name] = max(durations.get(group.name, 0.0), seconds)
             if group.has_leader and group.profile and group.stated_leader in ("", *drain.machines):
-                clean = drain.action != "reboot"
-                handovers[group.name] = group.profile.switchover if clean else group.profile.failover
+                handovers[group.name] = group.profile.switchover
         for name in stopped:
-            # An application without pods here is down because something that it needs is.
-            seconds = durations.get(name, max(durations.values(), default=0.0))
+            causes = [
+                durations[cause]
+                for cause in (name, *list_needed_groups(topology, name))
+                if cause in durations
+            ]
+            # Without such a cause, it lacks Vault or a network path at least until the node returns.
+            seconds = max(causes) if causes else _estimate_node_downtime(plan, drain)
             outages.setdefault(name, {})[drain.machines] = seconds
     predictions = [
         PredictedInterruption(
@@ -77,28 +82,20 @@ def predict_interruptions(plan: Plan, topology: Topology) -> list[PredictedInter
 
 
 def _iter_pod_downtimes(
-    plan: Plan, topology: Topology, drain: NodeDrain, parameters: Parameters
+    plan: Plan, topology: Topology, drain: NodeDrain, timing: PodTiming
 ) -> Iterator[tuple[ServingGroup, float]]:
     node_downtime_s = _estimate_node_downtime(plan, drain)
     for pod in drain.pods:
         workload = topology.workload(pod.workload)
-        if pod.outcome == "moves" and drain.action != "reboot":
-            delay_s = _estimate_move(workload, parameters)
-        elif (
-            pod.outcome == "moves"
-            and workload.controller == "deployment"
-            and not workload.has_attached_volume
-        ):
-            delay_s = min(node_downtime_s, workload.eviction_delay)
-        else:
-            delay_s = node_downtime_s
-        startup_s = workload.startup or parameters.distribution("pod.start").quantile(0.5)
-        yield topology.platform.get_group(workload), delay_s + startup_s
+        delay_s = _estimate_move(workload, drain, timing) if pod.outcome == "moves" else node_downtime_s
+        yield topology.platform.get_group(workload), delay_s + timing.draw_startup(workload)
 
 
-def _estimate_move(workload: Workload, parameters: Parameters) -> float:
-    names = ("volume.detach", "volume.attach") if workload.has_attached_volume else ()
-    return sum(parameters.distribution(name).quantile(0.5) for name in names)
+def _estimate_move(workload: Workload, drain: NodeDrain, timing: PodTiming) -> float:
+    """Return the time until a replacement pod starts. As in the simulator, a reboot terminates its pods at once."""
+    waits_for_exit = workload.controller == "statefulset" or workload.has_attached_volume
+    exit_s = timing.draw_exit(workload) if waits_for_exit and drain.action != "reboot" else 0.0
+    return exit_s + (sum(timing.draw_volume_move(workload)) if workload.has_attached_volume else 0.0)
 
 
 def _estimate_node_downtime(plan: Plan, drain: NodeDrain) -> float:

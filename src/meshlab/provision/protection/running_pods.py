@@ -24,7 +24,7 @@ def with_running_pods(plan: Plan, topology: Topology, target: Target) -> Plan:
             api = context.connections.kubernetes
             if not api.ready():  # each list would wait for its timeout
                 return plan
-            snapshot = read_kubernetes(api, WORKLOAD_KINDS)
+            snapshot = read_kubernetes(api, (*WORKLOAD_KINDS, "Service"))  # Services only add dependencies.
         if not all(snapshot.covers(kind) for kind in WORKLOAD_KINDS):
             return plan
         return replace(plan, observed_topology=RunningApplications.from_snapshot(topology, snapshot).topology)

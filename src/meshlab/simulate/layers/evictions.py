@@ -1,7 +1,6 @@
 """The eviction API, which deletes a pod only if its PodDisruptionBudget allows it.
 
-The rules follow pkg/registry/core/pod/storage/eviction.go of Kubernetes. A pod that has not started is always
-evicted. One that runs but is not Ready is evicted while the budget is met.
+The rules are those of `model.platform.budgets`.
 
 Vault and blockchain nodes are simulated by their own layers, so their evictions are handed to those. Their pods
 restart on the same machine, once it is uncordoned.
@@ -13,7 +12,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from meshlab.model.constraints import DisruptionBudget
+from meshlab.model.platform.budgets import Budget, find_budget
 from meshlab.simulate.layers.event_loop import EventLoop, Routine, Wait
 from meshlab.simulate.layers.seals import simulate_vault_pods
 from meshlab.simulate.layers.workloads import simulate_chain_replica
@@ -23,22 +22,9 @@ from meshlab.simulate.tracks import Track
 if TYPE_CHECKING:
     from meshlab.model.components import Workload
     from meshlab.model.scheduling.scheduler import Pod
-    from meshlab.model.topology import Topology
     from meshlab.simulate.layers.infrastructure import Infrastructure
     from meshlab.simulate.layers.pod_history import Binding
     from meshlab.simulate.layers.pods import PodSimulation
-
-VAULT_BUDGET = DisruptionBudget(max_unavailable=1)
-"""The budget with which meshlab deploys Vault. It applies unless the spec states another."""
-
-
-@dataclass(frozen=True)
-class Budget:
-    """A PodDisruptionBudget and the workloads whose pods it selects. `name` is ``namespace/name``."""
-
-    name: str
-    limit: DisruptionBudget
-    workloads: tuple[Workload, ...]
 
 
 @dataclass(frozen=True)
@@ -50,6 +36,11 @@ class NodePod:
     pod: Pod | None = None
     binding: Binding | None = None
 
+    def has_started(self, now: float) -> bool:
+        if self.pod and self.binding:
+            return self.binding.started_at <= now and self.workload.unready_replicas.get(self.pod[1], True)
+        return self.machine not in self.workload.not_started
+
 
 @dataclass(frozen=True)
 class Refusal:
@@ -58,15 +49,6 @@ class Refusal:
     budget: str
     detail: str
     valid_until: float
-
-
-def find_budget(topology: Topology, workload: Workload) -> Budget | None:
-    """Return the budget that selects a workload's pods. One without a name is named after the workload."""
-    limit = workload.disruption_budget or (VAULT_BUDGET if workload.role == "vault" else None)
-    if limit is None:
-        return None
-    members = tuple(topology.platform.list_budget_members(workload))
-    return Budget(f"{workload.namespace}/{limit.name or workload.name}", limit, members)
 
 
 class EvictionApi:
@@ -101,25 +83,21 @@ class EvictionApi:
     def find_refusal(self, target: NodePod) -> Refusal | None:
         """Return why the pod's budget refuses its eviction now, or None if it may be evicted."""
         now = self._loop.now
-        budget = find_budget(self._infrastructure.topology, target.workload)
-        if budget is None or (target.binding and target.binding.started_at > now):
+        budget = find_budget(self._infrastructure.topology.platform, target.workload)
+        if budget is None:
             return None
-        tracks = {
-            key: track
-            for workload in budget.workloads
-            for key, track in self._build_ready_tracks(workload).items()
-        }
-        expected = len(tracks)
+        by_workload = {workload.name: self._build_ready_tracks(workload) for workload in budget.workloads}
+        tracks = {key: track for replicas in by_workload.values() for key, track in replicas.items()}
         healthy = sum(track.at(now) for track in tracks.values())
-        desired = expected - budget.limit.count_allowed_evictions(expected)
+        desired = budget.count_desired_pods(lambda workload: len(by_workload[workload.name]))
         is_ready = tracks[target.pod or _get_process(target)].at(now)
-        if healthy > desired or (not is_ready and (budget.limit.evicts_unhealthy or healthy >= desired > 0)):
+        if budget.allows_eviction(healthy, desired, is_ready=is_ready, has_started=target.has_started(now)):
             return None
         change_times = (time for track in tracks.values() for time in track.times if time > now)
-        detail = f"{healthy} of {expected} pods ready, {desired} required"
+        detail = f"{healthy} of {len(tracks)} pods ready, {desired} required"
         if reason := self._explain_missing_pods(budget, tracks):
             detail += f"; {reason}"
-        return Refusal(budget.name, detail, min(change_times, default=FOREVER))
+        return Refusal(budget.name, budget.blocked or detail, min(change_times, default=FOREVER))
 
     def evict(self, target: NodePod, stop_by: float) -> float:
         """Evict a pod now and return when it is gone. A reboot at `stop_by` would cut its grace period short."""

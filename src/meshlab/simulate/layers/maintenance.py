@@ -211,7 +211,7 @@ class MaintenanceSimulation:
         workload, gone_at = max(exit_times, key=lambda entry: entry[1], default=(None, now))
         end = max(now, min(gone_at, deadline))
         if workload and (end - now >= MIN_REPORTED_WAIT_S or gone_at >= deadline):
-            grace_s = self._pods.get_grace_period(workload)
+            grace_s = self._pods.timing.get_grace_period(workload)
             detail = (
                 f"the kubelet on {machine} cannot confirm that the pod has stopped"
                 if gone_at > now + grace_s

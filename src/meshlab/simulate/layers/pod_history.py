@@ -13,9 +13,11 @@ from itertools import groupby
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model.components import Workload
+from meshlab.model.distribution import Distribution
 from meshlab.model.failover import REASONS, find_failover_blocker, initial_placement, required_pods
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder
+from meshlab.parameters.pod_timing import PodTiming
 from meshlab.simulate.layers.faults import FaultTracks, merge_windows, windows_to_track
 from meshlab.simulate.layers.processes import build_pause_track, compute_container_restart
 from meshlab.simulate.scenario.scenario import FOREVER
@@ -63,6 +65,7 @@ class PodHistory:
         self._infrastructure = infrastructure
         self._parameters = infrastructure.parameters
         self._streams = infrastructure.create_streams()
+        self.timing = PodTiming(self._parameters, self._draw)
         self._horizon = infrastructure.scenario.horizon
         self._initial_placement = initial_placement(infrastructure.topology)
         self._state = self._initial_placement.scheduler()
@@ -86,13 +89,12 @@ class PodHistory:
         self._faulted_machines = {*faults.power, *faults.frozen, *faults.disk_stalled, *faults.no_disk}
         self._faulted_machines |= {machine for _, machine in (*faults.crashed, *faults.paused)}
 
-    def _draw_startup(self, workload: Workload) -> float:
-        default = self._parameters.distribution("pod.start")
-        return workload.startup or float(default.sample(self._streams.get(f"{workload.name}/start")))
+    def _draw(self, distribution: Distribution, stream: str) -> float:
+        return float(distribution.sample(self._streams.get(stream)))
 
     def _draw_restart(self, workload: Workload, binding: Binding, start: float, cause: str) -> float:
         if (start, cause) not in binding.restart_durations:
-            binding.restart_durations[start, cause] = self._draw_startup(workload)
+            binding.restart_durations[start, cause] = self.timing.draw_startup(workload)
         return binding.restart_durations[start, cause]
 
     def get_bindings(self, pod: Pod) -> list[Binding]:

@@ -8,7 +8,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, RaftGroup, Workload
-from meshlab.model.dependencies.paths import Instance
+from meshlab.model.dependencies.paths import Instance, PodPaths
 from meshlab.model.serving import BooleanConditions, serving_machines
 from meshlab.model.states import State
 from meshlab.simulate.tracks import Track
@@ -56,10 +56,10 @@ class PodNetwork:
         if self.is_intact:
             return track
         services = list(dict.fromkeys((name, *dependencies)))
-        for now in sorted(set(self.epochs.times).union(*map(self._collect_change_times, services))):
+        for now in sorted(set(self.epochs.times).union(*map(self.collect_change_times, services))):
             if now >= self.infrastructure.scenario.horizon:
                 break
-            paths = _ClusterInstant(self, now).pod_paths
+            paths = self.get_paths(now)
             if not all(map(paths.is_connected, services)):
                 track.set(now, State.DOWN, paths.explain(name))
             elif paths.has_cut_off_replicas(name):
@@ -68,7 +68,11 @@ class PodNetwork:
                 track.set(now, State.UP)
         return track
 
-    def _collect_change_times(self, name: str) -> set[float]:
+    def get_paths(self, now: float) -> PodPaths[bool]:
+        return _ClusterInstant(self, now).pod_paths
+
+    def collect_change_times(self, name: str) -> set[float]:
+        """Return the times at which the instances of a service, or their nodes, change."""
         topology = self.infrastructure.topology
         component = topology[name]
         times: set[float] = set()

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING
 from meshlab.model.components import Workload
 from meshlab.model.constraints import tolerates
 from meshlab.model.failover import find_failover_blocker
-from meshlab.model.profiles import PROFILES
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
 from meshlab.simulate.layers.admission import PodAdmission
@@ -105,25 +104,10 @@ class PodSimulation(PodHistory):
             self._recreate(pod, now)
         return gone_at
 
-    def get_grace_period(self, workload: Workload) -> float:
-        """Return a workload's termination grace period in seconds."""
-        default_s = (
-            PROFILES[workload.role].shutdown if workload.is_managed else self._parameters.value("pod.grace")
-        )
-        return workload.grace_period or default_s
-
     def draw_exit_time(self, workload: Workload, machine: str, stop_by: float) -> float:
-        """Return when the kubelet confirms the exit of a pod that is deleted now.
-
-        The grace period is only an upper bound, so by default every order of magnitude from 1 s up to it is equally
-        likely.
-        """
-        grace_s = self.get_grace_period(workload)
-        exponent = self._parameters.distribution("pod.stop-exponent").sample(
-            self._streams.get(f"{workload.name}/stop")
-        )
+        """Return when the kubelet confirms the exit of a pod that is deleted now."""
         signalled_at = self._control.find_pod_sync_time(machine, self._loop.now)
-        exited_at = signalled_at + min(grace_s, grace_s ** min(1.0, float(exponent)))
+        exited_at = signalled_at + self.timing.draw_exit(workload)
         return self._control.find_pod_sync_time(machine, max(signalled_at, min(exited_at, stop_by)))
 
     def create_pod(self, workload: Workload, on_created: Action) -> None:
@@ -336,14 +320,12 @@ class PodSimulation(PodHistory):
         machine = self._cluster.names[self._state.where[pod[0]][pod[1]]]
         mounted_at = now
         if pod in self._volume_release_times:
-            rng = self._streams.get(f"{workload.name}/volume")
-            detach_s, attach_s = (
-                float(self._parameters.distribution(f"volume.{step}").sample(rng))
-                for step in ("detach", "attach")
-            )
+            detach_s, attach_s = self.timing.draw_volume_move(workload)
             mounted_at = max(now, self._volume_release_times[pod] + detach_s) + attach_s
         started_at = self._control.find_pod_sync_time(machine, mounted_at)
-        self.get_bindings(pod).append(Binding(machine, started_at, started_at + self._draw_startup(workload)))
+        self.get_bindings(pod).append(
+            Binding(machine, started_at, started_at + self.timing.draw_startup(workload))
+        )
 
     def _report_pending(self, previous_nodes: dict[Pod, int], now: float) -> None:
         from meshlab.model.scheduling import Placement

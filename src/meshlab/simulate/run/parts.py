@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from meshlab.simulate.layers.control_plane import ControlPlaneHistory
     from meshlab.simulate.layers.faults import FaultTracks
     from meshlab.simulate.layers.overlay import OverlayHistory
+    from meshlab.simulate.layers.pod_network import PodNetwork
     from meshlab.simulate.layers.pods import PodSimulation
     from meshlab.simulate.layers.quorums import RaftHistory
     from meshlab.simulate.layers.seals import VaultPods
@@ -98,6 +99,7 @@ class LayerResults:
     horizon: float
     raft_histories: tuple[RaftHistory, ...] = ()
     pods: PodSimulation | None = None
+    pod_network: PodNetwork | None = None
 
 
 def build_part_intervals(layers: LayerResults) -> list[Interval]:

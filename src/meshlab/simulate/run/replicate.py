@@ -123,12 +123,22 @@ def simulate_layers(
         groups = GroupSimulation(topology, app_pods, faults, control_plane, streams, horizon)
         intervals += groups.build_intervals()
         events += app_pods.events
-    intervals = apply_dependencies(intervals, PodNetwork(infrastructure, groups, running), horizon)
+    network = PodNetwork(infrastructure, groups, running)
+    intervals = apply_dependencies(intervals, network, horizon)
     events += control_plane.events + overlay.events + (maintenance.events if maintenance else [])
     outages = simulate_clients(topology, parameters, faults, control_plane, raft_histories, streams, horizon)
     visible_events = tuple(e for e in events if e.time < horizon)
     layers = LayerResults(
-        topology, faults, overlay, control_plane, etcd, vault, horizon, tuple(raft_histories), app_pods
+        topology,
+        faults,
+        overlay,
+        control_plane,
+        etcd,
+        vault,
+        horizon,
+        tuple(raft_histories),
+        app_pods,
+        network,
     )
     part_intervals = tuple(build_part_intervals(layers)) if parts else ()
     series = outages_to_series(outages)

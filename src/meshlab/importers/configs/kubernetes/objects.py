@@ -63,6 +63,15 @@ class Index:
         return {record.key: position for position, record in enumerate(self.snapshot)}
 
     @cached_property
+    def unscalable_pods(self) -> dict[str, list[Record]]:
+        """The pods whose controller has no scale subresource, by namespace."""
+        pods: dict[str, list[Record]] = {}
+        for pod in self.get_records("Pod"):
+            if (owner := pod.owner) and owner[0] in ("DaemonSet", "Job", "Node"):
+                pods.setdefault(pod.namespace, []).append(pod)
+        return pods
+
+    @cached_property
     def reported_requests(self) -> dict[Key, dict[str, Any]]:
         """The effective requests of each pod that `kubectl describe nodes` lists."""
         requests: dict[Key, dict[str, Any]] = {}

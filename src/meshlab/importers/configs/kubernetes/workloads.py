@@ -26,6 +26,7 @@ from meshlab.importers.configs.kubernetes.objects import (
     report_malformed,
 )
 from meshlab.importers.configs.kubernetes.platform import apply_software
+from meshlab.importers.configs.kubernetes.readiness import apply_readiness
 from meshlab.importers.configs.kubernetes.software import (
     detect_chain_network,
     detect_profile,
@@ -183,6 +184,9 @@ class _Converter:
                 draft.fields["object"] = f"{group.kind}/{group.name}"
                 with suppress(UnresolvedVariableError):
                     draft.fields["containers"] = pod_spec.list_containers(template)
+            if not from_template:
+                _apply_newer_template(draft, template)
+            apply_readiness(self.index.snapshot, draft)
             self._apply_profile(draft)
             self._apply_volumes(draft, from_template)
         apply_software(drafts, self.registry)
@@ -409,6 +413,31 @@ def _size(spec: dict[str, Any]) -> tuple[Any, ...]:
         return tuple(pod_spec.requests(spec).values())
     except UnresolvedVariableError:
         return ()
+
+
+def _apply_newer_template(draft: WorkloadDraft, template: dict[str, Any]) -> None:
+    """A replacement pod is created from the template, so its larger requests and its node rules apply."""
+    owner = draft.group.owner
+    if not (owner and owner.live and owner.detail == Detail.FULL) or draft.group.controller == "job":
+        return
+    fields = draft.fields
+    with suppress(UnresolvedVariableError):
+        requests = pod_spec.requests(template)
+        extended = dict(fields["extended_resources"])
+        for name, amount in requests.pop("extended_resources"):
+            extended[name] = max(amount, extended.get(name, 0.0))
+        newer = {key: max(amount, fields[key]) for key, amount in requests.items()}
+        newer["extended_resources"] = tuple(sorted(extended.items()))
+        if draft.group.controller != "daemonset":
+            # Admission may have added to the pod's rules, so only those that the template states are replaced.
+            selector = as_mapping(draft.spec.get("nodeSelector")) | as_mapping(template.get("nodeSelector"))
+            rules = pod_spec.parse_constraints(template | {"nodeSelector": selector})
+            newer |= {key: rules[key] for key in ("node_selector", "node_affinity") if rules[key]}
+        if changed := [key.replace("_", "-") for key, value in newer.items() if value != fields.get(key)]:
+            fields |= newer
+            draft.gaps.append(
+                f"template: using the template's {', '.join(changed)}, which a replacement pod gets"
+            )
 
 
 def _read_spec(draft: WorkloadDraft, detail: Detail) -> None:
