@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 import meshlab
+from meshlab.api.live.initial_state import without_recovered_pods
 from meshlab.importers.from_snapshot import topology_of
 from meshlab.model.snapshot import Snapshot, kubernetes_record
 from meshlab.model.spec import dump, parse
@@ -179,3 +180,16 @@ def test_replacement_is_created_from_the_template(tmp_path, change, serves):
     for cluster in load_both_ways(objects, tmp_path):
         assert cluster.fail().states["replicaset"].serving
         assert cluster.fail("wk-0").states["replicaset"].serving == serves
+
+
+@pytest.mark.parametrize("image", ["web:1", "hashicorp/vault:1.20"])
+def test_pod_that_has_recovered_counts_again(tmp_path, image):
+    before, after = (
+        load_both_ways(build_objects("shop", [], {"StatefulSet": pods}, image=image), tmp_path)[0]
+        for pods in ("RRu", "RRR")
+    )
+    unready = [
+        without_recovered_pods(before, cluster.captured).all_workloads[0].not_ready
+        for cluster in (before, after)
+    ]
+    assert unready == [("wk-2",), ()]

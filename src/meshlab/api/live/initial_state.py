@@ -10,6 +10,7 @@ from meshlab.api.live.assessment import Assessment
 from meshlab.api.live.readings import UNKNOWN
 from meshlab.api.result import format_name_list
 from meshlab.model import Topology
+from meshlab.model.failover import with_ready_pods
 from meshlab.model.snapshot import Snapshot
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.simulate.scenario.scenario import Fault, Scenario
@@ -62,6 +63,17 @@ class InitialClusterState:
         return replace(
             scenario, faults=(*initial_faults, *scenario_faults), initial={**self.leaders, **scenario.initial}
         )
+
+
+def without_recovered_pods(topology: Topology, snapshot: Snapshot) -> Topology:
+    """Forget the unready pods of the workloads that are fully Ready in a newer snapshot."""
+    assessment = Assessment(topology, snapshot)
+    recovered = [
+        workload.name
+        for workload in topology.all_workloads
+        if workload.unready_replicas and assessment.readings[workload.group or workload.name].state == "up"
+    ]
+    return with_ready_pods(topology, recovered)
 
 
 def observe(topology: Topology, snapshot: Snapshot) -> InitialClusterState:
