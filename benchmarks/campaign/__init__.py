@@ -1,0 +1,1 @@
+"""Seeded faults on the real test cluster, to score `simulate` and `triage`."""

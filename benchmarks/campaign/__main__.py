@@ -1,0 +1,51 @@
+"""Inject seeded faults into the real test cluster, and score `simulate` and `triage`.
+
+Recording needs root and takes about 90 seconds per fault. Without --seed, the saved cases are replayed offline.
+
+PYTHONPATH=tests:benchmarks python -m campaign out/campaign [--seed 1]
+"""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from campaign.scoring import list_errors, replay, summarize
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("folder", type=Path, help="holds one folder per case")
+    parser.add_argument("--seed", type=int, help="record a new series with this seed")
+    parser.add_argument("--failures", type=int, default=22, help="faults for triage; there are 22 kinds")
+    parser.add_argument("--disruptions", type=int, default=9, help="node losses, drains and partitions")
+    parser.add_argument(
+        "--record-only", action="store_true", help="do not score, so that the cases stay unseen"
+    )
+    options = parser.parse_args()
+    if options.seed is not None:
+        from campaign.recording import record_series
+        from support.real_cluster.sandbox import explain_missing_support
+
+        if reason := explain_missing_support():
+            parser.error(f"cannot start the test cluster: {reason}")
+        if any(options.folder.glob(f"{options.seed}-*")):
+            parser.error(f"{options.folder} already has seed {options.seed}; omit --seed to replay it")
+        for folder in record_series(options.seed, options.failures, options.disruptions, options.folder):
+            print(f"recorded {folder}", flush=True)
+    if options.record_only:
+        return
+    cases = []
+    for path in sorted(options.folder.glob("*/case.json")):
+        cases.append(replay(path.parent))
+        errors = list_errors(cases[-1])
+        print(f"{path.parent.name}: {'wrong' if errors else 'right'}", *errors, sep="\n  ", flush=True)
+    if not cases:
+        parser.error(f"{options.folder} has no cases; record some with --seed")
+    print(*summarize(cases), sep="\n")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,101 @@
+"""Replay saved cases through `simulate` and `triage`, and compare the answers with what happened."""
+
+from __future__ import annotations
+
+import json
+import re
+import statistics
+from pathlib import Path
+from typing import Any
+
+import meshlab
+
+Document = dict[str, Any]
+
+OUTAGE_S = 30
+"""A service has stopped serving if it is down for this long. Moving a pod takes less."""
+_ONSET_S = 60
+
+
+def replay(folder: Path) -> Document:
+    """Return the case with meshlab's answers, which are also saved as answers.json."""
+    case = json.loads((folder / "case.json").read_text())
+    answers: Document = {}
+    if case["scenario"]:
+        answers["predicted_s"] = _predict_downtime(folder, case)
+    if case["component"]:
+        answers |= {name: _triage(folder / name) for name in ("during", "repaired")}
+    (folder / "answers.json").write_text(json.dumps(answers, indent=1))
+    return case | answers
+
+
+def _predict_downtime(folder: Path, case: Document) -> dict[str, int]:
+    cluster = meshlab.load_snapshot(folder / "before.zip").cluster()
+    scenario = {
+        "horizon": f"{_ONSET_S + case['hold_s']}s",
+        "faults": [{"at": f"{_ONSET_S}s", **case["scenario"]}],
+    }
+    medians = cluster.simulate(scenario, replicates=11).to_frame()["downtime_p50_s"]
+    return {name: round(medians[name]) for name in case["downtime_s"]}
+
+
+def _triage(evidence: Path) -> Document:
+    incident = meshlab.load_incident(evidence)
+    columns = ["cause", "object", "quote", "confidence"]
+    causes = incident.causes()[columns].fillna("").to_dict("records")
+    return (causes[0] if causes else dict.fromkeys(columns, "")) | {"ongoing": incident.ongoing}
+
+
+def is_diagnosis_right(case: Document) -> bool:
+    answer = case["during"]
+    has_component = re.search(rf"\b{re.escape(case['component'])}\b", answer["object"] or answer["cause"])
+    has_reason = re.search(case["reason"], f"{answer['cause']} {answer['quote']}", re.IGNORECASE)
+    return bool(has_component and has_reason) and answer["ongoing"] is not False
+
+
+def is_false_alarm(case: Document) -> bool:
+    """Whether triage calls the repaired fault ongoing, or possibly ongoing."""
+    return case["repaired"]["ongoing"] is not False
+
+
+def _list_stopped(downtime_s: dict[str, int]) -> set[str]:
+    return {name for name, seconds in downtime_s.items() if seconds >= OUTAGE_S}
+
+
+def is_prediction_right(case: Document) -> bool:
+    return _list_stopped(case["predicted_s"]) == _list_stopped(case["downtime_s"])
+
+
+def list_errors(case: Document) -> list[str]:
+    errors = []
+    if case["scenario"] and not is_prediction_right(case):
+        errors.append(f"{case['scenario']}: predicted {case['predicted_s']}, measured {case['downtime_s']}")
+    if case["component"] and not is_diagnosis_right(case):
+        errors.append(f"expected {case['component']} ({case['reason']}), got {case['during']}")
+    if case["component"] and is_false_alarm(case):
+        errors.append(f"alarm after the repair: {case['repaired']}")
+    return errors
+
+
+def summarize(cases: list[Document]) -> list[str]:
+    diagnosed = [case for case in cases if case["component"]]
+    wrong = [case["during"]["confidence"] for case in diagnosed if not is_diagnosis_right(case)]
+    predicted = [case for case in cases if case["scenario"]]
+    errors_s = [
+        abs(case["predicted_s"][name] - case["downtime_s"][name])
+        for case in predicted
+        for name in _list_stopped(case["predicted_s"]) | _list_stopped(case["downtime_s"])
+    ]
+    lines = [
+        f"triage: right component and reason in {len(diagnosed) - len(wrong)} of {len(diagnosed)}",
+        f"triage: {wrong.count('high')} wrong at high confidence",
+        f"triage: an alarm after {sum(map(is_false_alarm, diagnosed))} of {len(diagnosed)} repairs",
+        f"simulate: right set of stopped services in {sum(map(is_prediction_right, predicted))} of {len(predicted)}"
+        f" (nothing stopped in {sum(not _list_stopped(case['downtime_s']) for case in predicted)})",
+    ]
+    if errors_s:
+        lines.append(
+            f"simulate: {len(errors_s)} measured or predicted outages;"
+            f" median error {statistics.median(errors_s):.0f} s, largest {max(errors_s)} s"
+        )
+    return lines
