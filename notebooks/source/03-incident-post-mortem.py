@@ -21,17 +21,27 @@
 # - `SPEC`: the cluster that wrote your logs. Without it, the cluster is derived from the logs.
 # - `AT`: a time in the episode to analyse, such as `"2026-03-10 03:15"` (UTC). `None` selects the ongoing or most
 #   severe one.
-# - `CAUSE`, `EVIDENCE`, `REJECT`, `ACTIONS`: your conclusion, once you have read the evidence. See *Confirm the cause*.
+# - `BASELINE`: an earlier snapshot to compare with. `ABOUT`: a namespace or object to ask about, such as `"shop/api"`.
+# - `CAUSE`, `FAULT`, `EVIDENCE`, `REJECT`, `ACTIONS`: your conclusion. See *Confirm the cause*.
+# - `DESIGNS`: other clusters or spec files by name, to ask whether they would have prevented it.
+# - `DETAILS`, `EVENTS`, `REMOVE_EVENTS`: the team's part of the report. See *Finish the report*.
 # - `DRILL`: set it to `True` to run the second half, which injects a fault into an emulated cluster.
 
 # %% tags=["parameters"]
 LOGS = None
 SPEC = None
 AT = None
+BASELINE = None
+ABOUT = None
 CAUSE = None
+FAULT = None
 EVIDENCE = None
 REJECT = []
 ACTIONS = []
+DESIGNS = {}
+DETAILS = {}
+EVENTS = []
+REMOVE_EVENTS = []
 OUT = "../out"
 DRILL = False
 
@@ -59,7 +69,9 @@ def table(frame):
 
 # %%
 cluster = meshlab.load(SPEC) if SPEC else meshlab.reference()
-incident = meshlab.load_incident(LOGS or "slow-disk", cluster=cluster if LOGS and SPEC else None, at=AT)
+incident = meshlab.load_incident(
+    LOGS or "slow-disk", cluster=cluster if LOGS and SPEC else None, at=AT, baseline=BASELINE, about=ABOUT
+)
 table(pd.DataFrame({"summary": [incident.title, *incident.notes]}))
 
 # %% [markdown]
@@ -109,6 +121,15 @@ table(incident.causes()[["cause", "role", "confidence", "confidence_evidence"]].
 table(incident.logs(cause=1)[["time", "message", "file", "line"]].head(30))
 
 # %% [markdown]
+# ## What changed?
+#
+# A change to the failing object or to a dependency, shortly before the onset, is the likely `trigger`.
+
+# %%
+changes = incident.changes()[["time", "description", "trigger", "undo"]]
+table(changes.head(10)) if len(changes) else "The evidence shows no change."
+
+# %% [markdown]
 # ## Explore the logs
 #
 # `incident.logs()` is a DataFrame. Filter it with `component=`, `program=`, `level=`, `contains=`, `since=` and
@@ -131,6 +152,8 @@ incident.widget("logs")
 # The ranking is a proposal; the report should state your conclusion. Set these parameters and run the notebook again:
 #
 # - `CAUSE`: a rank to confirm, a fault of the catalog such as `"machine-lost=cp-2"`, or your own words.
+# - `FAULT`: the rank or fault that your own words describe, for its onset, advice and replay. By default it is the
+#   ranked cause that cites your evidence; `"unknown"` selects none.
 # - `EVIDENCE`: the lines that show it, such as `["etcd.log:43-49"]`, or rows of `incident.logs()`.
 # - `REJECT`: the ranks that you have ruled out. `CAUSE` counts the ranks that remain.
 # - `ACTIONS`: your own follow-up actions.
@@ -141,7 +164,7 @@ incident.widget("logs")
 # %%
 final = incident.without_cause(*REJECT) if REJECT else incident
 if CAUSE:
-    final = final.with_cause(CAUSE, evidence=EVIDENCE)
+    final = final.with_cause(CAUSE, fault=FAULT, evidence=EVIDENCE)
 elif not (LOGS or REJECT):
     slow_writes = incident.logs(contains="slow fdatasync").head(3)
     final = final.with_cause("A backup job saturated the disk of cp-1", fault=1, evidence=slow_writes)
@@ -165,8 +188,37 @@ final.outages()
 # %%
 final.counterfactuals()
 
+# %% [markdown]
+# Would another design have prevented it? For the example, the cell tries five control-plane nodes.
+
+# %%
+designs = DESIGNS
+if not (LOGS or DESIGNS):
+    five = meshlab.load(incident.topology).add_machine("cp-4", like="cp-2").add_machine("cp-5", like="cp-3")
+    designs = {"five control-plane nodes": five}
+final.counterfactuals(designs=designs) if designs else "Set DESIGNS to try your own."
+
 # %%
 final.actions()
+
+# %% [markdown]
+# ## Finish the report
+#
+# - `DETAILS`: any of `title`, `owner`, `trigger`, `resolution` and `impact` (on customers), as a dictionary.
+# - `EVENTS`: entries for the timeline, such as `[("03:15", "On-call paged")]`, in UTC.
+# - `REMOVE_EVENTS`: the entries to leave out, each by its time or by words from its text.
+
+# %%
+if not LOGS:
+    final = final.with_details(owner="Platform team", resolution="The backup job was stopped.")
+    final = final.with_event("03:15", "On-call paged")
+if DETAILS:
+    final = final.with_details(**DETAILS)
+for time, text in EVENTS:
+    final = final.with_event(time, text)
+for entry in REMOVE_EVENTS:
+    final = final.without_event(entry)
+table(final.timeline())
 
 # %% [markdown]
 # ## Write the report

@@ -1,19 +1,24 @@
-"""The methods of `Incident` with which the operator confirms, rejects or writes the cause."""
+"""The methods of `Incident` with which the operator corrects the cause and finishes the report."""
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
+from dataclasses import asdict
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Self
 
 import pandas as pd
 
 from meshlab.api.arguments import check_integer
+from meshlab.api.incidents import frames
+from meshlab.api.incidents.events import find_event, parse_event_time
 from meshlab.api.incidents.inputs import PathArgument
 from meshlab.incident.edits.editing import EpisodeEditor
-from meshlab.incident.edits.model import Edits
+from meshlab.incident.edits.model import Edits, TimelineEvent
 from meshlab.incident.loading import save_incident
+from meshlab.incident.report.facts import Milestone
 from meshlab.model import InputError
 
 EvidenceArgument = str | Iterable[str] | pd.DataFrame
@@ -33,6 +38,19 @@ class Corrections(ABC):
     @abstractmethod
     def _with_edits(self, edits: Edits) -> Self:
         """Return a copy with these edits."""
+
+    @abstractmethod
+    def _list_timeline(self) -> list[Milestone]:
+        """Return the entries of the report's timeline."""
+
+    @property
+    def details(self) -> dict[str, str]:
+        """The texts of `with_details`, by name. Those that are not written yet are empty."""
+        return asdict(self._editor.current.details)
+
+    def timeline(self) -> pd.DataFrame:
+        """Return ``time``, ``label``, ``description`` and ``evidence`` of the report's timeline, numbered from 1."""
+        return frames.tabulate_timeline(self._list_timeline())
 
     @property
     def rejected_causes(self) -> tuple[str, ...]:
@@ -60,7 +78,9 @@ class Corrections(ABC):
             The lines to cite, most important first: ``"file:line"`` or ``"file:first-last"``, a list of them, or
             rows of `logs`. The end of a path suffices if it is unique. By default a ranked cause keeps its lines.
         fault
-            The rank or catalog fault that your own words describe. Without it they get no advice and no replay.
+            The rank or catalog fault that your own words describe.
+            It supplies the onset, advice and replay. The default is the ranked cause that cites your evidence, or
+            else the first one, unless you rejected a cause or cite other files. ``"unknown"`` selects none.
 
         Raises
         ------
@@ -102,6 +122,58 @@ class Corrections(ABC):
         """Return a copy with these follow-up actions of your own, in place of any earlier ones."""
         return self._with_edits(self._editor.set_actions(actions))
 
+    def with_details(
+        self,
+        *,
+        title: str | None = None,
+        owner: str | None = None,
+        trigger: str | None = None,
+        resolution: str | None = None,
+        impact: str | None = None,
+    ) -> Self:
+        """Return a copy whose report has these texts. Omitted ones are kept, and an empty one is removed.
+
+        `trigger` replaces the change that the analysis proposed. `impact` is the effect on customers.
+        """
+        details = {
+            "title": title,
+            "owner": owner,
+            "trigger": trigger,
+            "resolution": resolution,
+            "impact": impact,
+        }
+        return self._with_edits(self._editor.set_details(details))
+
+    def with_event(self, time: str | datetime, text: str) -> Self:
+        """Return a copy with an entry added to the timeline.
+
+        `time` is UTC unless it has a zone. ``"03:15"`` is within twelve hours of the start of the episode.
+        """
+        editor = self._editor
+        return self._with_edits(
+            editor.add_event(_format_time(parse_event_time(time, editor.current.start)), text)
+        )
+
+    def without_event(self, event: int | str | datetime, text: str = "") -> Self:
+        """Return a copy without one entry of the timeline, whether you or the analysis added it.
+
+        Parameters
+        ----------
+        event
+            Its number in `timeline`, its time, or words from its text.
+        text
+            Words that tell it from other entries at that time.
+
+        Raises
+        ------
+        InputError
+            No entry matches, or several do.
+        """
+        editor = self._editor
+        reference = event if isinstance(event, str | datetime) else check_integer("event", event, 1)
+        entry = find_event(self._list_timeline(), reference, str(text), editor.current.start)
+        return self._with_edits(editor.remove_event(TimelineEvent(_format_time(entry.time), entry.text)))
+
     def without_edits(self) -> Self:
         """Return a copy with the automatic diagnosis of every episode."""
         return self._with_edits(())
@@ -120,6 +192,10 @@ class Corrections(ABC):
         path = Path(folder).expanduser()
         save_incident(self._folder, path, self._edits)
         return path
+
+
+def _format_time(seconds: float) -> str:
+    return datetime.fromtimestamp(seconds, UTC).isoformat()
 
 
 def _check_reference(argument: str, value: int | str) -> int | str:

@@ -14,9 +14,11 @@ from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
+from meshlab.incident.report.facts import Milestone
 from meshlab.incident.report.from_logs.changes import get_trigger, list_changes
 from meshlab.incident.report.from_logs.content import citation, quotes
 from meshlab.incident.report.from_logs.summary import numbers, seconds, selected
+from meshlab.incident.store.events import format_rfc3339
 
 if TYPE_CHECKING:
     from meshlab.incident.rank.simulation.replay import Outage
@@ -135,6 +137,16 @@ def tabulate_changes(summary: Mapping[str, Any]) -> pd.DataFrame:
     ]
     texts = dict.fromkeys(("description", "evidence", "action", "object", "undo"), TEXT_DTYPE)
     return _build_frame(rows, time=TIME_DTYPE, **texts, trigger=bool)
+
+
+def tabulate_timeline(milestones: Iterable[Milestone]) -> pd.DataFrame:
+    """Return one row per entry of the report's timeline."""
+    rows = [
+        (_parse_time(format_rfc3339(entry.time)), entry.label, entry.text, ", ".join(entry.evidence[:1]))
+        for entry in milestones
+    ]
+    texts = dict.fromkeys(("label", "description", "evidence"), TEXT_DTYPE)
+    return _number_rows(_build_frame(rows, time=TIME_DTYPE, **texts), "entry")
 
 
 def sort_causes(ranking: Mapping[str, Any]) -> list[Mapping[str, Any]]:

@@ -55,6 +55,8 @@ if TYPE_CHECKING:
     from meshlab.incident.rank.simulation.explain import Explanation
     from meshlab.incident.report.document import Report
     from meshlab.incident.report.episode.replay import CauseSimulation, NotSimulated
+    from meshlab.incident.report.facts import Milestone
+    from meshlab.simulate import Scenario
     from meshlab.views.panels.components.panel import Panel
     from meshlab.views.panels.incident import IncidentPanel
 
@@ -99,8 +101,20 @@ class Incident(Corrections, Result):
         )
 
     @property
+    def scenario(self) -> Scenario | None:
+        """The faults that replay the first cause, for `Cluster.simulate`; None if it cannot be simulated."""
+        from meshlab.incident.report.episode.replay import CauseSimulation
+
+        if self.recorded:
+            scenario = self._post_mortem.explanation.best.scenario
+            return scenario if scenario.faults else None
+        return self._simulation.setup.scenario if isinstance(self._simulation, CauseSimulation) else None
+
+    @property
     def title(self) -> str:
-        """The conclusion in one line."""
+        """The conclusion in one line, or the title from `with_details`."""
+        if self._edits and (title := self.details["title"]):
+            return title
         if confirmed := list_confirmed(self._ranking):
             return f"Confirmed cause: {' and '.join(cause['name'] for cause in confirmed)}"
         if not self._anything_parsed:
@@ -326,19 +340,29 @@ class Incident(Corrections, Result):
         frame = frames.tabulate_logged_outages(logged_impacts, self._simulation.to_dict(), bool(resolved))
         return Table("Downtime shown by the logs", frame, [note, *self._simulation.notes])
 
-    def counterfactuals(self) -> Table:
+    def counterfactuals(self, designs: Mapping[str, Topology | PathArgument] | None = None) -> Table:
         """Return the downtime in seconds that other designs or earlier alerts would have saved, by simulation.
 
         The index is ``change`` and ``service``. ``without_s`` and ``with_s`` are medians; ``saved_p05_s``,
         ``saved_p50_s`` and ``saved_p95_s`` are quantiles of their difference. Effects under a second are omitted.
+
+        Parameters
+        ----------
+        designs
+            Your own clusters or specs by name, in place of the built-in changes. Each has a row even if it changes
+            nothing, and the column ``effect`` says whether it helps.
         """
+        from meshlab.api.incidents.designs import compare_designs
+
+        notes = () if self.recorded else self._simulation.notes
+        if designs is not None:
+            return compare_designs(self._stored_incident, self.scenario, designs, self._seed, notes)
         results = self._post_mortem.report.tried if self.recorded else self._simulation.tried
         title = (
             "Downtime saved by each change"
             if results
             else "No simulated change would have shortened an outage"
         )
-        notes = () if self.recorded else self._simulation.notes
         return Table(
             "No counterfactuals" if results is None else title,
             frames.tabulate_counterfactuals(results or ()),
@@ -569,6 +593,16 @@ class Incident(Corrections, Result):
         if self.recorded:
             return self._post_mortem.report
         return build_report(collect_log_facts(self._stored_incident, self._summary, self._simulation))
+
+    def _list_timeline(self) -> list[Milestone]:
+        from meshlab.incident.report.episode.facts import collect_log_facts
+        from meshlab.incident.report.episode.replay import NotSimulated
+        from meshlab.incident.report.timeline import select_milestones
+
+        if self.recorded:
+            return select_milestones(self._post_mortem.report.facts)[0]
+        unsimulated = NotSimulated("the timeline does not need it")
+        return select_milestones(collect_log_facts(self._stored_incident, self._summary, unsimulated))[0]
 
     def _repr_html_(self) -> str:
         from meshlab.views.diagnosis import render_diagnosis

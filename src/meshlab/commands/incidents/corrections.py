@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -50,17 +51,21 @@ def cause(
     Without options, list the ranked causes. The edits are saved in the directory and apply to every later report.
     """
     from meshlab.api.incidents.loading import load_incident
+    from meshlab.incident.edits.model import UNCLASSIFIED
     from meshlab.incident.edits.storage import save_edits
-    from meshlab.incident.pipeline import read_incident
 
     is_stated = not (confirm is None and text is None and fault is None)
-    _check_options(confirm, reject or [], fault, has_evidence=bool(evidence), is_stated=is_stated)
+    is_unlinked = text is not None and fault == UNCLASSIFIED and not confirm
+    _check_options(
+        confirm,
+        reject or [],
+        None if is_unlinked else fault,
+        has_evidence=bool(evidence),
+        is_stated=is_stated,
+    )
     if reset and (is_stated or reject or actions):
         raise InputError.single("--reset", "cannot be combined with other edits", "run it on its own first")
-    if not folder.is_dir():
-        hint = "store the evidence first: meshlab incident ingest PATH -o FOLDER"
-        raise InputError.single(folder, "is not an incident directory", hint)
-    read_incident(folder)
+    require_incident_folder(folder)
     if reset:
         save_edits(folder, ())
     reference = confirm or fault
@@ -84,6 +89,16 @@ def cause(
     document = _build_document(edited)
     hint = f"write the report: meshlab incident {folder} --report report.html"
     print_result(document, as_json, sanitize_text("\n".join([*_format_causes(document), "", hint])))
+
+
+def require_incident_folder(folder: Path) -> None:
+    """Raise `InputError` unless edits can be saved in this folder."""
+    from meshlab.incident.pipeline import read_incident
+
+    if not folder.is_dir():
+        hint = "store the evidence first: meshlab incident ingest PATH -o FOLDER"
+        raise InputError.single(folder, "is not an incident directory", hint)
+    read_incident(folder)
 
 
 def _check_options(

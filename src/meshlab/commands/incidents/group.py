@@ -11,6 +11,7 @@ from meshlab.commands.incidents import (
     causes,
     collecting,
     corrections,
+    editing,
     evidence,
     regression_cases,
     serving,
@@ -37,6 +38,7 @@ app = typer.Typer(
 )
 app.command(DEFAULT_COMMAND)(causes.explain)
 app.command("cause")(corrections.cause)
+app.command("edit")(editing.edit)
 app.command("watch")(watching.watch)
 app.command("collect")(collecting.collect)
 app.command("ingest")(evidence.ingest)

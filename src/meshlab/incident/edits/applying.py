@@ -7,6 +7,7 @@ without analysing the evidence again.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -25,7 +26,7 @@ from meshlab.model.spec import load
 
 Json = dict[str, Any]
 _EDITED_KEYS = (*RANKING_KEYS, "title", "findings")
-_ADDED_KEYS = ("automatic", "rejected")
+_ADDED_KEYS = ("automatic", "rejected", "written")
 
 
 def apply_saved_edits(summary: Summary, folder: Path, *, select_edited: bool = True) -> Json:
@@ -120,6 +121,11 @@ def edit_ranking(
         **alternatives,
         "causes": causes,
         "rejected": [_serialize_rejection(stated, rejected) for stated in edit.rejected],
+        "written": {
+            **asdict(edit.details),
+            "added_events": list(map(asdict, edit.added_events)),
+            "removed_events": list(map(asdict, edit.removed_events)),
+        },
         "advice": advice,
         "decide_by": [] if confirmed else checks,
     }
@@ -149,7 +155,8 @@ def _confirm_cause(stated: StatedCause, ranked: Mapping[str, Any] | None, edit: 
             for line in stated.evidence
         ]
         cause |= {"for": lines, "quote": next(iter(lines), None)}
-    reasons = [f"the analysis proposed it as: {ranked['name']}"] if ranked and stated.text else []
+    link = "the advice and replay assume" if stated.is_fault_assumed else "the analysis proposed it as"
+    reasons = [f"{link}: {ranked['name']}"] if ranked and stated.text else []
     reasons += [] if ranked else ["it was not among the ranked causes"]
     return cause | {
         "name": stated.text or cause["name"],

@@ -14,10 +14,13 @@ from meshlab.incident.edits.citations import read_cited_lines, resolve_reference
 from meshlab.incident.edits.matching import assign_episodes, create_episode_edits
 from meshlab.incident.edits.model import (
     NO_FAULT,
+    UNCLASSIFIED,
+    CitedLine,
     Edits,
     EpisodeEdits,
     KnownCause,
     StatedCause,
+    TimelineEvent,
     parse_known_cause,
 )
 from meshlab.incident.record import Incident
@@ -28,7 +31,7 @@ from meshlab.model.masking.text import mask_text
 from meshlab.model.sanitize import sanitize_text
 from meshlab.model.suggestions import suggest_names
 
-MAX_TEXT_LENGTH = 500
+MAX_TEXT_LENGTH, MAX_PARAGRAPH_LENGTH = 500, 2_000
 FALSE_ALARM = "a false alarm"
 _FAULT_REFERENCE_PATTERN = re.compile(r"[a-z0-9-]+=\S*")
 
@@ -56,18 +59,41 @@ class EpisodeEditor:
         InputError
             The rank, fault, component or a line does not exist, or the text is empty or too long.
         """
+        assert self.incident.folder is not None
+        lines = () if evidence is None else resolve_references(self.incident.folder, evidence)
         if isinstance(cause, str) and not _is_fault_reference(cause.strip()):
-            stated = StatedCause() if fault is None else self._find_cause(fault, "fault")
+            if fault is None:
+                stated = self._assume_cause(lines)
+            elif fault == UNCLASSIFIED:
+                stated = StatedCause()
+            else:
+                stated = replace(self._find_cause(fault, "fault"), is_fault_assumed=False)
             stated = replace(stated, text=_clean_text(cause, "cause"))
         elif fault is not None:
             raise InputError.single("fault", "applies only to a written cause", "pass one or the other")
         else:
             stated = self._find_cause(cause, "cause")
-        if evidence is None:
-            return stated
-        assert self.incident.folder is not None
-        return replace(
-            stated, evidence=resolve_references(self.incident.folder, evidence), is_evidence_chosen=True
+        return stated if evidence is None else replace(stated, evidence=lines, is_evidence_chosen=True)
+
+    def _assume_cause(self, lines: Sequence[CitedLine]) -> StatedCause:
+        """Return the ranked cause that the operator's words most likely describe, if there is one.
+
+        That is the first one that cites any of these lines. Otherwise it is the first of all, unless the operator
+        has rejected a cause or cites only other files.
+        """
+        cited = {line.location for line in lines}
+        files = {line.file for line in lines}
+        ranks = [
+            rank for rank, cause in enumerate(self.causes, 1) if cited & set(map(citation, cause["for"]))
+        ]
+        for first in () if self.current.rejected else self.causes[:1]:
+            if "chain" in first and (not lines or any(line["file"] in files for line in first["for"])):
+                ranks.append(1)
+        stated = self._find_ranked(ranks[0], "fault") if ranks else StatedCause()
+        return (
+            replace(stated, is_fault_assumed=True)
+            if stated.name and stated.fault != NO_FAULT
+            else StatedCause()
         )
 
     def confirm(self, *causes: StatedCause) -> Edits:
@@ -82,17 +108,44 @@ class EpisodeEditor:
         causes = [self._find_ranked(rank, "rank") for rank in dict.fromkeys(ranks)]
         confirmed = tuple(old for old in current.confirmed if old not in causes)
         # Words that the operator withdraws are not a rejected diagnosis.
-        rejected = (replace(cause, text="") for cause in causes if cause.name)
+        rejected = (replace(cause, text="") for cause in causes if cause.name and not cause.is_fault_assumed)
         return self._replace_current(
             replace(current, confirmed=confirmed, rejected=(*current.rejected, *rejected))
         )
 
     def set_actions(self, actions: Iterable[str]) -> Edits:
         """Replace the operator's follow-up actions. They need an episode, which a written cause provides."""
-        if not self.incident.samples and self.summary["episode"] is None:
-            raise InputError.single("actions", "no episode was found in these logs", "write the cause first")
+        self._require_episode("actions")
         cleaned = tuple(_clean_text(action, "actions") for action in actions)
         return self._replace_current(replace(self.current, actions=cleaned))
+
+    def set_details(self, details: Mapping[str, str | None]) -> Edits:
+        """Set fields of `ReportDetails`. None keeps a field, and an empty text clears it."""
+        self._require_episode("details")
+        cleaned = {
+            name: "" if text == "" else _clean_text(text, name, MAX_PARAGRAPH_LENGTH)
+            for name, text in details.items()
+            if text is not None
+        }
+        return self._replace_current(replace(self.current, details=replace(self.current.details, **cleaned)))
+
+    def add_event(self, at: str, text: str) -> Edits:
+        """Add an entry to the timeline, unless it is there already."""
+        self._require_episode("time")
+        events = dict.fromkeys((*self.current.added_events, TimelineEvent(at, _clean_text(text, "text"))))
+        return self._replace_current(replace(self.current, added_events=tuple(events)))
+
+    def remove_event(self, event: TimelineEvent) -> Edits:
+        """Withdraw one of the operator's entries, or hide one that the analysis found."""
+        current = self.current
+        if event in current.added_events:
+            kept = tuple(added for added in current.added_events if added != event)
+            return self._replace_current(replace(current, added_events=kept))
+        return self._replace_current(replace(current, removed_events=(*current.removed_events, event)))
+
+    def _require_episode(self, argument: str) -> None:
+        if not self.incident.samples and self.summary["episode"] is None:
+            raise InputError.single(argument, "no episode was found in these logs", "write the cause first")
 
     def describe_fault(self, cause: KnownCause, argument: str) -> StatedCause:
         """Return a fault of the catalogue as a stated cause.
@@ -179,12 +232,12 @@ def _is_same(first: StatedCause, second: StatedCause) -> bool:
     return second.matches({"name": first.name, "kind": first.fault, "components": first.components})
 
 
-def _clean_text(text: str, argument: str) -> str:
+def _clean_text(text: str, argument: str, max_length: int = MAX_TEXT_LENGTH) -> str:
     """Return the operator's words on one line, with secrets masked."""
     if not isinstance(text, str) or not text.strip():
         raise InputError.single(argument, "expected text that is not empty")
     line = " ".join(sanitize_text(mask_text(text)).split())
-    if len(line) > MAX_TEXT_LENGTH:
-        message = f"has {len(line):,} characters; the limit is {MAX_TEXT_LENGTH}"
+    if len(line) > max_length:
+        message = f"has {len(line):,} characters; the limit is {max_length}"
         raise InputError.single(argument, message, "state it in a sentence or two")
     return line

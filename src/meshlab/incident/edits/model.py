@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from datetime import datetime
 from typing import Any
 
@@ -84,6 +84,8 @@ class StatedCause:
         The operator's wording, which replaces `name` in the diagnosis.
     evidence
         The lines that the operator chose if `is_evidence_chosen`, and otherwise those that the ranking cited.
+    is_fault_assumed
+        Whether meshlab, and not the operator, linked the words to `fault`.
     """
 
     name: str = ""
@@ -92,6 +94,7 @@ class StatedCause:
     text: str = ""
     evidence: tuple[CitedLine, ...] = ()
     is_evidence_chosen: bool = False
+    is_fault_assumed: bool = False
 
     @property
     def title(self) -> str:
@@ -104,6 +107,28 @@ class StatedCause:
         if self.fault == UNCLASSIFIED or self.fault != cause.get("fault", cause["kind"]):
             return False
         return set(self.components) <= set(cause["components"])
+
+
+@dataclass(frozen=True)
+class ReportDetails:
+    """The parts of a post-mortem that only the team knows. `impact` is the effect on customers."""
+
+    title: str = ""
+    owner: str = ""
+    trigger: str = ""
+    resolution: str = ""
+    impact: str = ""
+
+
+@dataclass(frozen=True)
+class TimelineEvent:
+    """An entry that the operator added to the timeline or removed from it. `at` is in RFC 3339."""
+
+    at: str
+    text: str
+
+    def __post_init__(self) -> None:
+        _check_timestamps(self.at)
 
 
 @dataclass(frozen=True)
@@ -127,6 +152,9 @@ class EpisodeEdits:
     confirmed: tuple[StatedCause, ...] = ()
     rejected: tuple[StatedCause, ...] = ()
     actions: tuple[str, ...] = ()
+    details: ReportDetails = ReportDetails()
+    added_events: tuple[TimelineEvent, ...] = ()
+    removed_events: tuple[TimelineEvent, ...] = ()
 
     def __post_init__(self) -> None:
         _check_timestamps(self.start, self.end)
@@ -136,6 +164,9 @@ class EpisodeEdits:
         parts = [f"confirmed: {cause.title}" for cause in self.confirmed]
         parts += [f"rejected: {cause.title}" for cause in self.rejected]
         parts += [f"action: {action}" for action in self.actions]
+        parts += [f"{name}: {text}" for name, text in asdict(self.details).items() if text]
+        parts += [f"event: {event.text}" for event in self.added_events]
+        parts += [f"removed event: {event.text}" for event in self.removed_events]
         return "; ".join(parts)
 
 

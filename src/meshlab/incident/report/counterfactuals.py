@@ -112,20 +112,7 @@ def evaluate(
     responded
         The time of the first change after the first symptom, in seconds of the scenario.
     """
-    from meshlab.simulate import simulate
-
-    def predict(design: Topology, scenario: Scenario) -> Prediction:
-        voters = {group.name: group.voters for group in design.raft_groups}
-        leaders = {
-            group_name: name
-            for group_name, name in scenario.initial.items()
-            if name in voters.get(group_name, ())
-        }
-        scenario = replace(scenario, initial=leaders)
-        return simulate(
-            design, scenario, replicates=replicates, seed=seed, parameters=parameters, fail_not_ready=False
-        )
-
+    predict = partial(_predict, parameters, replicates, seed)
     if not actual.faults:
         return ()
     today = predict(topology, actual)
@@ -137,12 +124,8 @@ def evaluate(
     ]
     if not affected:
         return tuple(results)
-    machines = {machine.name for machine in topology.machines}
-    split = any(machines <= {name for side in fault.groups for name in side} for fault in actual.faults)
     for change, design in _vary_design(topology):
-        if split and len(design.machines) > len(machines):
-            continue  # Added machines would be on neither side of the partition, and so bridge it.
-        if not any(check_faults(actual, design)):  # The faulty process may not exist in that design.
+        if not find_obstacle(topology, actual, design):
             results += _compare_downtime(change, affected, today, predict(design, actual))
     for change, scenario in _vary_alerts(actual, responded):
         results += _compare_downtime(change, affected, today, predict(topology, scenario))
@@ -151,6 +134,45 @@ def evaluate(
         longer = predict(topology, replace(actual, horizon=scenario.horizon))
         results += _compare_downtime(change, affected, longer, predict(topology, scenario))
     return tuple(results)
+
+
+def evaluate_design(
+    topology: Topology,
+    actual: Scenario,
+    name: str,
+    design: Topology,
+    parameters: Parameters | None,
+    seed: int,
+) -> list[Counterfactual]:
+    """Return the effect of a design on each service that either design loses, however small the effect is."""
+    today, changed = (_predict(parameters, REPLICATES, seed, item, actual) for item in (topology, design))
+    shared = [service for service in today.services if service in changed.services]
+    affected = [service for service in shared if today.services[service].p95 or changed.services[service].p95]
+    return list(_compare_downtime(name, affected or shared[:1], today, changed, min_effect_s=0.0))
+
+
+def find_obstacle(topology: Topology, actual: Scenario, design: Topology) -> str:
+    """Return why the faults of an incident cannot be applied to another design; empty if they can."""
+    machines = {machine.name for machine in topology.machines}
+    is_split = any(machines <= {name for side in fault.groups for name in side} for fault in actual.faults)
+    if is_split and len(design.machines) > len(machines):
+        return "its added machines would be on neither side of the partition"
+    if any(check_faults(actual, design)):
+        return f"it lacks a component of the fault ({'; '.join(map(str, actual.faults))})"
+    return ""
+
+
+def _predict(
+    parameters: Parameters | None, replicates: int, seed: int, design: Topology, scenario: Scenario
+) -> Prediction:
+    from meshlab.simulate import simulate
+
+    voters = {group.name: group.voters for group in design.raft_groups}
+    leaders = {group: name for group, name in scenario.initial.items() if name in voters.get(group, ())}
+    scenario = replace(scenario, initial=leaders)
+    return simulate(
+        design, scenario, replicates=replicates, seed=seed, parameters=parameters, fail_not_ready=False
+    )
 
 
 def _vary_leaders(topology: Topology, actual: Scenario) -> Iterator[tuple[str, Scenario]]:
@@ -213,7 +235,11 @@ def _vary_design(topology: Topology) -> Iterator[tuple[str, Topology]]:
 
 
 def _compare_downtime(
-    change: str, services: list[str], today: Prediction, changed: Prediction
+    change: str,
+    services: list[str],
+    today: Prediction,
+    changed: Prediction,
+    min_effect_s: float = MIN_EFFECT_S,
 ) -> Iterator[Counterfactual]:
     import numpy
 
@@ -223,7 +249,7 @@ def _compare_downtime(
             for prediction in (today, changed)
         )
         low, mid, high = (float(q) for q in numpy.quantile(was - would, [0.05, 0.5, 0.95]))
-        if abs(mid) >= MIN_EFFECT_S:
+        if abs(mid) >= min_effect_s:
             yield Counterfactual(
                 change, service, float(numpy.median(was)), float(numpy.median(would)), (low, mid, high)
             )

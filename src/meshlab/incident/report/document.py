@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from textwrap import shorten
 from typing import Any
 
 from meshlab.incident.collect.files.store import SOURCES
@@ -16,8 +15,6 @@ from meshlab.incident.report.facts import ReportFacts
 from meshlab.incident.report.first_page import build_first_page, get_cause_name
 from meshlab.incident.report.quotes import read_quotes
 from meshlab.model import Estimate, Timeline, Topology
-
-MAX_TITLE_CAUSE_LENGTH = 120
 
 
 @dataclass(frozen=True)
@@ -82,14 +79,17 @@ def build_report(facts: ReportFacts, *, author: str = "") -> Report:
         *facts.details,
         *sections.list_log_sections(facts),
     )
-    cause_name = shorten(get_cause_name(facts), MAX_TITLE_CAUSE_LENGTH, placeholder=" …")
     report = Report(
-        f"Post-mortem of {facts.name}: {cause_name}",
+        f"Post-mortem of {facts.name}: {get_cause_name(facts)}",
         " · ".join(filter(None, (facts.subtitle, author))),
         tuple(section for section in all_sections if section.blocks),
         facts,
     )
     report = anonymize_accounts(report, incident.rows)
+    owner = f"Owner: {facts.written['owner']} · " if facts.written.get("owner") else ""
+    report = replace(
+        report, title=facts.written.get("title") or report.title, subtitle=owner + report.subtitle
+    )
     cited = set(report.list_citations())
     quotes = {name: text for name, text in facts.simulations.items() if name in cited}
     if incident.folder is None:

@@ -83,6 +83,8 @@ class ReportFacts:
         The description of each simulation, by its citation.
     is_resolved
         Whether the advice applies only if the fault recurs.
+    trigger
+        The change that most likely set off the first cause.
     replay, lanes, worst_states
         The data of the figures.
     """
@@ -111,3 +113,9 @@ class ReportFacts:
     replay: Replay | None = None
     lanes: tuple[Lane, ...] = ()
     worst_states: Mapping[str, State] = field(default_factory=dict)
+    trigger: Statement | None = None
+
+    @property
+    def written(self) -> Mapping[str, Any]:
+        """The operator's details and timeline edits; empty if there are none."""
+        return self.ranking.get("written") or {}

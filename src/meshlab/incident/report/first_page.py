@@ -12,14 +12,15 @@ from meshlab.incident.report.counterfactuals import select_worthwhile
 from meshlab.incident.report.facts import ReportFacts
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.summary import list_confirmed
-from meshlab.incident.report.timeline import select_milestones
+from meshlab.incident.report.log_lines import format_log_line
+from meshlab.incident.report.timeline import WRITTEN, format_milestone, select_milestones
 from meshlab.reporting.blocks import Block, Code, Section, Sentence, Statement
 
 MAX_IMPACT_ENTRIES = 5
 MAX_ACTIONS = 5
 MAX_COMMANDS = 2
 MAX_QUOTES, MAX_CHOSEN_QUOTES = 2, 4
-MAX_QUOTE_LENGTH = 320
+MAX_QUOTE_LENGTH = 600
 ACTION_LABELS = {
     "now": "Now",
     "never": "Avoid",
@@ -33,9 +34,13 @@ ACTION_LABELS = {
 
 
 def build_first_page(facts: ReportFacts) -> tuple[Section, ...]:
+    impact = (
+        *_quote_detail(facts, "impact", "Customer impact"),
+        *_limit(facts.impact, MAX_IMPACT_ENTRIES, "Impact in detail"),
+    )
     return (
         Section("Summary", tuple(_summarize(facts)), anchor="summary"),
-        Section("Impact", _limit(facts.impact, MAX_IMPACT_ENTRIES, "Impact in detail"), anchor="impact"),
+        Section("Impact", impact, anchor="impact"),
         Section("Timeline", _list_timeline(facts), anchor="timeline"),
         Section("Cause", tuple(_explain_cause(facts)), anchor="cause"),
         Section("Actions", tuple(_list_actions(facts)), anchor="actions"),
@@ -59,11 +64,17 @@ def _limit(statements: Sequence[Statement], limit: int, section: str) -> tuple[S
     return *statements[: limit - 1], Statement(f"{len(statements) - limit + 1} more under {section}.")
 
 
+def _quote_detail(facts: ReportFacts, name: str, label: str) -> list[Statement]:
+    return [Statement(f"{label}: {facts.written[name]}")] if facts.written.get(name) else []
+
+
 def _summarize(facts: ReportFacts) -> Iterator[Block]:
     if list_confirmed(facts.ranking):
         yield Sentence(f"Cause, confirmed by the operator: {get_cause_name(facts).rstrip('.')}.", lead=True)
     else:
         yield Sentence(facts.conclusion.text, lead=True)
+    yield from _quote_detail(facts, "trigger", "Trigger") or filter(None, [facts.trigger])
+    yield from _quote_detail(facts, "resolution", "Resolution")
     yield from facts.status
     if facts.replay_check.reproduces is False:
         yield Statement("Simulating this cause does not reproduce the symptoms; see Cause.")
@@ -75,14 +86,14 @@ def _list_timeline(facts: ReportFacts) -> tuple[Statement, ...]:
     milestones, omitted = select_milestones(facts)
     statements = [
         Statement(
-            f"{facts.format_time(milestone.time)} {milestone.label}: {milestone.text}", milestone.evidence[:1]
+            f"{facts.format_time(milestone.time)} {format_milestone(milestone)}", milestone.evidence[:1]
         )
         for milestone in milestones
     ]
     if not statements:
         return (Statement("No symptom with a known time was found."),)
     notes = [f"{format_count(omitted, 'further event')} on the following pages."] if omitted else []
-    if not any(milestone.label in ("Detection", "Later change") for milestone in milestones):
+    if not any(milestone.label in ("Detection", "Later change", WRITTEN) for milestone in milestones):
         notes.append("No alert or later change was logged.")
     return (*statements, Statement(" ".join(notes))) if notes else tuple(statements)
 
@@ -111,7 +122,9 @@ def _explain_cause(facts: ReportFacts) -> Iterator[Block]:
 def _show_evidence(cause: Mapping[str, Any]) -> Iterator[Block]:
     """Yield a cause's lines, and the failing object that it concerns."""
     if cause.get("evidence_chosen"):
-        quotes = [content.Quote(content.citation(line), line["raw"]) for line in cause["for"]]
+        quotes = [
+            content.Quote(content.citation(line), format_log_line(line["raw"])) for line in cause["for"]
+        ]
         shown = quotes[:MAX_CHOSEN_QUOTES]
     else:
         quotes = shown = content.quotes(cause)[:MAX_QUOTES]

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from meshlab.incident.collect.files.store import INDEX_FILE, find_changed_copies
 from meshlab.incident.parse.blocks import read_blocks
+from meshlab.incident.report.log_lines import remove_colours
 from meshlab.incident.store.store import ENTRIES_FILE
 
 CHANGED = "(this file was deleted or changed after it was imported)"
@@ -81,7 +82,7 @@ def _locate_records(
 
 
 def _truncate(text: str) -> str:
-    text = text.strip()
+    text = remove_colours(text).strip()
     return text if len(text) <= MAX_QUOTE_LENGTH else f"{text[:MAX_QUOTE_LENGTH]} …"
 
 

@@ -15,6 +15,7 @@ from meshlab.incident.report.first_page import (
 from meshlab.incident.report.from_logs.content import citation
 from meshlab.incident.report.from_logs.summary import list_confirmed
 from meshlab.incident.report.lines import EVERY_LINE
+from meshlab.incident.report.log_lines import format_log_line
 from meshlab.incident.report.logs import fold_bursts
 from meshlab.incident.store.store import ENTRIES_FILE
 from meshlab.reporting.blocks import Code, Section
@@ -32,7 +33,7 @@ def list_overflow_sections(facts: ReportFacts) -> list[Section]:
         line for cause in list_confirmed(facts.ranking) if cause["evidence_chosen"] for line in cause["for"]
     ]
     if len(chosen) > MAX_CHOSEN_QUOTES:
-        quotes = tuple(Code(line["raw"], (citation(line),)) for line in chosen)
+        quotes = tuple(Code(format_log_line(line["raw"]), (citation(line),)) for line in chosen)
         sections.append(Section("Evidence chosen by the operator", quotes, anchor="chosen-evidence"))
     if split_actions(facts.actions)[1] or any(
         len(action.commands) > MAX_COMMANDS for action in facts.actions

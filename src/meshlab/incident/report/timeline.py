@@ -16,13 +16,18 @@ from meshlab.incident.report.from_logs.summary import CONTEXT_S, list_confirmed,
 
 MAX_MILESTONES = 8
 MAX_EARLIER_CHANGES = 2
-MAX_TEXT_LENGTH = 130
+MAX_TEXT_LENGTH = 200
+WRITTEN = "Team"
+"""The label of the operator's entries."""
+SAME_EVENT_S = 60.0
+"""More evidence can change the clock corrections, and with them the time of an entry that was removed."""
 
 
 def select_milestones(facts: ReportFacts) -> tuple[list[Milestone], int]:
     """Return the milestones of the first page in time order, and how many others there are.
 
-    Each label gets one entry before any gets a second, so that many symptoms cannot hide the recovery.
+    Each label gets one entry before any gets a second, so that many symptoms cannot hide the recovery. The onset
+    and the operator's entries are always shown, and nothing takes the place of a removed entry.
     """
     milestones = [*_list_chosen_evidence(facts), *facts.milestones]
     if facts.onset is not None and facts.incident.timeline.epoch is not None:
@@ -39,8 +44,34 @@ def select_milestones(facts: ReportFacts) -> tuple[list[Milestone], int]:
     ]
     by_label = group_by(milestones, lambda milestone: milestone.label).values()
     shown = list(filter(None, chain.from_iterable(zip_longest(*by_label))))[:MAX_MILESTONES]
-    shown = [milestone._replace(text=shorten_text(milestone.text, MAX_TEXT_LENGTH)) for milestone in shown]
-    return sorted(shown, key=lambda milestone: milestone.time), len(milestones) - len(shown)
+    omitted = len(milestones) - len(shown)
+    if facts.onset is not None and all(abs(milestone.time - facts.onset) >= 1 for milestone in shown):
+        shown.append(Milestone(facts.onset, "Onset", "the first symptom"))
+    shown = [milestone for milestone in shown if not _is_removed(milestone, shown, facts)]
+    shown += [
+        Milestone(seconds(event["at"]), WRITTEN, event["text"])
+        for event in facts.written.get("added_events", ())
+    ]
+    return sorted(shown, key=lambda milestone: milestone.time), omitted
+
+
+def _is_removed(milestone: Milestone, milestones: Sequence[Milestone], facts: ReportFacts) -> bool:
+    """Of the entries that have the text of a removed one, only the nearest in time is meant."""
+    times = [other.time for other in milestones if other.text == milestone.text]
+    removed = (
+        seconds(event["at"])
+        for event in facts.written.get("removed_events", ())
+        if event["text"] == milestone.text
+    )
+    return any(
+        abs(milestone.time - at) <= min(SAME_EVENT_S, *(abs(time - at) for time in times)) for at in removed
+    )
+
+
+def format_milestone(milestone: Milestone) -> str:
+    """Return an entry without its time. The operator's words are never shortened."""
+    text = milestone.text if milestone.label == WRITTEN else shorten_text(milestone.text, MAX_TEXT_LENGTH)
+    return f"{milestone.label}: {text}"
 
 
 def list_dated_changes(findings: Sequence[IncidentFinding]) -> list[tuple[float, IncidentFinding]]:

@@ -44,6 +44,10 @@ _MAX_BYTES = 16 << 20
 _TALOS_RESOURCE_PATTERN = re.compile(
     rb'type"?: ?"?(?:Members|Infos|PlatformMetadatas|SiderolinkStatuses)\.[\w.]*talos\.dev'
 )
+_IMAGE_RESOURCE = re.compile(
+    r"/(?:apiserverconfigs|staticpod\w*|kubelet(?:spec|config)s)\.[\w.]*yaml$", re.IGNORECASE
+)
+_KUBERNETES_IMAGE = re.compile(rb"/(kube-apiserver|kubelet):(v1\.\d+\.\d+)")
 _CNI_LOG = re.compile(r"kube-system/.*\b(cilium|calico|flannel)\b")
 _MIN_MEMBERS_WITHOUT_LIST = 3
 """With etcd logs from fewer nodes and no member list, the logs are more likely an excerpt than a whole cluster."""
@@ -93,7 +97,11 @@ def derive_topology(
         return provisional
     components = (*partial_spec.components, *_infer_raft_groups(partial_spec, voters))
     plugins = {match[1] for source in ingested.sources if (match := _CNI_LOG.search(source.name))}
-    versions = {**({"cni": plugins.pop()} if len(plugins) == 1 else {}), **partial_spec.versions}
+    versions = {
+        **({"cni": plugins.pop()} if len(plugins) == 1 else {}),
+        **_read_kubernetes_version(ingested),
+        **partial_spec.versions,
+    }
     partial_spec = replace(
         partial_spec,
         components=components,
@@ -282,3 +290,14 @@ def _infer_raft_groups(
         )
     if vault and {component.name for component in partial_spec.find_all(Machine)}.issuperset(vault):
         yield PartialComponent(Workload, "vault-server", {"role": "vault", "machines": vault})
+
+
+def _read_kubernetes_version(ingested: IngestResult) -> dict[str, str]:
+    """Return the version of the API server's image, or else the kubelet's. Without the API, a bundle has no Nodes."""
+    images = [
+        image
+        for source in ingested.sources
+        if _IMAGE_RESOURCE.search(source.name)
+        for image in _KUBERNETES_IMAGE.findall(source.path.read_bytes())
+    ]
+    return {"kubernetes": normalize_version(min(images)[1].decode())} if images else {}

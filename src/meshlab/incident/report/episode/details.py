@@ -14,6 +14,7 @@ from meshlab.incident.report.episode.impact import Impact
 from meshlab.incident.report.episode.replay import CauseSimulation, NotSimulated
 from meshlab.incident.report.formatting import BUDGET, format_range
 from meshlab.incident.report.from_logs import content
+from meshlab.incident.report.from_logs.changes import describe_changes, describe_trigger
 from meshlab.incident.report.from_logs.content import Entry, limited
 from meshlab.incident.report.from_logs.lanes import Lane
 from meshlab.incident.report.from_logs.summary import (
@@ -52,7 +53,11 @@ def list_detail_sections(
     lists = {
         "All candidate causes": causes if len(causes) > 1 else [],
         "Unusual messages": content.messages(summary, shown=causes),
-        "Changes just before the episode": content.changes(summary),
+        "Changes": [
+            *describe_trigger(summary),
+            *content.limited(describe_changes(summary), 20),
+            *map(content.Entry, summary.get("history_notes", ())),
+        ],
         "Recent messages outside this episode": content.recent(summary, causes),
         "Other episodes": content.other_episodes(summary),
     }

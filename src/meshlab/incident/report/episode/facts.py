@@ -2,26 +2,26 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Sequence
 
-from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.formatting import join_names, summarize_names
-from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding
+from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.rank.scenario import has_topology
 from meshlab.incident.record import Incident
 from meshlab.incident.report.actions import Action, list_advice_actions
 from meshlab.incident.report.counterfactuals import list_preventive_actions
 from meshlab.incident.report.episode.details import list_detail_sections
 from meshlab.incident.report.episode.impact import Impact, assess_episode_impact, limit_to_episode
+from meshlab.incident.report.episode.milestones import find_onset, list_milestones
 from meshlab.incident.report.episode.replay import (
     CauseSimulation,
     NotSimulated,
     find_worst_states,
     simulate_cause,
 )
-from meshlab.incident.report.facts import Milestone, ReportFacts
+from meshlab.incident.report.facts import ReportFacts
 from meshlab.incident.report.formatting import UNKNOWN_CAUSE
+from meshlab.incident.report.from_logs.changes import get_trigger, list_capture_warnings
 from meshlab.incident.report.from_logs.lanes import build_lanes
 from meshlab.incident.report.from_logs.summary import (
     Summary,
@@ -56,21 +56,24 @@ def collect_log_facts(
     start, end = period(summary, LOG_MARGIN_S)
     cause_name, conclusion = _conclude(summary)
     consequences = _list_consequences(episode, summary)
+    milestones = list_milestones(incident, summary, impacts)
+    onset = find_onset(summary, milestones)
+    trigger = get_trigger(summary)
     return ReportFacts(
         incident=episode,
         name=summary["name"],
         subtitle=f"{covered(summary)} · {read(summary)}",
-        ranking={**summary["ranking"], "rejected": selected(summary).get("rejected", [])},
+        ranking={
+            **summary["ranking"],
+            "rejected": selected(summary).get("rejected", []),
+            "written": selected(summary).get("written"),
+        },
         cause_name=cause_name,
         conclusion=conclusion,
-        status=tuple(_describe_status(summary)),
+        status=tuple(_describe_status(summary, onset)),
         impact=tuple(_describe_impact(summary, impacts)),
-        onset=seconds(selected(summary).get("from")) or None,
-        milestones=(
-            *_list_symptoms(incident, summary),
-            *_list_outage_milestones(impacts),
-            *_find_end(summary),
-        ),
+        onset=onset,
+        milestones=milestones,
         format_time=lambda time: times(format_rfc3339(time)),
         cause_notes=tuple(_describe_cause(summary, consequences)),
         replay_check=simulation.check,
@@ -90,12 +93,23 @@ def collect_log_facts(
         is_resolved=bool(selected(summary).get("resolved")),
         lanes=lanes,
         worst_states=find_worst_states(episode),
+        trigger=Statement(f"Likely trigger: {trigger['text']}.", tuple(trigger["proof"]))
+        if trigger
+        else None,
     )
 
 
 def list_log_actions(summary: Summary, simulation: CauseSimulation | NotSimulated) -> tuple[Action, ...]:
     """Return the advice for the first cause, then the changes that saved downtime in its simulation."""
-    return *list_advice_actions(summary["ranking"]), *list_preventive_actions(simulation.tried or ())
+    trigger = get_trigger(summary)
+    written = selected(summary).get("written", {})
+    undo = []
+    if trigger.get("undo") and not (
+        selected(summary)["resolved"] or written.get("trigger") or written.get("resolution")
+    ):
+        text = f"undo the {trigger['action']} of {trigger['object']}"
+        undo = [Action("now", text, "it is the likely trigger", tuple(trigger["proof"]), (trigger["undo"],))]
+    return *undo, *list_advice_actions(summary["ranking"]), *list_preventive_actions(simulation.tried or ())
 
 
 def _conclude(summary: Summary) -> tuple[str, Statement]:
@@ -113,16 +127,19 @@ def _conclude(summary: Summary) -> tuple[str, Statement]:
     )
 
 
-def _describe_status(summary: Summary) -> Iterator[Statement]:
+def _describe_status(summary: Summary, onset: float | None) -> Iterator[Statement]:
     if episode := selected(summary):
         outcome = {True: "Resolved", False: "Ongoing when the logs end", None: "Outcome unknown"}[
             episode["resolved"]
         ]
+        if episode["resolved"] is None and episode.get("written", {}).get("resolution"):
+            outcome = "The logs do not show the resolution"
         reason = f": {episode['resolution']}" if episode["resolution"] else ""
-        yield Statement(f"{_describe_period(summary)} {outcome}{reason}.".strip())
+        yield Statement(f"{_describe_period(summary, onset)} {outcome}{reason}.".strip())
     capture = summary["capture"]
     if state := " ".join(filter(None, (capture["summary"], capture.get("coverage", {}).get("summary")))):
         yield Statement(f"At capture: {state}")
+    yield from (Statement(warning.text) for warning in list_capture_warnings(summary)[:1])
     if len(summary["episodes"]) > 1:
         yield Statement(
             f"This is episode {summary['episode'] + 1} of {len(summary['episodes'])} in these logs."
@@ -131,16 +148,16 @@ def _describe_status(summary: Summary) -> Iterator[Statement]:
         yield Statement(f"Saved edits match no episode of these logs and were not applied ({description}).")
 
 
-def _describe_period(summary: Summary) -> str:
+def _describe_period(summary: Summary, onset: float | None) -> str:
     episode = selected(summary)
-    if not episode["from"]:
+    if onset is None:
         return ""
-    duration_s = round(seconds(episode["to"] or episode["from"]) - seconds(episode["from"]))
+    duration_s = round(seconds(episode["to"] or episode["from"]) - onset)
     earlier = (
         f", or earlier ({summarize_names(episode['truncated'], 1)} wrapped)" if episode["truncated"] else ""
     )
     duration = f", and lasted at least {humanize_duration(duration_s)}" if duration_s else ""
-    return f"It began at {Times(summary)(episode['from'])} UTC{earlier}{duration}."
+    return f"It began at {Times(summary)(format_rfc3339(onset))} UTC{earlier}{duration}."
 
 
 def _describe_impact(summary: Summary, impacts: Sequence[Impact]) -> Iterator[Statement]:
@@ -175,66 +192,6 @@ def _describe_failing_objects(summary: Summary) -> Iterator[Statement]:
         name for cause in episode.get("causes", ()) for name in cause.get("clients", ())
     ):
         yield Statement(f"Connections fail from: {summarize_names(list(clients), MAX_OBJECTS)}.")
-
-
-def _list_symptoms(incident: Incident, summary: Summary) -> Iterator[Milestone]:
-    """Yield the first cause's finding, then the first finding of each other fault in the episode, unless rejected."""
-    episode = selected(summary)
-    causes = summary["ranking"]["causes"][:1]
-    cause_indexes = [
-        index for cause in causes if cause["role"] != "symptom" for index in cause["findings"][:1]
-    ]
-    rejected = {index for cause in episode.get("rejected", ()) for index in cause["findings"]}
-    line_times = {row.evidence: row.time for row in incident.rows if row.dated}
-    listed: set[str] = set()
-    for index in (*cause_indexes, *episode.get("findings", ())):
-        finding = incident.findings[index]
-        keys = {finding.fault or finding.kind, *finding.proof[:1]}
-        if (
-            index in rejected
-            or finding.start == UNKNOWN_TIME
-            or finding.component == CHANGES_COMPONENT
-            or keys & listed
-        ):
-            continue
-        listed |= keys
-        # A failing object without a start time is dated at the capture, but its own line may be older.
-        time = min(
-            sum(finding.start) / 2, *(line_times.get(line, math.inf) for line in finding.proof[:1]), math.inf
-        )
-        yield Milestone(
-            time, "Cause" if index in cause_indexes else "Finding", brief(finding.text), finding.proof
-        )
-
-
-def _list_outage_milestones(impacts: Sequence[Impact]) -> Iterator[Milestone]:
-    for impact in impacts:
-        dated = [outage for outage in impact.periods if outage.start != UNKNOWN_TIME]
-        if dated and not impact.dependency and all(outage.has_ended for outage in impact.periods):
-            last = max(dated, key=lambda outage: outage.last)
-            yield Milestone(
-                sum(last.last) / 2, "Recovery", f"the outage of {impact.service} ended", last.proof[-1:]
-            )
-        if failures := impact.client_failures:
-            first = min(failures, key=lambda failure: failure["from"])
-            text = f"requests to {impact.service} began to fail"
-            yield Milestone(seconds(first["from"]), "Impact", text, tuple(first["proof"][:1]))
-
-
-def _find_end(summary: Summary) -> list[Milestone]:
-    episode = selected(summary)
-    if not episode.get("to") or episode["to"] == episode["from"]:
-        return []
-    text = {
-        True: "the last symptom",
-        False: "the incident was still ongoing",
-        None: "the last symptom; no recovery was logged",
-    }
-    return [
-        Milestone(
-            seconds(episode["to"]), "End" if episode["resolved"] else "Status", text[episode["resolved"]]
-        )
-    ]
 
 
 def _list_consequences(episode: Incident, summary: Summary) -> list[IncidentFinding]:

@@ -1,0 +1,62 @@
+"""Resolve the times and texts by which an operator adds and removes timeline entries."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from datetime import UTC, datetime
+
+from meshlab.api.incidents.inputs import parse_timestamp
+from meshlab.incident.detect.formatting import format_time_of_day, shorten_text
+from meshlab.incident.report.facts import Milestone
+from meshlab.incident.report.timeline import WRITTEN
+from meshlab.model import InputError
+
+DAY_S = 86_400
+_TIME_PATTERN = re.compile(
+    r"(?P<date>\d{4}-\d\d-\d\d[T ])?(?P<hour>\d\d?)(?P<rest>:\d\d(?P<seconds>:\d\d(?:\.\d+)?)?(?:Z|[+-][\d:]{2,5})?)"
+)
+
+
+def parse_event_time(time: str | datetime, start: str | None) -> float:
+    """Return a Unix time. A time of day is on the date that brings it closest to the `start` of the episode."""
+    match = _TIME_PATTERN.fullmatch(time.strip()) if isinstance(time, str) else None
+    if match is None or match["date"]:
+        return parse_timestamp("time", time)
+    if start is None:
+        raise InputError.single("time", "the evidence has no date", f"include one, as in '2026-11-28 {time}'")
+    onset = parse_timestamp("time", start)
+    at = parse_timestamp(
+        "time", f"{datetime.fromtimestamp(onset, UTC):%Y-%m-%d} {match['hour']:0>2}{match['rest']}"
+    )
+    return at + round((onset - at) / DAY_S) * DAY_S
+
+
+def find_event(
+    timeline: Sequence[Milestone], event: int | str | datetime, text: str, start: str | None
+) -> Milestone:
+    """Return the one entry with a number, time or text. Of several matches, the operator's own is meant."""
+    numbers = [
+        number
+        for number, entry in enumerate(timeline, 1)
+        if (number == event if isinstance(event, int) else _matches(entry, event, start))
+        and text.casefold() in entry.text.casefold()
+    ]
+    numbers = [number for number in numbers if timeline[number - 1].label == WRITTEN] or numbers
+    if len(numbers) == 1:
+        return timeline[numbers[0] - 1]
+    choices = [
+        f"{number} ({format_time_of_day(entry.time)} {shorten_text(entry.text, 60)})"
+        for number, entry in enumerate(timeline, 1)
+        if not numbers or number in numbers
+    ]
+    hint = f"give the number of one, such as {', '.join(choices[:4])}" if choices else "the timeline is empty"
+    raise InputError.single("event", f"matches {len(numbers) or 'no'} entries of the timeline", hint)
+
+
+def _matches(entry: Milestone, event: str | datetime, start: str | None) -> bool:
+    match = _TIME_PATTERN.fullmatch(event.strip()) if isinstance(event, str) else None
+    if isinstance(event, str) and match is None:
+        return bool(event.strip()) and event.casefold() in f"{entry.label}: {entry.text}".casefold()
+    precision_s = 60 if match and not match["seconds"] else 1
+    return 0 <= entry.time - int(parse_event_time(event, start)) < precision_s

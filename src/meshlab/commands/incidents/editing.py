@@ -1,0 +1,88 @@
+"""The `incident edit` command, with which the team finishes the report."""
+
+from __future__ import annotations
+
+import re
+from typing import Annotated, Any
+
+import typer
+
+from meshlab.commands.incidents.corrections import require_incident_folder
+from meshlab.commands.incidents.evidence import Episode, Folder
+from meshlab.commands.output import Json, errors_as_options, print_result
+from meshlab.model import InputError
+
+MAX_LISTED_EVENTS, MAX_WIDTH = 16, 116
+_EVENT_PATTERN = re.compile(r"\s*((?:\d{4}-\d\d-\d\d[T ])?\d\d?:[\d:.Z+-]+)[ =]+(.+)", re.DOTALL)
+
+
+def edit(
+    folder: Folder,
+    title: Annotated[str | None, typer.Option("--title", help="the title of the report")] = None,
+    owner: Annotated[str | None, typer.Option("--owner", help="who owns the post-mortem")] = None,
+    trigger: Annotated[str | None, typer.Option("--trigger", help="what set the incident off")] = None,
+    resolution: Annotated[str | None, typer.Option("--resolution", help="what ended it")] = None,
+    impact: Annotated[str | None, typer.Option("--impact", help="the effect on customers")] = None,
+    events: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--event", metavar="'TIME TEXT'", help="add to the timeline: '03:15 Paged' (UTC; repeatable)"
+        ),
+    ] = None,
+    removals: Annotated[
+        list[str] | None,
+        typer.Option("--remove-event", metavar="ENTRY", help="remove by number, time or words (repeatable)"),
+    ] = None,
+    episode: Episode = None,
+    as_json: Json = False,
+) -> None:
+    """Write the details and timeline of the report. Example: `meshlab incident edit incident --owner Platform`
+
+    Without options, list them. An empty text removes a detail, and `incident cause --reset` discards all edits.
+    """
+    from meshlab.api.incidents.loading import load_incident
+
+    require_incident_folder(folder)
+    details = {"title": title, "owner": owner, "trigger": trigger, "resolution": resolution, "impact": impact}
+    options = {name: f"--{name}" for name in (*details, "episode")}
+    # Numbers refer to the listing that the user saw, so the highest is removed first.
+    numbers = sorted({int(entry) for entry in removals or () if entry.isdecimal()}, reverse=True)
+    references: list[int | str] = [*numbers, *(entry for entry in removals or () if not entry.isdecimal())]
+    with errors_as_options(**options, time="--event", text="--event", event="--remove-event"):
+        loaded = load_incident(folder)
+        edited = incident = loaded.select(episode) if episode else loaded
+        for reference in references:
+            edited = edited.without_event(reference)
+        for event in events or ():
+            if not (match := _EVENT_PATTERN.fullmatch(event)):
+                raise InputError.single(
+                    "--event", "needs a time and a text", "for example '03:15 On-call paged'"
+                )
+            edited = edited.with_event(match[1], match[2])
+        if any(text is not None for text in details.values()):
+            edited = edited.with_details(**details)
+    if edited is not incident:
+        edited.save(folder)
+    timeline = [
+        {"entry": number, **row, "time": row["time"].isoformat()}
+        for number, row in edited.timeline().to_dict("index").items()
+    ]
+    lines = _format_report(edited.details, timeline, is_saved=edited is not incident)
+    hint = f"write the report: meshlab incident {folder} --report report.html"
+    print_result({**edited.details, "timeline": timeline}, as_json, "\n".join([*lines, hint]))
+
+
+def _format_report(details: dict[str, str], timeline: list[dict[Any, Any]], *, is_saved: bool) -> list[str]:
+    from meshlab.incident.detect.formatting import join_names, shorten_text
+
+    missing = join_names(name for name, text in details.items() if not text)
+    status = f"Not written yet: {missing}." if missing else "All details are written."
+    lines = [f"Saved. {status}" if is_saved else status]
+    lines += [f"{name}: {text}" for name, text in details.items() if text]
+    lines += [
+        f"{row['entry']}. {row['time'][:19].replace('T', ' ')} {row['label']}: {row['description']}"
+        for row in timeline[:MAX_LISTED_EVENTS]
+    ]
+    if len(timeline) > MAX_LISTED_EVENTS:
+        lines.append(f"{len(timeline) - MAX_LISTED_EVENTS} more: see --json")
+    return [shorten_text(line, MAX_WIDTH) for line in lines]
