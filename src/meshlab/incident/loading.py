@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from meshlab.incident.changes.baseline import load_baseline
 from meshlab.incident.collect.files.store import INDEX_FILE, SOURCES, is_incident_folder
 from meshlab.incident.edits.applying import apply_saved_edits
 from meshlab.incident.edits.model import Edits
@@ -74,6 +75,7 @@ def get_stored_options(incident: Incident) -> dict[str, Any]:
         "zone": options.get("zone", ""),
         "year": options.get("year"),
         "about": options.get("about"),
+        "baseline": load_baseline(incident.folder) if incident.folder else None,
         "period": get_requested_period(incident),
     }
 

@@ -14,6 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.incident.catalogue.table import Catalogue, load_catalogue
+from meshlab.incident.changes.baseline import store_baseline
+from meshlab.incident.changes.triggers import add_changes
 from meshlab.incident.collect.files.store import INDEX_FILE, LOGS_FOLDER
 from meshlab.incident.collect.observe.samples import WatchSamples, is_samples_file, read_samples
 from meshlab.incident.detect.capture import Capture, capture_state
@@ -121,6 +123,7 @@ def analyse_files(
     at: float | None = None,
     rules: str | Path | Sequence[str | Path] | None = None,
     about: str | None = None,
+    baseline: Snapshot | None = None,
 ) -> PipelineResult:
     """Diagnose files, folders, archives or standard input, and store the incident in `folder`.
 
@@ -139,6 +142,8 @@ def analyse_files(
         Files or directories with additional fault signatures.
     about
         Diagnose only this namespace or object, and what it depends on.
+    baseline
+        An earlier snapshot, with which the capture is compared. The folder keeps a copy.
 
     Raises
     ------
@@ -182,7 +187,10 @@ def analyse_files(
         not_collected=tuple(f"{skipped.name} {skipped.reason}" for skipped in ingested.not_read),
         about={"asked": options, **({"profile": profile} if profile else {})},
     )
-    result = _analyse(ingested, base_incident, catalogue, has_spec=topology is not None, at=at)
+    store_baseline(folder, baseline)
+    result = _analyse(
+        ingested, base_incident, catalogue, has_spec=topology is not None, at=at, earlier=baseline
+    )
     if period != UNBOUNDED_WINDOW:
         require_lines_in_window(ingested, period)  # Checked last, so that the folder never mixes two runs.
     return result
@@ -323,6 +331,7 @@ def _analyse(
     has_spec: bool = True,
     samples: WatchSamples | None = None,
     at: float | None = None,
+    earlier: Snapshot | None = None,
 ) -> PipelineResult:
     """Run the stages that follow the store, and save the result. `base_incident` supplies the name and options."""
     folder = ingested.folder
@@ -368,6 +377,7 @@ def _analyse(
         within,
         focus,
     )
+    diagnosis = add_changes(diagnosis, objects, all_evidence, ingested.sources, earlier)
 
     summary = select(
         {**_build_summary(ingested, base_incident, evidence, all_findings, samples), **diagnosis}, at=at

@@ -60,6 +60,10 @@ Rules = Annotated[
     list[Path] | None,
     typer.Option("--rules", metavar="DIR", help="your own fault rules in YAML (repeatable)"),
 ]
+Baseline = Annotated[
+    Path | None,
+    typer.Option("--baseline", metavar="PATH", help="an earlier snapshot, to show what has changed"),
+]
 Verbose = Annotated[
     bool, typer.Option("--verbose", "-v", help="show the whole diagnosis instead of one screen")
 ]
@@ -91,6 +95,7 @@ def triage(
         str | None,
         typer.Option("--about", metavar="NAME", help="diagnose only a namespace or object: shop, shop/api"),
     ] = None,
+    baseline: Baseline = None,
 ) -> None:
     """Show what is failing and why, keeping no files. Example: `meshlab triage saved`
 
@@ -101,7 +106,7 @@ def triage(
     from meshlab.incident.loading import open_incident
     from meshlab.incident.pipeline import load_summary
 
-    options = _parse_ingest_options(spec, given, zone, year, since, until, rules)
+    options = _parse_ingest_options(spec, given, zone, year, since, until, rules) | _read_baseline(baseline)
     time = parse_selection_time(at, episode)
     if about is not None:
         options["about"] = about
@@ -199,12 +204,13 @@ def ingest(
     rules: Rules = None,
     as_json: Json = False,
     verbose: Verbose = False,
+    baseline: Baseline = None,
 ) -> None:
     """Import logs and support bundles into one timeline. Example: `meshlab incident ingest saved.zip`"""
     from meshlab.commands.incidents.screen import print_triage
     from meshlab.incident.pipeline import analyse_files
 
-    options = _parse_ingest_options(spec, given, zone, year, since, until, rules)
+    options = _parse_ingest_options(spec, given, zone, year, since, until, rules) | _read_baseline(baseline)
     time = parse_selection_time(at)
     ensure_writable(output, folder=True)
     with _show_file_progress() as progress:
@@ -240,6 +246,12 @@ def events(
                 f"{timestamp:23}  {event['component']:12}  {event['text']}  [{event['file']}:{event['line']}]"
             )
         )
+
+
+def _read_baseline(path: Path | None) -> dict[str, Any]:
+    from meshlab.model.snapshot.files import read_snapshot
+
+    return {"baseline": read_snapshot(path)} if path else {}
 
 
 def _parse_ingest_options(

@@ -10,6 +10,11 @@ from textwrap import wrap
 from meshlab.incident.detect.formatting import format_count, summarize_names
 from meshlab.incident.report.actions import list_advice_actions
 from meshlab.incident.report.from_logs import content
+from meshlab.incident.report.from_logs.changes import (
+    describe_recent_changes,
+    describe_trigger,
+    list_capture_warnings,
+)
 from meshlab.incident.report.from_logs.client_failures import describe_client_failures
 from meshlab.incident.report.from_logs.content import Entry, Quote, excerpt
 from meshlab.incident.report.from_logs.summary import Summary, cause_line, covered, missing, selected
@@ -21,7 +26,7 @@ LABEL_WIDTH = 9
 DECISIVE_LENGTH, QUOTE_LENGTH, TEXT_LENGTH = 460, 300, 210
 MAX_COMMANDS = 3
 FOOTER = "More: --verbose or --json."
-_LABELS = ("", "state", "cause", "earlier", "impact", "next", "also")
+_LABELS = ("", "state", "cause", "earlier", "trigger", "changed", "impact", "next", "also")
 _REQUIRED = 0
 
 
@@ -40,7 +45,7 @@ def render_overview(summary: Summary, causes_note: str = "") -> str:
     if causes_note:
         items.append(_Item("cause", Entry(causes_note)))
     else:
-        items += (*_list_cause(summary), *_list_next_steps(summary))
+        items += (*_list_cause(summary), *_list_changes(summary), *_list_next_steps(summary))
     items += (*_list_impact(summary), *_list_others(summary, with_causes=not causes_note))
 
     shown: list[_Item] = []
@@ -125,6 +130,14 @@ def _list_cause(summary: Summary) -> Iterator[_Item]:
         yield _Item(label, _shorten(Entry("", quotes=(quote,))), 1 + 5 * position)
     if cause["confidence"] in ("medium", "low") and cause["confidence_evidence"]:
         yield _Item(label, _shorten(Entry(f"({cause['confidence_evidence'][-1]})")), 3)
+
+
+def _list_changes(summary: Summary) -> Iterator[_Item]:
+    yield from (_Item("state", _shorten(entry)) for entry in list_capture_warnings(summary)[:1])
+    if trigger := [] if _is_minor(summary) else describe_trigger(summary):
+        yield _Item("trigger", trigger[0])
+    else:
+        yield from (_Item("changed", entry, 3) for entry in describe_recent_changes(summary)[:2])
 
 
 def _list_impact(summary: Summary) -> Iterator[_Item]:

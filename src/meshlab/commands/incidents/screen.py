@@ -13,6 +13,7 @@ from typing import Any
 from meshlab.commands.incidents.overview import render_overview
 from meshlab.commands.output import print_result
 from meshlab.incident.report.from_logs import content
+from meshlab.incident.report.from_logs.changes import describe_changes, describe_trigger
 from meshlab.incident.report.from_logs.content import Entry, excerpt, limited
 from meshlab.incident.report.from_logs.summary import (
     STATUS,
@@ -70,14 +71,17 @@ def render_screen(summary: Summary) -> str:
             "coverage": limited(content.coverage(summary), 3),
             "episode": [*content.current_episode(summary), *_describe_other_episodes(summary)],
         },
-        {"causes": causes},
+        {"causes": causes, "trigger": describe_trigger(summary)},
         {
             "failing": limited(list(_describe_failing(summary)), MAX_ENTRIES_PER_LABEL),
             "unused": limited(list(_describe_broken_references(summary)), 4),
         },
         {
             "unusual": unusual_messages,
-            "changed": limited(content.changes(summary), 2),
+            "changed": [
+                *limited(describe_changes(summary), 8),
+                *map(Entry, summary.get("history_notes", ())),
+            ],
             "recent": recent_messages,
         },
         {"next steps": [] if is_recording else content.actions(summary)},

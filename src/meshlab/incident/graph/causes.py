@@ -179,7 +179,7 @@ def _order_groups(
 
 
 def _get_error_time(failure: Failure, logs: LogIndex, objects: ObjectIndex) -> float:
-    log = logs.find(failure.explanation.lines[0].place)
+    log = next(filter(None, (logs.find(line.place) for line in failure.explanation.lines)), None)
     return logs.get_end_time(log) if log else objects.capture.at
 
 

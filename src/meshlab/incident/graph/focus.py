@@ -73,7 +73,7 @@ class Focus:
 
 def _select(about: str, objects: ObjectIndex) -> list[Record]:
     if not isinstance(about, str):
-        raise InputError.single("about", f"expected text, got {about!r}", "for example shop or shop/api")
+        raise InputError.single("--about", f"expected text, got {about!r}", "for example shop or shop/api")
     candidates = [record for kind in _SHORT_KINDS for record in objects.snapshot.get_records(kind)]
     *qualifiers, name = about.strip().lower().split("/")
     if qualifiers in ([], ["ns"], ["namespace"]) and name:
@@ -87,7 +87,7 @@ def _select(about: str, objects: ObjectIndex) -> list[Record]:
     hint = f"did you mean {similar[0]!r}?" if similar else "use NAMESPACE or [NAMESPACE/][KIND/]NAME"
     if not candidates:
         hint = "add a snapshot, or the output of `kubectl get pods -A`"
-    raise InputError.single("about", f"the evidence has no namespace or object {about!r}", hint)
+    raise InputError.single("--about", f"the evidence has no namespace or object {about!r}", hint)
 
 
 def _matches(record: Record, qualifiers: list[str], name: str) -> bool:

@@ -21,6 +21,7 @@ from meshlab.model.parsing import JSON_LIMITS
 from meshlab.model.parsing.streams import ByteStream
 from meshlab.model.snapshot import Coverage, Detail, Outcome, Record, Snapshot, storage
 from meshlab.model.snapshot.files import snapshot_from_exports
+from meshlab.model.snapshot.files.captures import keep_latest_capture
 from meshlab.model.snapshot.files.export import Export, kind_of_file
 from meshlab.model.snapshot.files.kubectl import has_objects, parse_export
 from meshlab.model.snapshot.files.reader import without_logs
@@ -76,13 +77,16 @@ def assemble(
         if not reason.startswith("is identical to"):
             _mark_unreadable(exports.setdefault(name, Export(name)), reason)
 
+    latest = keep_latest_capture([*_build_saved_exports(files, manifests), *exports.values()])
+    saved_exports = latest[: len(latest) - len(exports)]
+    exports = dict(zip(exports, latest[len(saved_exports) :], strict=True))
+
     writers = {row.evidence: row.component for row in rows}
     positions = {row.evidence: position for position, row in enumerate(rows)}
     parsed_records = [
         record for export in exports.values() for record in export.records if _has_state(record)
     ]
     parsed_records.sort(key=lambda record: -positions.get(record.source, -1))
-    saved_exports = _build_saved_exports(files, manifests)
     saved_records = (record for export in saved_exports for record in export.records if _has_state(record))
     records = [_assign_to_machine(record, names, "") for record in saved_records]
     records += [
@@ -92,7 +96,7 @@ def assemble(
     machine_reads = list(_iter_machine_coverage(records, {export.file for export in saved_exports}))
     reads = snapshot_from_exports([*saved_exports, *exports.values(), Export("", reads=machine_reads)]).reads
     name = next((manifest.name for manifest in manifests.values()), "")
-    return Snapshot(records, reads, name)
+    return Snapshot(records, reads, name, (note for export in latest for note in export.notes))
 
 
 def _has_state(record: Record) -> bool:

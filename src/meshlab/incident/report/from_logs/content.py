@@ -17,6 +17,7 @@ from meshlab.incident.report.from_logs.summary import (
     seconds,
     selected,
 )
+from meshlab.incident.report.log_lines import format_log_line
 from meshlab.model.units import humanize_duration
 
 MAX_QUOTE = 600
@@ -155,7 +156,9 @@ def quotes(cause: Summary) -> list[Quote]:
     distinct: dict[str, Quote] = {}
     for line in filter(None, (cause.get("quote"), *cause["for"])):
         if text := line.get("raw") or line["text"]:
-            distinct.setdefault("".join(filter(str.isalpha, text)), Quote(citation(line), excerpt(text)))
+            distinct.setdefault(
+                "".join(filter(str.isalpha, text)), Quote(citation(line), excerpt(format_log_line(text)))
+            )
     return list(distinct.values())
 
 
@@ -201,7 +204,11 @@ def _templates(summary: Summary, errors: Iterable[Summary], shown: Iterable[Entr
             )
             text += f" from {error['component']}" if error["component"] else ""
             text += f", first at {times(error['at'])}" if error["at"] else ""
-            entries.append(Entry(text, quotes=(Quote(place, excerpt(error.get("raw") or error["text"])),)))
+            entries.append(
+                Entry(
+                    text, quotes=(Quote(place, excerpt(format_log_line(error.get("raw") or error["text"]))),)
+                )
+            )
     return entries
 
 
