@@ -103,7 +103,8 @@ def _members(value: Any) -> Iterator[str]:
             is_defined_here = (
                 home == value.__name__ if inspect.ismodule(value) else home.startswith("meshlab")
             )
-            if is_defined_here and not name.startswith("_"):
+            # The old names of members are recorded with the release that had them.
+            if is_defined_here and home != "meshlab.deprecation" and not name.startswith("_"):
                 yield name
 
 

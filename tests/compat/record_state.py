@@ -38,7 +38,7 @@ def summarize_state(folder: Path) -> dict[str, Any]:
         records = [(row.step, str(row.kind), row.text, row.data) for row in journal.records()]
     target = Target.embedded(folder)
     incident = Incident.load(folder / "incident")
-    return {
+    return _summarize_captures(folder) | {
         "plan": {"hash": plan.hash, "run": plan.run, "steps": len(plan)},
         "journal": {"runs": runs, "records": len(records), "digest": _digest(records)},
         "secrets": {name: _digest(store.need(name).reveal_bytes().hex()) for name in store.names()},
@@ -48,6 +48,25 @@ def summarize_state(folder: Path) -> dict[str, Any]:
             "events": len(incident.timeline.events),
             "rows": len(incident.rows),
             "digest": _digest([(row.component, row.text) for row in incident.rows]),
+        },
+    }
+
+
+def _summarize_captures(folder: Path) -> dict[str, Any]:
+    """Summarize the cluster snapshot and the corrected incident, which releases store from 31ea663e on."""
+    import meshlab
+
+    if not (folder / "snapshot.zip").exists():
+        return {}
+    snapshot = meshlab.load_snapshot(folder / "snapshot.zip")
+    objects = sorted((record.kind, record.namespace, record.name) for record in snapshot)
+    corrected = meshlab.load_incident(folder / "corrected")
+    return {
+        "snapshot": {"objects": len(objects), "digest": _digest(objects), "reads": len(snapshot.reads)},
+        "edits": {
+            "cause": corrected.causes().iloc[0]["cause"],
+            "rejected": list(corrected.rejected_causes),
+            "actions": list(corrected.written_actions),
         },
     }
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import sqlite3
 import tarfile
 from collections.abc import Callable
@@ -14,6 +15,8 @@ from typing import Any
 import pytest
 from record_state import summarize_state
 
+import meshlab
+from meshlab.emulate import lifecycle
 from meshlab.incident.cases import load_case
 from meshlab.incident.collect.files.manifest import MANIFEST_PATTERN, list_missing_evidence
 from meshlab.incident.collect.files.store import find_changed_copies
@@ -44,10 +47,11 @@ DATA = Path(__file__).parent / "data"
 FIRST = "b71deb8"
 SECOND = "440d48ed"
 THIRD = "eb32e012"
+FOURTH = "31ea663e"
 
 every_release = pytest.mark.parametrize("release", sorted(path.parent.name for path in DATA.glob("*/*.xz")))
 first_release = pytest.mark.parametrize("release", [FIRST])
-later_releases = pytest.mark.parametrize("release", [SECOND, THIRD])
+later_releases = pytest.mark.parametrize("release", [SECOND, THIRD, FOURTH])
 
 
 @pytest.fixture
@@ -135,7 +139,7 @@ def test_interrupted_run_is_resumed_despite_new_wording(
     assert plan_bringup(cluster, target, compare_live=False).run == old.run != new.run
 
 
-@pytest.mark.parametrize("release", [THIRD])
+@pytest.mark.parametrize("release", [THIRD, FOURTH])
 def test_paused_run_keeps_its_plan_and_stop_points(state: Path, plan_file: Path) -> None:
     target = Target.embedded(state / "paused")
     name = plan_file.parent.name
@@ -146,6 +150,29 @@ def test_paused_run_keeps_its_plan_and_stop_points(state: Path, plan_file: Path)
     assert not status.stops.allowed_steps(run.plan, status.completed_steps)
     assert run.next_step.id == "aws/vpc-dns"
     assert plan_bringup(load(state / "reference.yaml"), target, compare_live=False).run == name
+
+
+@pytest.mark.long
+@pytest.mark.embedded
+@pytest.mark.parametrize("release", [FOURTH])
+def test_killed_run_finishes_and_then_gets_the_current_vault_pods(state: Path, tmp_path: Path) -> None:
+    cluster = meshlab.load(state / "interrupted/cluster.yaml")
+    target = lifecycle.up(state / "interrupted/cluster.yaml", state=tmp_path / "emulator")
+    try:
+        shutil.copytree(state / "interrupted/clusters", target.directory / "clusters", dirs_exist_ok=True)
+        (run_folder,) = target.directory.glob("clusters/hybrid/runs/*")
+        target.save(run_folder / "target.json")  # this emulator listens on other ports
+        live = cluster.bind(target)
+        run = live.plan().run.resume(wait=True)
+        assert (run.id, run.state) == (run_folder.name, "done")
+
+        update = live.plan()
+        restarts = [step.id for step in update.plan.changes if step.operation == "vault.update"]
+        assert list(update.to_frame()["guard"][restarts]) == ["safe"] * 3
+        assert update.apply(update.approval).state == "done"
+        assert live.plan().empty
+    finally:
+        lifecycle.down(tmp_path / "emulator")
 
 
 @every_release
