@@ -9,6 +9,16 @@ from meshlab.model.topology import Topology
 from meshlab.model.units import humanize_duration
 from meshlab.review.interface import Finding, is_specified, join_names, review_rule
 
+LIVENESS_QUERY = (
+    "standbyok=true&perfstandbyok=true&sealedcode=204&uninitcode=204"
+    "&haunhealthycode=204&removedcode=204&drsecondarycode=204"
+)
+"""Makes ``sys/health`` succeed in every state that it reports. A restart repairs none of them, and seals the server.
+
+From Vault 1.19, a standby without contact to the active server answers 474, even with ``standbyok``, and a removed
+server answers 530 (hashicorp/vault pull request 28991). Unknown parameters are ignored.
+"""
+
 
 @review_rule(
     "autopilot-removes-too-soon",
@@ -120,12 +130,13 @@ def check_vault_pods_unprotected(topology: Topology) -> Iterator[Finding]:
             "info",
             (workload.name,),
             f"when deploying {workload.name}, check its probes, disruption budget, anti-affinity and Service",
-            "A liveness probe that fails while sealed restarts the pod before it can be unsealed. Without a "
+            "A liveness probe that fails while sealed restarts the pod before it can be unsealed. One that fails "
+            "while a standby cannot reach the active server turns a network fault into a sealed Vault. Without a "
             "disruption budget, a drain can evict two voters; without anti-affinity, two can share a node. A Service "
             "that publishes unready pods sends a third of requests to a sealed one (the chart's default, vault-helm "
             "issue 430).",
             f"workloads {workload.name}: the spec has no fields for these Kubernetes settings",
-            "Use the liveness probe /v1/sys/health?standbyok=true&sealedcode=204&uninitcode=204, a "
+            f"Use the liveness probe /v1/sys/health?{LIVENESS_QUERY}, a "
             "PodDisruptionBudget with maxUnavailable 1, required podAntiAffinity on hostname, "
             "publishNotReadyAddresses only on the headless Service, and updateStrategy OnDelete.",
         )

@@ -33,7 +33,8 @@ class ChainContainer:
     port, startup_path
         The RPC port, and an HTTP path that responds once the program serves, even if it is not in sync.
     readiness_command
-        A shell command that succeeds while the head is no older than `MAX_HEAD_AGE_S`.
+        A shell command that succeeds while the head is no older than `MAX_HEAD_AGE_S`. It checks the output of
+        jq, because ``jq -e`` 1.6 succeeds on the empty input that a failed request leaves.
     peer_ports
         The protocol and number of each peer-to-peer port. These are also host ports.
     resource_fraction
@@ -120,7 +121,7 @@ _SOLANA = ChainContainer(
     '{"jsonrpc":"2.0","id":1,"method":"getAccountInfo","params":'
     '["SysvarC1ock11111111111111111111111111111111",{"encoding":"jsonParsed"}]}'
     "' http://$POD_IP:8899 | "
-    f"jq -e '.result.value.data.parsed.info.unixTimestamp > now - {MAX_HEAD_AGE_S}'",
+    f"jq -e '.result.value.data.parsed.info.unixTimestamp > now - {MAX_HEAD_AGE_S}' | grep -qx true",
     command=("agave-validator",),
     pre_stop_command=("agave-validator", "--ledger", "/data", "exit", "--force"),
     io_uring=True,
@@ -170,7 +171,7 @@ _TRON = ChainContainer(
     8090,
     "/wallet/getnowblock",
     "curl -sf http://127.0.0.1:8090/wallet/getnowblock | "
-    f"jq -e '.block_header.raw_data.timestamp / 1000 > now - {MAX_HEAD_AGE_S}'",
+    f"jq -e '.block_header.raw_data.timestamp / 1000 > now - {MAX_HEAD_AGE_S}' | grep -qx true",
     peer_ports=(("TCP", 18888), ("UDP", 18888)),
 )
 CHAINS = {
@@ -217,6 +218,7 @@ def build_stateful_set(
     memory: int,
     grace_s: int = 0,
     consensus_image: str = "",
+    storage_class: str = "",
 ) -> Manifest:
     """Return a StatefulSet pinned to `machine`, with requests equal to limits.
 
@@ -230,6 +232,8 @@ def build_stateful_set(
         The termination grace period; 0 selects the vendor's recommendation.
     consensus_image
         Replaces `CONSENSUS_IMAGE`.
+    storage_class
+        An existing class for the data volume, instead of the local one.
     """
     chain = CHAINS[role]
     secrets = {"solana": ("identity", get_identity_secret_name(name)), "ethereum": ("jwt", JWT_SECRET)}
@@ -270,7 +274,7 @@ def build_stateful_set(
         "metadata": {"name": "data"},
         "spec": {
             "accessModes": ["ReadWriteOnce"],
-            "storageClassName": STORAGE_CLASS,
+            "storageClassName": storage_class or STORAGE_CLASS,
             "resources": {"requests": {"storage": f"{storage}Mi"}},
         },
     }

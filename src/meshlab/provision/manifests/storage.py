@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
+from meshlab.model import Workload
 from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
+
+
+def get_local_path(workload: Workload, volume: str) -> str:
+    """Return the folder of a local volume. The default is where Talos mounts the user volume of that name."""
+    return f"{(workload.storage_path or '/var/mnt').rstrip('/')}/{volume}"
 
 
 def build_storage_class(name: str = STORAGE_CLASS) -> Manifest:

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import copy
+import hashlib
 import json
+from collections.abc import Sequence
 from typing import Any
 
 from meshlab.provision.manifests.vault_maintenance import AUDIT_FILE, VaultMaintenance
+from meshlab.review.vault import LIVENESS_QUERY
 
 Manifest = dict[str, Any]
 
@@ -24,6 +27,8 @@ DEFAULT_MULTIPLIER = 5
 GRACE_S = 30
 MIGRATION_ANNOTATION = "meshlab/migrates-to"
 """The pod annotation that names the target seal during a seal migration."""
+CONFIG_ANNOTATION = "meshlab/config-digest"
+"""Changes the pod template with the configuration, which a server reads only when it starts."""
 LABELS = {"app.kubernetes.io/name": "vault", "app.kubernetes.io/part-of": "meshlab"}
 
 
@@ -224,6 +229,9 @@ def build_stateful_set(
     memory: int,
     grace_s: int = GRACE_S,
     keeper: VaultMaintenance = VaultMaintenance(),
+    config: Manifest | None = None,
+    storage_class: str = "",
+    nodes: Sequence[str] = (),
 ) -> Manifest:
     """Return the StatefulSet: one pod per machine, updated only on deletion, and Ready only when it can serve.
 
@@ -233,6 +241,12 @@ def build_stateful_set(
         The optional audit and snapshot volumes, and the script that maintains them.
     storage, memory
         In MiB, per pod.
+    config
+        The ConfigMap of the servers.
+    storage_class
+        An existing class for all volumes, instead of the local ones.
+    nodes
+        The nodes to run on. By default the pods spread over the zones of the control-plane nodes.
     """
     command = "bao" if openbao else "vault"
     container = {
@@ -259,12 +273,7 @@ def build_stateful_set(
         "readinessProbe": _build_health_probe(
             "standbyok=true&perfstandbyok=true", periodSeconds=2, failureThreshold=2
         ),
-        # Sealed and uninitialised pods count as alive: they need an operator, and a restart would not help.
-        "livenessProbe": _build_health_probe(
-            "standbyok=true&perfstandbyok=true&sealedcode=204&uninitcode=204",
-            initialDelaySeconds=60,
-            periodSeconds=10,
-        ),
+        "livenessProbe": _build_health_probe(LIVENESS_QUERY, initialDelaySeconds=60, periodSeconds=10),
         "lifecycle": {"preStop": {"exec": {"command": ["sh", "-c", "sleep 5"]}}},
         "securityContext": {
             "allowPrivilegeEscalation": False,
@@ -285,21 +294,10 @@ def build_stateful_set(
         ],
         "securityContext": container["securityContext"],
     }
-    anti_affinity = [
-        {"labelSelector": {"matchLabels": dict(LABELS)}, "topologyKey": "kubernetes.io/hostname"}
-    ]
-    spread = {
-        "maxSkew": 1,
-        "topologyKey": "topology.kubernetes.io/zone",
-        "whenUnsatisfiable": "DoNotSchedule",
-        "labelSelector": {"matchLabels": dict(LABELS)},
-    }
     pod = {
         "serviceAccountName": STATEFUL_SET,
         "terminationGracePeriodSeconds": grace_s,
-        "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": anti_affinity}},
-        "topologySpreadConstraints": [spread],
-        "nodeSelector": {"node-role.kubernetes.io/control-plane": ""},
+        **_build_placement(nodes),
         "tolerations": [
             {"key": "node-role.kubernetes.io/control-plane", "operator": "Exists", "effect": "NoSchedule"}
         ],
@@ -329,11 +327,41 @@ def build_stateful_set(
             "podManagementPolicy": "Parallel",
             "updateStrategy": {"type": "OnDelete"},
             "selector": {"matchLabels": dict(LABELS)},
-            "template": {"metadata": {"labels": dict(LABELS)}, "spec": pod},
+            "template": {"metadata": _build_pod_metadata(config), "spec": pod},
             "volumeClaimTemplates": [
-                _build_claim_template(*volume) for volume in {"data": storage, **keeper.volumes}.items()
+                _build_claim_template(name, size, storage_class)
+                for name, size in {"data": storage, **keeper.volumes}.items()
             ],
         },
+    }
+
+
+def _build_pod_metadata(config: Manifest | None) -> Manifest:
+    metadata = {"labels": dict(LABELS)}
+    if config is not None:
+        digest = hashlib.sha256(json.dumps(config["data"], sort_keys=True).encode()).hexdigest()
+        metadata["annotations"] = {CONFIG_ANNOTATION: f"sha256:{digest[:16]}"}
+    return metadata
+
+
+def _build_placement(nodes: Sequence[str]) -> Manifest:
+    required = "requiredDuringSchedulingIgnoredDuringExecution"
+    one_per_node = {"labelSelector": {"matchLabels": dict(LABELS)}, "topologyKey": "kubernetes.io/hostname"}
+    affinity: Manifest = {"podAntiAffinity": {required: [one_per_node]}}
+    if nodes:
+        term = {"key": "kubernetes.io/hostname", "operator": "In", "values": sorted(nodes)}
+        affinity["nodeAffinity"] = {required: {"nodeSelectorTerms": [{"matchExpressions": [term]}]}}
+        return {"affinity": affinity}
+    spread = {
+        "maxSkew": 1,
+        "topologyKey": "topology.kubernetes.io/zone",
+        "whenUnsatisfiable": "DoNotSchedule",
+        "labelSelector": {"matchLabels": dict(LABELS)},
+    }
+    return {
+        "affinity": affinity,
+        "topologySpreadConstraints": [spread],
+        "nodeSelector": {"node-role.kubernetes.io/control-plane": ""},
     }
 
 
@@ -342,10 +370,10 @@ def get_storage_class_name(volume: str) -> str:
     return STORAGE_CLASS if volume == "data" else f"{STORAGE_CLASS}-vault-{volume}"
 
 
-def _build_claim_template(volume: str, size_mib: int) -> Manifest:
+def _build_claim_template(volume: str, size_mib: int, storage_class: str) -> Manifest:
     spec = {
         "accessModes": ["ReadWriteOnce"],
-        "storageClassName": get_storage_class_name(volume),
+        "storageClassName": storage_class or get_storage_class_name(volume),
         "resources": {"requests": {"storage": f"{size_mib}Mi"}},
     }
     return {"metadata": {"name": volume}, "spec": spec}

@@ -24,6 +24,9 @@ from meshlab.provision.systems.talos.steps import find_volume_wait_steps
 from meshlab.provision.systems.vault.seal import check_kms_support
 from meshlab.review.compatibility import parse_image
 
+STATEFUL_SET_STEP = "kubernetes/vault-statefulset"
+PODS_STEP = "kubernetes/vault-pods"
+_TLS_STEP = "kubernetes/vault-tls"
 INIT_DURATION = StepDuration(3.0, 0.4, 2.0)
 UNSEAL_DURATION = StepDuration(5.0, 0.5, 3.0)
 VOTERS_DURATION = StepDuration(22.0, 0.2, 22.0)
@@ -78,12 +81,20 @@ def build_server_config_map(
     return vault.build_config_map(text, VaultMaintenance.from_workload(workload))
 
 
-def build_server_stateful_set(builder: PlanBuilder, workload: Workload) -> vault.Manifest:
+def build_server_stateful_set(
+    builder: PlanBuilder, workload: Workload, *, pinned: bool = False
+) -> vault.Manifest:
     """Return the StatefulSet of the Vault servers."""
     openbao = is_openbao(builder, workload)
     maintenance = VaultMaintenance.from_workload(workload)
     return vault.build_stateful_set(
-        workload.replicas, openbao=openbao, keeper=maintenance, **get_workload_settings(workload)
+        workload.replicas,
+        openbao=openbao,
+        keeper=maintenance,
+        config=build_server_config_map(builder, workload),
+        storage_class=workload.storage_class,
+        nodes=workload.machines if pinned else (),
+        **get_workload_settings(workload),
     )
 
 
@@ -159,7 +170,7 @@ def _add_maintenance_volumes(builder: PlanBuilder, workload: Workload) -> list[s
                 storage.build_local_volume(
                     f"{prefix}-{machine}",
                     machine=machine,
-                    path=f"/var/mnt/{prefix}",
+                    path=storage.get_local_path(workload, prefix),
                     storage_mib=size_mib,
                     class_name=class_name,
                 ),
@@ -199,11 +210,47 @@ def _add_snapshot_steps(builder: PlanBuilder, workload: Workload, audit_step: st
     return [permission_step]
 
 
-def add_vault_steps(builder: PlanBuilder) -> None:
-    """Add the steps that deploy, initialise, unseal and configure Vault, if the spec has one."""
+def add_vault_steps(builder: PlanBuilder, *, pinned: bool = False, first_directory: int = 1) -> None:
+    """Add the steps that deploy, initialise, unseal and configure Vault, if the spec has one.
+
+    Parameters
+    ----------
+    pinned
+        Place the pods by node name, in a cluster whose role and zone labels meshlab did not set.
+    first_directory
+        The number of a new Vault's data directory.
+    """
     workload = builder.find_vault()
     if workload is None:
         return
+    _require_supported_server(workload)
+    add_apply_step(
+        builder,
+        "vault-statefulset",
+        build_server_stateful_set(builder, workload, pinned=pinned),
+        "Runs each Vault pod on a separate node. Running pods are not restarted by this step.",
+        *_add_namespaced_objects(builder, workload, first_directory),
+        *_add_local_volumes(builder, workload),
+    )
+    listening_step = _add_startup_steps(builder, workload)
+    unseal_steps = _add_init_steps(builder, workload, listening_step)
+    autopilot_step, voters_step = _add_raft_steps(builder, workload, unseal_steps)
+    configuration_steps = _add_configuration_steps(builder, workload, autopilot_step)
+    if builder.revoke_root:
+        builder.add(
+            "vault/revoke-root",
+            "vault.revoke-root",
+            "Revoke Vault's root token",
+            "Permanently invalidates the root token, which has unlimited access to Vault.",
+            VAULT_CALL_DURATION,
+            voters_step,
+            *configuration_steps,
+            settings={"pods": vault.list_pod_names(workload.replicas)},
+            caution=_LOCKOUT_CAUTION,
+        )
+
+
+def _require_supported_server(workload: Workload) -> None:
     if len(set(workload.machines)) < len(workload.machines):
         raise CannotPlan(f"{workload.name}: each Vault pod needs its own node; list each machine once")
     if unsupported := sorted({*workload.audit_devices} - {"file"}):
@@ -221,9 +268,10 @@ def add_vault_steps(builder: PlanBuilder) -> None:
         )
     if workload.seal == "awskms" and (problem := find_kms_problem(workload)):
         raise CannotPlan(f"{workload.name}: {problem}")
-    replicas = workload.replicas
-    pods = vault.list_pod_names(replicas)
-    sizes = get_workload_settings(workload)
+
+
+def _add_namespaced_objects(builder: PlanBuilder, workload: Workload, first_directory: int) -> list[str]:
+    """Add the namespace and the objects that the pods need. Return the steps that the pods must wait for."""
     namespace_step = add_apply_step(
         builder,
         "vault-namespace",
@@ -241,24 +289,7 @@ def add_vault_steps(builder: PlanBuilder) -> None:
         )
         for manifest in vault.build_rbac()
     ]
-    tls_step = builder.add(
-        "kubernetes/vault-tls",
-        "kubernetes.vault-tls",
-        "Create Vault's TLS certificate and Secret",
-        "All client and Raft traffic uses TLS, with a dedicated CA for Vault.",
-        APPLY_DURATION,
-        namespace_step,
-        settings={
-            "name": vault.TLS_SECRET,
-            "namespace": vault.NAMESPACE,
-            "names": vault.list_certificate_names(replicas),
-            "addresses": ["127.0.0.1"],
-            "kept": ["vault authority", "vault certificate"],
-        },
-        natural_key=f"Secret {vault.NAMESPACE}/{vault.TLS_SECRET}",
-    )
-    group = _find_raft_group(builder, workload)
-    dead_server_after_s = group.dead_server_after if group else 0.0
+    tls_step = _add_tls_step(builder, workload.replicas, namespace_step)
     config_step = add_apply_step(
         builder,
         "vault-config",
@@ -274,7 +305,7 @@ def add_vault_steps(builder: PlanBuilder) -> None:
         " still empty Vault again in a new directory, without wiping a volume.",
         APPLY_DURATION,
         namespace_step,
-        settings={"manifest": vault.build_data_directory_config()},
+        settings={"manifest": vault.build_data_directory_config(first_directory)},
         natural_key=f"ConfigMap {vault.NAMESPACE}/vault-storage",
     )
     service_steps = [
@@ -294,6 +325,38 @@ def add_vault_steps(builder: PlanBuilder) -> None:
         "Limits node drains to evicting one Vault pod at a time.",
         namespace_step,
     )
+    policy_steps = add_network_policy_step(
+        builder,
+        workload.name,
+        policies.build_vault_policy(),
+        "Allows Raft traffic only between Vault pods.",
+        namespace_step,
+    )
+    return [tls_step, config_step, directory_step, budget_step, *policy_steps, *rbac_steps, *service_steps]
+
+
+def _add_tls_step(builder: PlanBuilder, replicas: int, namespace_step: str) -> str:
+    return builder.add(
+        _TLS_STEP,
+        "kubernetes.vault-tls",
+        "Create Vault's TLS certificate and Secret",
+        "All client and Raft traffic uses TLS, with a dedicated CA for Vault.",
+        APPLY_DURATION,
+        namespace_step,
+        settings={
+            "name": vault.TLS_SECRET,
+            "namespace": vault.NAMESPACE,
+            "names": vault.list_certificate_names(replicas),
+            "addresses": ["127.0.0.1"],
+            "kept": ["vault authority", "vault certificate"],
+        },
+        natural_key=f"Secret {vault.NAMESPACE}/{vault.TLS_SECRET}",
+    )
+
+
+def _add_local_volumes(builder: PlanBuilder, workload: Workload) -> list[str]:
+    if workload.storage_class:
+        return []
     volume_steps = [
         add_apply_step(
             builder,
@@ -301,43 +364,28 @@ def add_vault_steps(builder: PlanBuilder) -> None:
             storage.build_local_volume(
                 f"vault-{machine}",
                 machine=machine,
-                path=f"/var/mnt/{get_volume_name(workload)}",
-                storage_mib=sizes["storage"],
+                path=storage.get_local_path(workload, get_volume_name(workload)),
+                storage_mib=get_workload_settings(workload)["storage"],
             ),
-            "A local volume, which pins its Vault pod to this control-plane node.",
+            "A local volume, which pins its Vault pod to this node.",
             STORAGE_CLASS_STEP,
             *find_volume_wait_steps(builder, machine),
         )
         for machine in workload.machines
     ]
-    stateful_set_step = add_apply_step(
-        builder,
-        "vault-statefulset",
-        build_server_stateful_set(builder, workload),
-        "Runs each Vault pod on a separate node and zone. Updates are rolled out manually, standbys first.",
-        tls_step,
-        config_step,
-        directory_step,
-        budget_step,
-        *add_network_policy_step(
-            builder,
-            workload.name,
-            policies.build_vault_policy(),
-            "Allows Raft traffic only between Vault pods.",
-            namespace_step,
-        ),
-        *rbac_steps,
-        *service_steps,
-        *volume_steps,
-        *_add_maintenance_volumes(builder, workload),
-    )
+    return [*volume_steps, *_add_maintenance_volumes(builder, workload)]
+
+
+def _add_startup_steps(builder: PlanBuilder, workload: Workload) -> str:
+    """Add the waits for the pods and their certificates. Return the step after which all pods respond."""
+    pods = vault.list_pod_names(workload.replicas)
     pods_step = builder.add(
-        "kubernetes/vault-pods",
+        PODS_STEP,
         "kubernetes.pods",
         "Wait for the Vault pods to start",
-        "One Vault pod runs on each control-plane node. The pods are not Ready until unsealed.",
+        "Each Vault pod runs on its own node. The pods are not Ready until unsealed.",
         POD_START_DURATION,
-        stateful_set_step,
+        STATEFUL_SET_STEP,
         settings={"namespace": vault.NAMESPACE, "pods": dict.fromkeys(pods, ""), "anywhere": True},
     )
     listening_step = builder.add(
@@ -358,10 +406,16 @@ def add_vault_steps(builder: PlanBuilder) -> None:
             f"Ensure {pod} serves the latest certificate",
             "Vault reloads its certificate on SIGHUP, without downtime or sealing.",
             CERTIFICATE_RELOAD_DURATION,
-            tls_step,
+            _TLS_STEP,
             previous_step,
             settings={"pods": [pod]},
         )
+    return listening_step
+
+
+def _add_init_steps(builder: PlanBuilder, workload: Workload, listening_step: str) -> list[str]:
+    """Add the steps that initialise Vault and unseal each pod. Return the latter."""
+    pods = vault.list_pod_names(workload.replicas)
     init_step = builder.add(
         "vault/init",
         "vault.init",
@@ -370,7 +424,7 @@ def add_vault_steps(builder: PlanBuilder) -> None:
         " store.",
         INIT_DURATION,
         listening_step,
-        reads=(stateful_set_step,),
+        reads=(STATEFUL_SET_STEP,),
         settings={"pods": pods, "shares": 5, "threshold": 3, "seal": workload.seal or "shamir"},
         natural_key="sys/init of every pod; secret store",
         preconditions=(
@@ -380,7 +434,7 @@ def add_vault_steps(builder: PlanBuilder) -> None:
         ),
         irreversible=True,
     )
-    unseal_steps = [
+    return [
         builder.add(
             f"vault/unseal-{pod}",
             "vault.unseal",
@@ -392,6 +446,14 @@ def add_vault_steps(builder: PlanBuilder) -> None:
         )
         for pod in pods
     ]
+
+
+def _add_raft_steps(builder: PlanBuilder, workload: Workload, unseal_steps: list[str]) -> tuple[str, str]:
+    """Add and return the steps that configure autopilot and wait for the voters."""
+    replicas = workload.replicas
+    pods = vault.list_pod_names(replicas)
+    group = _find_raft_group(builder, workload)
+    dead_server_after_s = group.dead_server_after if group else 0.0
     autopilot_step = builder.add(
         "vault/autopilot",
         "vault.autopilot",
@@ -417,6 +479,12 @@ def add_vault_steps(builder: PlanBuilder) -> None:
         settings={"pods": pods},
         effects=(Effect("vault", after=State.UP),),
     )
+    return autopilot_step, voters_step
+
+
+def _add_configuration_steps(builder: PlanBuilder, workload: Workload, autopilot_step: str) -> list[str]:
+    """Add auditing, the secrets engine, logins and snapshots. Return the last steps that need a Vault token."""
+    pods = vault.list_pod_names(workload.replicas)
     audit_step = builder.add(
         "vault/audit",
         "vault.audit",
@@ -454,18 +522,4 @@ def add_vault_steps(builder: PlanBuilder) -> None:
         policy_step,
         settings=build_kubernetes_auth_settings(pods),
     )
-    snapshot_steps = _add_snapshot_steps(builder, workload, audit_step)
-    if builder.revoke_root:
-        builder.add(
-            "vault/revoke-root",
-            "vault.revoke-root",
-            "Revoke Vault's root token",
-            "Permanently invalidates the root token, which has unlimited access to Vault.",
-            VAULT_CALL_DURATION,
-            voters_step,
-            engine_step,
-            auth_step,
-            *snapshot_steps,
-            settings=pod_settings,
-            caution=_LOCKOUT_CAUTION,
-        )
+    return [engine_step, auth_step, *_add_snapshot_steps(builder, workload, audit_step)]

@@ -27,7 +27,7 @@ _NO_TOKEN = Secret("", name="no token")
 
 
 def check_raft_group(context: OperationContext, subject: VerificationSubject) -> Iterator[VerificationResult]:
-    """Every Vault replica is an unsealed voter on a separate control-plane node."""
+    """Every Vault replica is an unsealed voter on a separate node."""
     # The expectation is the list of Vault pods, which is empty if the spec has no Vault.
     if not subject.expectations["vault"]:
         return
@@ -45,12 +45,13 @@ def check_raft_group(context: OperationContext, subject: VerificationSubject) ->
         for item in pods
         if item["metadata"]["name"] in states
     }
-    control_plane = {machine["name"] for machine in subject.control_plane_nodes}
+    pinned_nodes = subject.expectations.get("vault_nodes")
+    nodes = pinned_nodes or [machine["name"] for machine in subject.control_plane_nodes]
     yield VerificationResult(
-        "each Vault pod is on a separate control-plane node",
+        f"each Vault pod is on a separate {'node from the spec' if pinned_nodes else 'control-plane node'}",
         ", ".join(f"{pod} on {node}" for pod, node in sorted(placement.items())),
         len(placement) == len(states) == len(set(placement.values()))
-        and set(placement.values()) <= control_plane,
+        and set(placement.values()) <= set(nodes),
     )
     if not keys.has_token(context.target, context.secret_store):
         reason = "the root token was revoked; set vault_token_file in the target"

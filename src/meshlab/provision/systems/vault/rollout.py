@@ -1,0 +1,208 @@
+"""Bring running Vault pods to the current pod template, one at a time and the active server last.
+
+The StatefulSet's update strategy is OnDelete, because Kubernetes cannot unseal a pod or wait for it to catch up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from meshlab.model import State
+from meshlab.provision.manifests.vault import NAMESPACE, STATEFUL_SET, Manifest, list_pod_names
+from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Effect, Step
+from meshlab.provision.state.secret_store import SecretStoreError
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import Operation
+from meshlab.provision.systems.kubernetes.calls import is_condition_true, translate_kubernetes_errors
+from meshlab.provision.systems.kubernetes.objects import diff_manifest
+from meshlab.provision.systems.kubernetes.pod_failures import Pod
+from meshlab.provision.systems.kubernetes.statefulset_rollout import is_generation_observed
+from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
+from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
+from meshlab.provision.systems.permissions import Permission, allow_kubernetes
+from meshlab.provision.systems.vault import keys
+from meshlab.provision.systems.vault.seal_migration import RestartForSealMigration
+from meshlab.provision.systems.vault.steps import PODS_STEP, STATEFUL_SET_STEP
+
+UPDATE_DURATION = StepDuration(40.0, 0.4, 8.0)
+_MIN_REPLICAS = 3
+"""With fewer, a restart loses quorum."""
+_OUTDATED = FieldDiff("pod template", "previous", "current", "the pod runs an earlier template")
+_READ_PERMISSIONS = frozenset(
+    allow_kubernetes("get", "statefulsets.apps", NAMESPACE, STATEFUL_SET)
+    | allow_kubernetes("list", "pods", NAMESPACE)
+)
+_STEP_DOWN_CAUTION = (
+    "Vault is unavailable for a few seconds while its active server steps down for the update"
+)
+_MANUAL_UPDATE = "delete each pod yourself, and apply again to unseal it"
+
+
+@dataclass(frozen=True)
+class _Servers:
+    """Vault's live StatefulSet, and its pods by name."""
+
+    stateful_set: Manifest
+    pods: dict[str, Pod]
+
+    @classmethod
+    def read(cls, context: OperationContext) -> _Servers:
+        with translate_kubernetes_errors("reading Vault's pods"):
+            api = context.connections.kubernetes
+            stateful_set = api.get("apps/v1", "StatefulSet", STATEFUL_SET, NAMESPACE)
+            pods = {pod["metadata"]["name"]: pod for pod in api.list("v1", "Pod", NAMESPACE)}
+        names = list_pod_names(stateful_set["spec"]["replicas"])
+        return cls(stateful_set, {name: pods[name] for name in names if name in pods})
+
+    def list_outdated(self) -> list[str]:
+        """Return the pods that were created from an earlier template."""
+        if not is_generation_observed(self.stateful_set):
+            raise StepFailed("the controller has not observed Vault's StatefulSet yet", "retry")
+        revision = self.stateful_set["status"]["updateRevision"]
+        return [
+            name
+            for name, pod in self.pods.items()
+            if pod["metadata"]["labels"].get("controller-revision-hash") != revision
+        ]
+
+    def is_stopped(self, name: str) -> bool:
+        """Return whether a pod's server is not running, so that replacing the pod costs no vote."""
+        statuses = self.pods[name].get("status", {}).get("containerStatuses") or ()
+        return not any("running" in status.get("state", {}) for status in statuses)
+
+    def is_active(self, name: str) -> bool:
+        labels = self.pods[name]["metadata"]["labels"]
+        return "true" in (labels.get("vault-active"), labels.get("openbao-active"))
+
+
+class UpdateVaultPod(RestartForSealMigration):
+    """Restart an outdated pod once the others have caught up, unseal it, and wait until it has caught up too."""
+
+    name = "vault.update"
+
+    def permissions(self) -> set[Permission]:
+        return super().permissions() | _READ_PERMISSIONS
+
+    def probe(self, context: OperationContext) -> Probe:
+        return Found({}, (_OUTDATED,))  # a pod that was already replaced may still be sealed
+
+    def _has_outdated_template(self, context: OperationContext) -> bool:
+        return self._pod in _Servers.read(context).list_outdated()
+
+
+class ReplaceStoppedVaultPod(Operation):
+    """Delete an outdated pod whose server is not running, for example because its image does not exist."""
+
+    name = "vault.replace-stopped"
+    repeatable = True
+
+    def permissions(self) -> set[Permission]:
+        return allow_kubernetes("delete", "pods", NAMESPACE, self.settings["pod"]) | _READ_PERMISSIONS
+
+    def probe(self, context: OperationContext) -> Probe:
+        return Found({}, (_OUTDATED,))
+
+    def perform(self, context: OperationContext) -> Result:
+        pod = self.settings["pod"]
+
+        def replace_pod() -> Probe:
+            servers = _Servers.read(context)
+            if pod not in servers.list_outdated() or not servers.is_stopped(pod):
+                return Found()
+            with translate_kubernetes_errors(self.step.title):
+                context.connections.kubernetes.delete("v1", "Pod", pod, NAMESPACE)
+            return self.probe(context)
+
+        return self.wait_until(context, replace_pod, context.target.timeouts.pods_running)
+
+
+def add_vault_rollout(builder: PlanBuilder, context: OperationContext) -> None:
+    """Add a step for each pod that is outdated, or will be once the plan has applied the StatefulSet."""
+    steps = {step.id: step for step in builder.steps}
+    was_deployed = STATEFUL_SET_STEP in builder.completed_steps or keys.INIT_REPLY in context.secret_store
+    if STATEFUL_SET_STEP not in steps or not was_deployed:
+        return
+    desired = steps[STATEFUL_SET_STEP].settings["manifest"]["spec"]
+    try:
+        with translate_kubernetes_errors("reading Vault's pods"):
+            if not context.connections.kubernetes.ready():  # each read would wait for its timeout
+                return
+        servers = _Servers.read(context)
+        will_change = any(diff_manifest(desired["template"], servers.stateful_set["spec"]["template"]))
+        outdated = list(servers.pods) if will_change else servers.list_outdated()
+    except (StepFailed, SecretStoreError):  # the StatefulSet's own step reports this
+        return
+    if stopped := list(filter(servers.is_stopped, outdated)):
+        _add_replacements(builder, steps[PODS_STEP], stopped)
+    running = [name for name in outdated if name not in stopped]
+    if running and (obstacle := _find_obstacle(builder, context, servers, desired["replicas"])):
+        step = steps[STATEFUL_SET_STEP]
+        caution = f"the pod template of {', '.join(running)} stays outdated, because {obstacle}"
+        builder.steps[builder.steps.index(step)] = replace(step, caution=caution)
+    else:
+        _add_updates(builder, servers, running)
+
+
+def describe_deferred_rollout(plan: Plan) -> str:
+    """Return which outdated pods a plan leaves alone, and why; empty if there are none."""
+    return next((step.caution for step in plan if step.id == STATEFUL_SET_STEP), "")
+
+
+def _find_obstacle(builder: PlanBuilder, context: OperationContext, servers: _Servers, replicas: int) -> str:
+    """Return why running pods must not restart in this plan. A refusal by the guard would also block repairs."""
+    if replicas < _MIN_REPLICAS:
+        return f"a restart would interrupt Vault: {_MANUAL_UPDATE}"
+    if not keys.has_token(context.target, context.secret_store):
+        return f"meshlab has no Vault token to check replication: supply one, or {_MANUAL_UPDATE}"
+    pods = servers.pods.values()
+    if len(pods) != replicas or not all(is_condition_true(pod, "Ready") for pod in pods):
+        return "not every Vault pod is Ready: apply again after this run"
+    if any(pod["spec"]["nodeName"] not in builder.topology for pod in pods):
+        return f"a Vault pod runs on a node that is not in the spec: {_MANUAL_UPDATE}"
+    return ""
+
+
+def _add_replacements(builder: PlanBuilder, pods_wait: Step, names: Sequence[str]) -> None:
+    replacements = [
+        builder.add(
+            f"vault/replace-{name}",
+            ReplaceStoppedVaultPod.name,
+            f"Recreate {name} from the current pod template",
+            "Its server is not running, so this does not affect quorum. Its volumes are kept.",
+            APPLY_DURATION,
+            STATEFUL_SET_STEP,
+            settings={"pod": name},
+        )
+        for name in names
+    ]
+    builder.steps[builder.steps.index(pods_wait)] = replace(
+        pods_wait, needs=(*pods_wait.needs, *replacements)
+    )
+
+
+def _add_updates(builder: PlanBuilder, servers: _Servers, names: Sequence[str]) -> None:
+    # Unchanged steps complete ahead of their turn, so the leaves alone do not imply the StatefulSet.
+    previous = [STATEFUL_SET_STEP, *builder.leaf_steps]
+    for name in sorted(names, key=servers.is_active):
+        step = builder.add(
+            f"vault/update-{name}",
+            UpdateVaultPod.name,
+            f"Restart {name} with the current pod template",
+            "Pods restart one at a time, standbys first. Each is unsealed and catches up before the next.",
+            UPDATE_DURATION,
+            *previous,
+            settings={"pods": list(servers.pods), "pod": name, "migrates": ""},
+            preconditions=("all other Vault pods are voters and caught up with the leader",),
+            effects=(Effect(servers.pods[name]["spec"]["nodeName"], during=State.SEALED, after=State.UP),),
+            only="hashicorp",
+            caution=_STEP_DOWN_CAUTION if servers.is_active(name) else "",
+        )
+        previous = [step]
+
+
+OPERATIONS = (UpdateVaultPod, ReplaceStoppedVaultPod)
