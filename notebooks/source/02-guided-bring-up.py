@@ -19,18 +19,24 @@
 # By default everything runs **on this computer**, in the embedded cluster: real etcd and OpenBao, with emulated AWS,
 # Omni, Talos and Kubernetes APIs. No step runs until you approve the plan. You can restart the kernel and run all
 # cells again at any time: the notebook reattaches to the run and applies nothing twice.
+#
+# **Already have a Kubernetes cluster?** Set `KUBECONFIG` to deploy only the spec's Vault and chain nodes to it, without
+# AWS, Omni or Talos. The spec's machines must be named after its Nodes, and each workload needs a `storage-class`, or
+# folders under its `storage-path`.
 
 # %% tags=["parameters"]
 SPEC = None
 OUT = "../out"
 TARGET = None  # None: the embedded cluster. For real infrastructure, the path of a target file.
 MODE = None  # "omni" or "direct" to override the default
+KUBECONFIG = None  # the kubeconfig of a running cluster, to deploy only Vault and the chain nodes there
 
 # %% [markdown]
 # ## Connect and check
 #
 # `emulate()` starts the embedded cluster, or reuses the one that is running. `doctor()` checks accounts, quotas,
 # machines, disks and images, and changes nothing. A failed check stops a new bring-up; an unknown one only warns.
+# For a running cluster, this cell shows its status instead.
 
 # %% tags=["varies"]
 from pathlib import Path
@@ -38,8 +44,9 @@ from pathlib import Path
 import meshlab
 
 cluster = meshlab.load(SPEC) if SPEC else meshlab.reference()
-live = cluster.bind(TARGET) if TARGET else cluster.emulate(mode=MODE)
-live.doctor(mode=MODE)
+only = "workloads" if KUBECONFIG else None
+live = cluster.bind(TARGET, kubernetes=KUBECONFIG) if TARGET or KUBECONFIG else cluster.emulate(mode=MODE)
+live.status() if only else live.doctor(mode=MODE)
 
 # %% [markdown]
 # To use **your own clients**, bind them instead:
@@ -64,14 +71,14 @@ live.doctor(mode=MODE)
 # This preview is computed from the spec alone. Durations and costs are estimates for real infrastructure.
 
 # %%
-outline = cluster.plan(mode=MODE)
+outline = cluster.plan(mode=MODE, only=only)
 outline
 
 # %%
 outline.plot()
 
 # %% [markdown]
-# Every step has a preview. This is the first step that cannot be undone:
+# Every step has a preview of what it sends. This is the first step that cannot be undone:
 
 # %%
 outline.preview(outline.to_frame()["irreversible"].idxmax())
@@ -82,7 +89,7 @@ outline.preview(outline.to_frame()["irreversible"].idxmax())
 # Planning compares the spec with what already exists and changes nothing.
 
 # %% tags=["varies"]
-plan = live.plan(mode=MODE)
+plan = live.plan(mode=MODE, only=only)
 plan
 
 # %% [markdown]
@@ -134,5 +141,5 @@ run.plot()
 #   so both report them as missing until you do.
 # - [Reboot, upgrade or back it up](05-day-two.ipynb), or [inject a fault and diagnose
 #   it](03-incident-post-mortem.ipynb).
-# - `live.plan(destroy=True).widget()` deletes the cluster.
+# - `live.plan(destroy=True).widget()` deletes the cluster, or with `KUBECONFIG` only what this notebook deployed.
 # - The embedded cluster keeps running after you close JupyterLab. `live.stop_emulator()` stops it and deletes its data.

@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from meshlab.live.aws.errors import ErrorKind
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
-from meshlab.model.reachability import cannot_join_cluster
+from meshlab.model.reachability import cannot_join_cluster, describe_obstacle
+from meshlab.provision import workloads
 from meshlab.provision.adopt import (
     add_adopted_cluster_steps,
     add_bound_cluster_checks,
@@ -35,17 +36,20 @@ from meshlab.provision.plan.plan import PENDING_ACTIONS, Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.planner import build_plan
 from meshlab.provision.run.billing import DESTROY_POLICY_HINT
+from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.aws.attribution import describe_last_change
 from meshlab.provision.systems.aws.reachability import require_reachable_machines
 from meshlab.provision.systems.aws.steps import add_aws_removal_steps, add_leftover_check
 from meshlab.provision.systems.aws.unsupported import require_supported_design
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.unknown_nodes import find_unknown_nodes
 from meshlab.provision.systems.omni.steps import describe_omni_leftovers
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.secret_store.steps import SECRET_STORE_DURATION
 from meshlab.provision.systems.table import SYSTEMS
 from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snapshot_store
+from meshlab.provision.systems.vault.rollout import add_vault_rollout, describe_deferred_rollout
 from meshlab.review.interface import is_specified, join_names
 
 
@@ -76,6 +80,7 @@ class Drift:
 
 
 _EXTRA_NODE_MESSAGE = "not in the spec: to remove the node, run `apply --retire` with a spec that includes it"
+_EXTRA_OBJECT_MESSAGE = "created by meshlab, but no longer in the spec: delete it with kubectl"
 _UNOWNED_MESSAGE = "not created or adopted by this meshlab state: `apply --adopt` takes it over"
 _EXTRA_MEMBER_MESSAGE = "not a control-plane node in the spec: `apply --repair-members` removes it from etcd"
 
@@ -90,6 +95,7 @@ def plan_bringup(
     compare_live: bool = True,
     for_export: bool = False,
     report_only: bool = False,
+    drain: bool | None = None,
 ) -> Plan:
     """Return the plan that reconciles the target with the topology. An imported cluster is only checked.
 
@@ -109,6 +115,8 @@ def plan_bringup(
         The plan is only written to files. An Omni template has no addresses, so assumed ones are accepted.
     report_only
         The plan will not be run, so locked or unowned resources are not an error.
+    drain
+        Whether to drain a node before a config change reboots it. By default, if Kubernetes is bound.
     """
     created_by_meshlab = not is_adopted(topology, target)
 
@@ -120,6 +128,13 @@ def plan_bringup(
                 else add_adopted_cluster_steps(builder)
             )
         builder.revoke_root = revoke_root
+        if KUBECONFIG not in observed.context.secret_store and workloads.list_deployed_steps(
+            topology, target
+        ):
+            raise CannotPlan(
+                f"{topology.name} names workloads on an existing cluster: for a new one, change `name` in the spec"
+            )
+        workloads.require_default_storage(topology)
         _require_control_plane_routes(topology)
         without_omni = for_export or (target.clients is not None and target.clients.omni is None)
         if builder.mode == "direct" or not without_omni:
@@ -127,8 +142,9 @@ def plan_bringup(
         require_supported_design(builder)
         for system in SYSTEMS:
             system.bring_up(builder)
-        if rollout:
-            add_rollout(builder, rollout)
+        if compare_live:
+            add_rollout(builder, observed, rollout, drain)
+            add_vault_rollout(builder, observed.context)
         verify.SYSTEM.bring_up(builder)
         builder.steps = order_free_steps_first(builder, builder.completed_steps)
 
@@ -158,8 +174,9 @@ def _require_control_plane_routes(topology: Topology) -> None:
     """Reject a topology in which a worker cannot reach any control-plane node."""
     for machine in topology.machines:
         if cannot_join_cluster(topology, machine):
+            obstacle = describe_obstacle(topology, machine, topology.control_plane[0])
             raise CannotPlan(
-                f"{machine.name} has no route to any control-plane node (no overlay, or both are behind NAT); run"
+                f"{machine.name} has no route to any control-plane node ({obstacle}); run"
                 " `meshlab review` for fixes"
             )
 
@@ -212,6 +229,8 @@ def destroy(
 ) -> Plan:
     """Return the plan that removes the cluster, dependents first, and then verifies the removal.
 
+    Where meshlab deployed only workloads, it removes only those.
+
     Parameters
     ----------
     leave_out
@@ -220,6 +239,8 @@ def destroy(
     aws_only
         Remove only the AWS resources, without contacting Omni or any machine. A later full destroy removes the rest.
     """
+    if not (aws_only or leave_out) and workloads.has_only_workloads(topology, target):
+        return workloads.plan_workload_removal(topology, target, compare_live=compare_live)
     require_created_by_meshlab(topology, target)
 
     def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
@@ -267,7 +288,9 @@ def _destroy_aws(builder: PlanBuilder) -> None:
     add_leftover_check(builder, [*leftovers, "the cluster's secret store and journal on this computer"])
 
 
-def plan_adoption(topology: Topology, target: Target, mode: Mode | None = None) -> Plan:
+def plan_adoption(
+    topology: Topology, target: Target, mode: Mode | None = None, *, only_workloads: bool = False
+) -> Plan:
     """Return the plan that records the spec's existing resources as owned, with one step for each.
 
     The steps hold unique ids, so an approval does not cover a resource of the same name that is created later.
@@ -278,7 +301,9 @@ def plan_adoption(topology: Topology, target: Target, mode: Mode | None = None) 
         There is nothing to adopt.
     """
     steps: list[Step] = []
-    if not is_adopted(topology, target):
+    if only_workloads:
+        steps += workloads.plan_workloads(topology, target, report_only=True)
+    elif not is_adopted(topology, target):
         steps += plan_bringup(topology, target, mode, fresh=True, compare_live=False)
         steps += destroy(topology, target, mode, fresh=True, compare_live=False)
 
@@ -322,6 +347,8 @@ def list_skipped_machines(plan: Plan, topology: Topology) -> list[str]:
 
 def detect_drift(topology: Topology, target: Target, mode: Mode | None = None) -> Drift:
     """Return how the live systems differ from the topology, and which steps could not be checked."""
+    if workloads.has_only_workloads(topology, target):
+        return _detect_workload_drift(topology, target)
     with observe_cluster(topology, target) as observed, ThreadPoolExecutor(1) as pool:
         context = observed.context
         nodes_future = pool.submit(
@@ -329,17 +356,40 @@ def detect_drift(topology: Topology, target: Target, mode: Mode | None = None) -
         )
         membership_future = pool.submit(lambda: observed.etcd)
         plan = plan_bringup(topology, target, mode, fresh=True, report_only=True)
-        unowned = find_unowned((step for step in plan if step not in plan.unreachable_steps), context)
-        changed_steps = [step for step in plan if plan.actions[step.id] in PENDING_ACTIONS]
-        last_changes = {
-            step.id: describe_last_change(context, step.id) for step in changed_steps if step.system == "aws"
-        }
-        extra_nodes = nodes_future.result()
-        membership = (
-            membership_future.result()
-            if plan.actions.get("talos/etcd-voters") is not Action.UNREACHABLE
-            else None
-        )
+        extras = [
+            DriftEntry("kubernetes/nodes", f"Node {name}", "extra", _EXTRA_NODE_MESSAGE)
+            for name in nodes_future.result()
+        ]
+        if plan.actions.get("talos/etcd-voters") is not Action.UNREACHABLE and (
+            etcd := membership_future.result()
+        ):
+            extras += [
+                DriftEntry("talos/etcd-voters", f"etcd member {member.name}", "extra", _EXTRA_MEMBER_MESSAGE)
+                for member in etcd.unknown_members
+            ]
+        return _describe_drift(plan, context, extras)
+
+
+def _detect_workload_drift(topology: Topology, target: Target) -> Drift:
+    plan = workloads.plan_workloads(topology, target, report_only=True)
+    planned = workloads.index_objects(plan.steps)
+    deployed = workloads.index_objects(workloads.list_deployed_steps(topology, target))
+    with observe_cluster(topology, target) as observed:
+        extras = [
+            DriftEntry("workloads", name, "extra", _EXTRA_OBJECT_MESSAGE)
+            for name, item in deployed.items()
+            if name not in planned and observed.context.connections.kubernetes.read(item)
+        ]
+        return _describe_drift(plan, observed.context, extras)
+
+
+def _describe_drift(plan: Plan, context: OperationContext, extras: list[DriftEntry]) -> Drift:
+    """Convert a compared plan. `extras` are the live resources that the spec does not have."""
+    unowned = find_unowned((step for step in plan if step not in plan.unreachable_steps), context)
+    changed_steps = [step for step in plan if plan.actions[step.id] in PENDING_ACTIONS]
+    last_changes = {
+        step.id: describe_last_change(context, step.id) for step in changed_steps if step.system == "aws"
+    }
 
     def make_entry(step: Step, text: str) -> DriftEntry:
         return DriftEntry(step.id, step.title, str(plan.actions[step.id]), text)
@@ -362,11 +412,7 @@ def detect_drift(topology: Topology, target: Target, mode: Mode | None = None) -
             differences.append(make_entry(step, ": ".join(filter(None, details))))
     for name, step_id in unowned_steps.items():
         differences.append(DriftEntry(step_id, name, "unowned", _UNOWNED_MESSAGE))
-    for name in extra_nodes:
-        differences.append(DriftEntry("kubernetes/nodes", f"Node {name}", "extra", _EXTRA_NODE_MESSAGE))
-    for member in membership.unknown_members if membership else ():
-        differences.append(
-            DriftEntry("talos/etcd-voters", f"etcd member {member.name}", "extra", _EXTRA_MEMBER_MESSAGE)
-        )
+    if deferred := describe_deferred_rollout(plan):
+        differences.append(DriftEntry("kubernetes/vault-pods", "Vault pods", "change", deferred))
     unreachable = tuple(make_entry(step, plan.reasons[step.id]) for step in plan.unreachable_steps)
-    return Drift(tuple(differences), unreachable, tuple(unchecked))
+    return Drift((*differences, *extras), unreachable, tuple(unchecked))

@@ -6,8 +6,10 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from meshlab.model import Topology
+from meshlab.model.sanitize import join_truncated
+
 if TYPE_CHECKING:
-    from meshlab.model import Topology
     from meshlab.provision.plan.plan import Plan
 
 MAX_REASONS = 5
@@ -65,12 +67,16 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     from meshlab.provision.systems.talos.patches.conflicts import list_virtual_ips
     from meshlab.provision.systems.talos.patches.references import list_planned_documents
     from meshlab.provision.systems.talos.patches.validation import list_unknown_kinds
+    from meshlab.provision.systems.workloads import is_workloads_plan
     from meshlab.provision.unapplied import describe_unapplied_settings
 
+    if is_workloads_plan(plan):
+        return _format_workload_notices(plan, topology)
     if has_only_checks(plan):
         failed_checks = [step for step in plan if plan.actions.get(step.id) == "wait"]
         return [
             *f"This plan only runs checks and changes nothing, because {NO_STATE_MESSAGE}".split(". "),
+            *(["To deploy Vault and the chain nodes, use --only workloads"] if topology.workloads else []),
             *(f"Check {step.id} does not pass: {plan.reasons.get(step.id, '')}" for step in failed_checks),
         ]
     if plan.purpose != "bring-up" or not plan.changes:
@@ -89,15 +95,6 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
         for disk in machine.disks
         if machine.site in aws_sites and disk.system and disk.medium not in ("gp3", "io2")
     ]
-    for vault in (workload for workload in topology.workloads if workload.role == "vault"):
-        if not vault.audit_storage:
-            lines.append(
-                f"{vault.name} writes its audit log only to stdout; set `audit-storage` to add a volume"
-            )
-        if not vault.snapshot_storage:
-            lines.append(
-                f"{vault.name} has no automatic snapshots; set `snapshot-storage` and `snapshot-every`"
-            )
     orchestrator = topology.orchestrator
     if orchestrator is not None and plan.mode == "direct":
         omissions = ", without disk encryption" if orchestrator.disk_encryption else ""
@@ -114,8 +111,7 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
             f"this plan does not install the CNI ({topology.versions.cni}): once the Kubernetes API is up, the run"
             " waits for you to install it"
         )
-    if topology.workloads and not topology.versions.enforces_network_policies:
-        lines.append(f"no NetworkPolicies are created: {topology.versions.network_policy_warning}")
+    lines += _describe_workload_omissions(topology)
     lines += [
         f"{name} will be standalone instances: an Auto Scaling group could terminate voters at any time."
         " Set `provision: true` on it for suspended groups"
@@ -128,6 +124,48 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     ]
     lines += [*describe_unapplied_extensions(plan, topology), *format_protection_notices(plan, topology)]
     return [*lines, *describe_unapplied_settings(topology), *describe_resyncs(plan, topology)]
+
+
+def _describe_workload_omissions(topology: Topology) -> list[str]:
+    lines = [
+        f"{workload.name} has no machine, so it is not deployed"
+        for workload in topology.workloads
+        if not workload.machines
+    ]
+    for vault in (workload for workload in topology.workloads if workload.role == "vault"):
+        if not vault.audit_storage:
+            lines.append(
+                f"{vault.name} writes its audit log only to stdout; set `audit-storage` to add a volume"
+            )
+        if not vault.snapshot_storage:
+            lines.append(
+                f"{vault.name} has no automatic snapshots; set `snapshot-storage` and `snapshot-every`"
+            )
+    if topology.workloads and not topology.versions.enforces_network_policies:
+        lines.append(f"no NetworkPolicies are created: {topology.versions.network_policy_warning}")
+    return lines
+
+
+def _format_workload_notices(plan: Plan, topology: Topology) -> list[str]:
+    from meshlab.provision.systems.chains.resync import describe_resyncs
+    from meshlab.provision.unapplied import describe_unapplied_settings
+
+    if plan.empty:
+        return []
+    manifests = [step.settings["manifest"] for step in plan.changes if "manifest" in step.settings]
+    if plan.purpose == "destroy":
+        claims = [item["metadata"]["name"] for item in manifests if item["kind"] == "PersistentVolumeClaim"]
+        effect = "a StorageClass may erase their data; local folders keep it"
+        return [f"deletes the claims {join_truncated(claims, 20)}: {effect}"] if claims else []
+    paths = sorted(
+        {item["spec"]["local"]["path"] for item in manifests if item["kind"] == "PersistentVolume"}
+    )
+    return [
+        *([f"these folders must exist on their workload's nodes: {', '.join(paths)}"] if paths else []),
+        *_describe_workload_omissions(topology),
+        *describe_unapplied_settings(Topology(topology.name, topology.workloads)),
+        *describe_resyncs(plan, topology),
+    ]
 
 
 def describe_unreachable_steps(plan: Plan) -> list[str]:

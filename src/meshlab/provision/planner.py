@@ -10,6 +10,7 @@ from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
 from meshlab.model.spec.talos_options import without_patches
 from meshlab.provision.compare import compare, compare_with_results, is_wait_step, read_completed_steps
+from meshlab.provision.guard.data import with_data_losses
 from meshlab.provision.observed_state import ObservedState, observe_cluster
 from meshlab.provision.ownership import NotOwned, check_plan, find_unowned
 from meshlab.provision.plan.builder import Mode, PlanBuilder
@@ -23,7 +24,9 @@ from meshlab.provision.systems.talos.patches.references import iter_references
 
 DECLARATIVE_PURPOSES: tuple[Purpose, ...] = ("bring-up", "destroy")
 """These plans describe a desired state and skip steps whose result exists. Other plans run all of their steps."""
-_OPTIONAL_OPERATIONS = frozenset({"vault.revoke-root", "talos.bootstrap", "omni.cluster"})
+_OPTIONAL_OPERATIONS = frozenset(
+    {"vault.revoke-root", "talos.bootstrap", "omni.cluster", "kubernetes.prerequisites"}
+)
 """Operations whose presence in a bring-up depends on its options, or on whether the cluster was adopted."""
 
 
@@ -99,13 +102,12 @@ def build_plan(
         # `life` is the cluster's generation, which advances with each destroy.
         plan = replace(plan, life=journal.read_generation(), serial=journal.next_serial())
         if purpose in DECLARATIVE_PURPOSES:
-            return (
-                compare(plan, observed.context, journal)
-                if report_only
-                else _compare_and_check(plan, observed)
-            )
+            if report_only:
+                return compare(plan, observed.context, journal)
+            return with_data_losses(_compare_and_check(plan, observed), topology, observed.context)
         if compare_live:
             check_plan(plan, observed.context)
+            plan = with_data_losses(plan, topology, observed.context)
     actions = {
         step.id: Action.CHECK if step.intent == "check" or is_wait_step(step) else Action.CHANGE
         for step in steps

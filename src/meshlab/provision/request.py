@@ -30,8 +30,9 @@ OPTION_NAMES = {
 
 The Python API also accepts the field names as options, so they cannot change.
 """
-_MODIFIER_FIELDS = ("lost", "snapshot", "leave_out", "aws_only", "installer_image", "drain")
+_MODIFIER_FIELDS = ("lost", "snapshot", "leave_out", "aws_only", "installer_image", "drain", "only")
 """Fields that modify an operation. Every other field selects one."""
+_WORKLOAD_FIELDS = ("only", "adopt", "destroy")
 
 
 def _format_flag(field: str) -> str:
@@ -81,7 +82,9 @@ class PlanRequest:
     adopt
         Whether to take ownership of existing resources that this state did not create.
     drain
-        Whether to drain each node before its reboot.
+        Whether to drain each node before its reboot. By default, if Kubernetes is bound.
+    only
+        Limits a bring-up, adoption or destroy to the workloads of a running cluster.
     """
 
     reboot: tuple[str, ...] = ()
@@ -104,7 +107,8 @@ class PlanRequest:
     aws_only: bool = False
     installer_image: tuple[str, ...] = ()
     adopt: bool = False
-    drain: bool = False
+    drain: bool | None = None
+    only: Literal["workloads"] | None = None
 
     def __post_init__(self) -> None:
         if not (self.recover or self.save) and str(self.snapshot) in get_args(RecoverySystem):
@@ -120,6 +124,10 @@ class PlanRequest:
             raise InputError.single(
                 flags[0], f"cannot be combined with {flags[1]}", "run one operation at a time"
             )
+        if self.only and (
+            others := [name for name, value in asdict(self).items() if value and name not in _WORKLOAD_FIELDS]
+        ):
+            raise InputError.single("--only", f"cannot be combined with {_format_flag(others[0])}")
         if (self.leave_out or self.aws_only) and not self.destroy:
             flag = "--aws-only" if self.aws_only else "--leave-out"
             raise InputError.single(flag, "applies only when destroying the cluster", "add --destroy")
@@ -137,11 +145,15 @@ class PlanRequest:
             raise InputError.single(
                 "--installer-image", "applies only to a Talos upgrade", "add --upgrade talos"
             )
-        if self.drain and not self.reboot:
+        reboots = self.reboot or self.make_room or self.mend_clocks or self.mend_members
+        # Earlier releases accepted drain=False with any operation.
+        if not reboots and (
+            (self.drain and flags) or (self.drain is False and (self.upgrade or self.retire))
+        ):
             raise InputError.single(
                 "--drain",
-                "applies only to a reboot; upgrades and removals always drain",
-                "add --reboot MACHINE",
+                "applies only to reboots; upgrades and removals always drain",
+                "remove this option",
             )
         if self.snapshot and not self.recover:
             raise InputError.single(
@@ -158,13 +170,17 @@ class PlanRequest:
             disk_space,
             etcd_members,
             reboot,
+            rejoin_waits,
             retire,
             snapshots,
             upgrade,
         )
         from meshlab.provision.maintenance.recovery import etcd, vault_restore
         from meshlab.provision.maintenance.rotation import ca, jwt, seal, shares
+        from meshlab.provision.systems.workloads import is_workloads_plan
 
+        if is_workloads_plan(plan):
+            return cls(only="workloads", destroy=plan.purpose == "destroy")
         if any(step.operation == "strongbox.adopt" for step in plan):
             return cls(adopt=True)
         if plan.aws_only:
@@ -175,16 +191,17 @@ class PlanRequest:
             if recovery := etcd.get_recovery_arguments(plan, topology):
                 return cls(recover="etcd", lost=recovery[0], snapshot=recovery[1])
             return cls(recover="vault", snapshot=vault_restore.get_restored_snapshot(plan))
+        drain = rejoin_waits.get_drain_option(plan)
         if seal.get_target_seal(plan):
             return cls(reseal=True)
         if defragment.is_defragmentation_plan(plan):
             return cls(defragment=True)
         if etcd_members.is_member_repair_plan(plan):
-            return cls(mend_members=True)
+            return cls(mend_members=True, drain=drain)
         if clocks.is_clock_sync_plan(plan):
-            return cls(mend_clocks=True)
+            return cls(mend_clocks=True, drain=drain)
         if machine := disk_space.get_wiped_machine(plan):
-            return cls(make_room=machine)
+            return cls(make_room=machine, drain=drain)
         if jwt.is_jwt_rotation_plan(plan):
             return cls(rotate_jwt=True)
         if ca_system := ca.get_rotated_component(plan):
@@ -199,7 +216,7 @@ class PlanRequest:
         return (
             cls(upgrade=upgrade_target[0])
             if upgrade_target
-            else cls(reboot=tuple(reboot.get_rebooted_machines(plan)), drain=reboot.drains_nodes(plan))
+            else cls(reboot=tuple(reboot.get_rebooted_machines(plan)), drain=drain)
         )
 
     def plan(
@@ -233,9 +250,14 @@ class PlanRequest:
         )
         from meshlab.provision.maintenance.recovery import etcd, vault, vault_restore
         from meshlab.provision.maintenance.rotation import ca, jwt, seal, shares
+        from meshlab.provision.workloads import plan_workload_removal, plan_workloads
 
         if self.adopt:
-            return plan_adoption(topology, target, mode)
+            return plan_adoption(topology, target, mode, only_workloads=bool(self.only))
+        if self.only and self.destroy:
+            return plan_workload_removal(topology, target, compare_live=compare_live)
+        if self.only:
+            return plan_workloads(topology, target, compare_live=compare_live)
         if self.destroy:
             return destroy(
                 topology,
@@ -262,11 +284,11 @@ class PlanRequest:
         if self.defragment:
             return defragment.plan_defragmentation(topology, target)
         if self.mend_members:
-            return etcd_members.plan_member_repair(topology, target)
+            return etcd_members.plan_member_repair(topology, target, drain=self.drain)
         if self.mend_clocks:
-            return clocks.plan_clock_sync(topology, target)
+            return clocks.plan_clock_sync(topology, target, drain=self.drain)
         if self.make_room:
-            return disk_space.plan_ephemeral_wipe(topology, target, self.make_room)
+            return disk_space.plan_ephemeral_wipe(topology, target, self.make_room, drain=self.drain)
         if self.recover == "vault" and self.snapshot:
             return vault_restore.plan_restore(topology, target, self.snapshot)
         if self.recover == "vault":
@@ -281,19 +303,29 @@ class PlanRequest:
                 compare_live=compare_live,
                 installer_images=self.installer_image,
             )
-        return plan_bringup(topology, target, mode, compare_live=compare_live)
+        return plan_bringup(topology, target, mode, compare_live=compare_live, drain=self.drain)
 
-    def format_command(self, spec: str, target: str = "embedded") -> str:
+    def format_command(
+        self,
+        spec: str,
+        target: str = "embedded",
+        *,
+        kubeconfig: Path | None = None,
+        context: str | None = None,
+    ) -> str:
         """Return the shell command that starts or resumes this operation.
 
         The default target, ``embedded``, is the built-in emulator and needs no flag.
         """
         argv = ["meshlab", "destroy" if self.destroy else "apply", spec]
         argv += [] if target == "embedded" else ["--target", target]
+        argv += ["--kubeconfig", str(kubeconfig)] if kubeconfig else []
+        argv += ["--context", context] if context else []
         for name, value in asdict(self).items():
             if value and name != "destroy":
                 for item in value if isinstance(value, (tuple, list)) else (value,):
                     argv += [_format_flag(name)] if item is True else [_format_flag(name), str(item)]
+        argv += ["--no-drain"] if self.drain is False else []
         return shlex.join(argv)
 
     def format_call(self) -> str:
@@ -301,6 +333,6 @@ class PlanRequest:
         options = [
             f"{OPTION_NAMES.get(name, name)}={str(value) if isinstance(value, Path) else value!r}"
             for name, value in asdict(self).items()
-            if value
+            if value or (name, value) == ("drain", False)
         ]
         return f"plan({', '.join(options)}).apply(...)"

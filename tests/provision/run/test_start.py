@@ -24,6 +24,7 @@ from meshlab.provision.guard import live_membership
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.rule import Refused
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.data_loss import DataLoss
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.request import PlanRequest
@@ -35,6 +36,7 @@ from meshlab.provision.systems.talos.disks import OccupiedDisk
 CLUSTER = reference()
 QUOTA = CheckResult("aws.quota", "fail", "too few vCPUs", "raise the quota")
 DISK = OccupiedDisk("disk.contents/worker-1", "fail", "not empty", "name it", "worker-1:sda:S4X9")
+LAST_COPY = DataLoss("install", "master-1", "shop/data-db-0", "local volume")
 WRONG = "apply 00000000"
 
 
@@ -49,6 +51,7 @@ class Case:
     down: tuple[str, ...] = ()
     operation: str = "fake.named"
     other_run: bool = False
+    losses: tuple[DataLoss, ...] = ()
 
 
 CASES = {
@@ -63,6 +66,9 @@ CASES = {
     "occupied disk skipped": Case(PreflightFailed, checks=(DISK,), skip=("disk.contents",)),
     "another disk named": Case(PreflightFailed, "{} wipe worker-1:sda:OTHER", checks=(DISK,)),
     "occupied disk named": Case(None, f"{{}} wipe {DISK.disk}", checks=(DISK,)),
+    "last copy": Case(NotApproved, losses=(LAST_COPY,)),
+    "other data named": Case(NotApproved, "{} wipe shop/data-db-1", losses=(LAST_COPY,)),
+    "last copy named": Case(None, "{} wipe shop/data-db-0", losses=(LAST_COPY,)),
     "quorum at risk": Case(Refused, down=("master-2",)),
     "unbound client": Case(CannotPlan, operation="aws.vpc"),
     "another run is paused": Case(RunStillOpen, other_run=True),
@@ -108,7 +114,7 @@ def test_every_entry_point_decides_alike(
     step = make_step(cloud.path, "install", "named", operation=case.operation, effects=(reboot,))
     join = make_step(cloud.path, "join", "named", "install")
     actions = {"install": Action.CHANGE, "join": Action.CREATE}
-    plan = ClusterPlan(make_plan(step, join, actions=actions), CLUSTER, target)
+    plan = ClusterPlan(make_plan(step, join, actions=actions, losses=case.losses), CLUSTER, target)
     monkeypatch.setattr(preflight, "_INSTALL_OPERATIONS", (step.operation,))
     monkeypatch.setattr(preflight, "check_plan", lambda *_: Checklist(case.checks))
     for module in (live_membership, runner):

@@ -17,7 +17,7 @@ from meshlab.api.live.capture.cluster import open_connections, take_snapshot
 from meshlab.api.live.capture.parallel import Progress
 from meshlab.api.live.cluster_status import ClusterStatus
 from meshlab.api.live.drift import DriftReport, detect_drift
-from meshlab.api.live.initial_state import InitialClusterState, observe
+from meshlab.api.live.initial_state import InitialClusterState, observe, without_recovered_pods
 from meshlab.api.live.inventory import Inventory
 from meshlab.api.live.machine import BoundMachine
 from meshlab.api.live.managed_state import read_managed_state
@@ -109,9 +109,17 @@ class Binding:
     ) -> DriftReport:
         """Compare the spec with the live systems. `mode` and `resources_timeout_s` apply to provisioned resources."""
         snapshot = self.read_state(topology, timeout=timeout)
-        target = self.target if self.stored_credentials else None
+        target = self.target if self.stored_credentials or self.has_deployed(topology) else None
         timeout_s = resources_timeout_s or timeout * RESOURCES_TIMEOUT_FACTOR
         return detect_drift(topology, snapshot, target, timeout_s, mode)
+
+    def has_deployed(self, topology: Topology) -> bool:
+        """Return whether meshlab has deployed the topology's workloads, and nothing else, through this target."""
+        if not (topology.workloads and self.target.cluster_directory(topology.name).exists()):
+            return False
+        from meshlab.provision.workloads import has_only_workloads
+
+        return has_only_workloads(topology, self.target)
 
     def workloads(self, topology: Topology, *, timeout: float = WORKLOADS_TIMEOUT_S) -> Topology:
         """Return the topology with the workloads that run in the cluster."""
@@ -134,7 +142,11 @@ class Binding:
                 topology = with_workload_gaps(
                     topology, [f"workloads: not read from the bound cluster: {error}"]
                 )
-        snapshot = self.snapshot(topology, kinds=("Node",), systems=("kubernetes",))
+        has_unready_pods = any(workload.unready_replicas for workload in topology.all_workloads)
+        kinds = STATUS_KINDS if has_unready_pods else ("Node",)
+        snapshot = self.snapshot(topology, kinds=kinds, systems=("kubernetes",))
+        if has_unready_pods:
+            topology = without_recovered_pods(topology, snapshot)
         if has_client and (reason := snapshot.why_unread("Node")):
             return with_workload_gaps(topology, [f"workloads: the Nodes' current state is unknown: {reason}"])
         states = {name: node.health.state for name, node in Inventory(topology, snapshot).nodes.items()}

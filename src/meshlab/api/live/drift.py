@@ -214,9 +214,10 @@ def _compare_machine(inventory: Inventory, machine: Machine) -> Iterator[FieldCo
     else:
         image = re.sub(r"^Talos \((.*)\)$", r"\1", as_string(node_info.get("osImage")))
         # A node with another operating system has no Talos version to compare.
-        yield _compare_version(
-            name, "Talos", versions.talos, image if image.startswith("v") else None, "kubernetes"
-        )
+        if not image or image.startswith(("v", "Talos")):
+            yield _compare_version(
+                name, "Talos", versions.talos, image if image.startswith("v") else None, "kubernetes"
+            )
 
 
 def _compare_version(
@@ -347,6 +348,8 @@ def _find_unlisted_applications(inventory: Inventory) -> Iterator[FieldCompariso
 
 def _compare_resources(topology: Topology, target: Target, mode: Mode | None) -> Drift | None:
     """Compare every step of the bring-up with the live systems. Return None for a cluster that is not managed."""
-    from meshlab.provision import bringup
+    from meshlab.provision import bringup, workloads
 
-    return bringup.detect_drift(topology, target, mode) if is_managed(topology, target) else None
+    if is_managed(topology, target) or workloads.has_only_workloads(topology, target):
+        return bringup.detect_drift(topology, target, mode)
+    return None

@@ -19,6 +19,7 @@ _FIELD_BY_OPTION = {
 }
 """The `PlanRequest` field of each option that is named differently from its field."""
 _CHOICES = {
+    "only": ("workloads",),
     "mode": ("omni", "direct"),
     "upgrade": ("talos", "kubernetes"),
     "rotate_ca": ("talos", "kubernetes"),
@@ -71,8 +72,9 @@ def flags_to_keywords(text: str) -> str:
     def to_keyword(match: re.Match[str]) -> str:
         return f"{match[1].replace('-', '_')}={repr(match[2]) if match[2] else ''}"
 
+    text = text.replace("--no-drain", "drain=False")
     flags = "|".join(name.replace("_", "-") for name in ("mode", *_REQUEST_DEFAULTS, *_FIELD_BY_OPTION))
-    return re.sub(rf"--({flags})\b(?: (etcd|vault|omni|direct|MACHINE)\b)?", to_keyword, text)
+    return re.sub(rf"--({flags})\b(?: (etcd|vault|omni|direct|workloads|MACHINE)\b)?", to_keyword, text)
 
 
 def _check_option(topology: Topology, name: str, value: Any) -> Any:
@@ -82,7 +84,7 @@ def _check_option(topology: Topology, name: str, value: Any) -> Any:
             message = f"must be {' or '.join(map(repr, _CHOICES[name]))}, got {value!r}"
             raise InputError.single(name, message, hint if name == "upgrade" else "")
         return value
-    if _REQUEST_DEFAULTS[_FIELD_BY_OPTION.get(name, name)] is False:
+    if name == "drain" or _REQUEST_DEFAULTS[_FIELD_BY_OPTION.get(name, name)] is False:
         if not isinstance(value, bool):
             raise InputError.single(name, f"must be True or False, got {value!r}")
         return value

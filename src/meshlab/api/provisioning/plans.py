@@ -23,6 +23,7 @@ from meshlab.live.target import NoTarget, Target
 from meshlab.model import Topology
 from meshlab.provision import notices
 from meshlab.provision.drain_preview import preview_drains
+from meshlab.provision.export.files import render_step_content
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.live_membership import evaluate_plan
 from meshlab.provision.guard.rule import GuardVerdict
@@ -32,7 +33,7 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import format_monthly_cost, format_seconds, preview
 from meshlab.provision.protection.prediction import predict_interruptions
 from meshlab.provision.request import PlanRequest
-from meshlab.provision.run.approval_summary import format_cautions, format_change_count
+from meshlab.provision.run.approval_summary import format_cautions, format_change_count, list_writes
 from meshlab.provision.run.attach import RunHandle, attach
 from meshlab.provision.run.start import PauseOptions, start_if_new
 from meshlab.provision.run.stops import find_critical_sequences, find_step, is_irreversible
@@ -42,6 +43,7 @@ from meshlab.provision.state.client_requirements import find_missing_clients
 from meshlab.provision.state.hung_writer import protect_this_process
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
+from meshlab.provision.systems.workloads import get_server, is_workloads_plan
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -50,6 +52,7 @@ if TYPE_CHECKING:
 
     from meshlab.views.panels.bringup import BringUpPanel
 
+_PREVIEW_LINES = 22
 _BIND_HINT = "use cluster.bind(...).plan(), or cluster.emulate().plan() to rehearse it"
 
 
@@ -69,21 +72,8 @@ def plan(
     ----------
     topology, target
         The design and the live systems. Without a target the plan is an offline preview.
-    mode
-        ``"omni"`` or ``"direct"``: what configures the machines. An existing cluster keeps its mode.
-    upgrade
-        ``"talos"`` or ``"kubernetes"``: a rolling upgrade to the version in the design.
-        ``installer_image=`` names the Talos installer: one image, or a dict by machine.
-    reboot
-        Machines to reboot, one at a time. With ``drain=True``, their pods are evicted first.
-    destroy
-        Delete the cluster and all its data; ``leave_out=`` names unreachable machines that are not wiped.
-        With ``aws_only=True``, only the AWS resources are deleted, without contacting Omni or any machine.
-    **other
-        ``retire=machines``, ``recover="etcd"|"vault"`` (with ``lost=machines``, ``snapshot=path``),
-        ``snapshot="etcd"|"vault"`` (takes one), ``rotate_ca="talos"|"kubernetes"``, ``rekey="3/5"``,
-        ``wipe_ephemeral=machine`` (erases its EPHEMERAL volume, including etcd data, and reboots it), or True for
-        ``adopt``, ``migrate_seal``, ``rotate_jwt``, ``defragment``, ``repair_members`` or ``sync_clocks``.
+    mode, upgrade, reboot, destroy, **other
+        See `Cluster.plan`.
 
     Raises
     ------
@@ -116,7 +106,8 @@ def plan(
 
 
 def _plan_offline(request: PlanRequest, topology: Topology, mode: Mode | None) -> Plan:
-    if not (request == PlanRequest() or request.destroy or request.upgrade or request.reboot):
+    is_bringup = request == PlanRequest(only=request.only, drain=request.drain)
+    if not (is_bringup or (request.destroy and not request.only) or request.upgrade or request.reboot):
         raise CannotPlan(f"the steps of this operation depend on the live cluster's state: {_BIND_HINT}")
     with TemporaryDirectory(prefix="meshlab-preview-") as folder:
         # A real target gives real durations; with no clients, nothing can be contacted.
@@ -126,16 +117,28 @@ def _plan_offline(request: PlanRequest, topology: Topology, mode: Mode | None) -
 
 @dataclass(frozen=True, repr=False)
 class StepPreview:
-    """The description of one step, as text and as HTML."""
+    """The description of one step. `text` ends with `content`: the masked manifest, template or settings."""
 
     text: str
+    content: str = ""
 
-    def __repr__(self) -> str:
+    def __str__(self) -> str:
         return self.text
 
+    def __repr__(self) -> str:
+        lines = self.text.splitlines()
+        if len(lines) <= _PREVIEW_LINES + 1:
+            return self.text
+        return "\n".join(
+            [*lines[:_PREVIEW_LINES], f"… {len(lines) - _PREVIEW_LINES} more lines: print() shows all"]
+        )
+
     def _repr_html_(self) -> str:
-        title, _, body = self.text.partition("\n")
-        return f'<p><strong>{escape(title)}</strong></p><p style="white-space: pre-wrap">{escape(body)}</p>'
+        title, _, body = self.text.removesuffix(self.content).rstrip().partition("\n")
+        html = f'<p><strong>{escape(title)}</strong></p><p style="white-space: pre-wrap">{escape(body)}</p>'
+        if self.content:
+            html += f'<pre tabindex="0" style="max-height: 24em; overflow: auto">{escape(self.content)}</pre>'
+        return html
 
 
 class ClusterPlan(Result):
@@ -173,6 +176,11 @@ class ClusterPlan(Result):
     def approval(self) -> str:
         """The phrase that approves exactly this plan, such as ``"apply c0dc5391"``."""
         return format_approval_phrase(self.plan)
+
+    @property
+    def last_copies(self) -> tuple[str, ...]:
+        """The data whose last copy this plan destroys. The approval must add ``wipe NAME`` for each."""
+        return self.plan.last_copies
 
     @property
     def mode(self) -> str:
@@ -229,6 +237,7 @@ class ClusterPlan(Result):
         approve
             The phrase shown with the plan. Not needed if nothing changes or the run has already started.
             To install over an occupied disk, add ``wipe`` and its name from `Cluster.doctor`.
+            Each of `last_copies` must be named in the same way.
         until
             Run the steps up to and including this one, in plan order, then pause.
         step
@@ -318,7 +327,7 @@ class ClusterPlan(Result):
             return BringUpPanel(self.plan, self.topology, target, skip_checks=skip_checks)
 
     def preview(self, step: str) -> StepPreview:
-        """Describe one step: its purpose, changes, preconditions, duration and cost.
+        """Describe one step: its purpose, changes, preconditions, duration, cost and what it sends.
 
         Parameters
         ----------
@@ -343,7 +352,8 @@ class ClusterPlan(Result):
             for drain in preview_drains(self.plan, self.topology)
             if plan_step.id in drain.steps
         )
-        return StepPreview("\n".join([text, *pods]))
+        content = render_step_content(plan_step, self.topology).rstrip()
+        return StepPreview("\n".join([text, *pods, *(["Content:", content] if content else [])]), content)
 
     def drains(self) -> pd.DataFrame:
         """Predict from the spec what each drain and reboot of this plan does to pods.
@@ -454,12 +464,14 @@ class ClusterPlan(Result):
     @property
     def title(self) -> str:
         """The operation, its target and mode, and the approval phrase."""
+        mode = "" if is_workloads_plan(self.plan) else f", {self.mode} mode"
         if self.target is None:
-            return f"{self.plan.name} (offline preview, {self.mode} mode): {len(self.plan)} steps"
+            return f"{self.plan.name} (offline preview{mode}): {len(self.plan)} steps"
         kind = "real infrastructure" if self.target.real else "emulated"
         approval = "" if self.empty else f". Approval phrase: {self.approval}"
         change_count = format_change_count(self.plan)
-        return f"{self.plan.name} on {self.target.name} ({kind}, {self.mode} mode): {change_count}{approval}"
+        place = get_server(self.plan) or self.target.name
+        return f"{self.plan.name} on {place} ({kind}{mode}): {change_count}{approval}"
 
     @property
     def notes(self) -> Sequence[str]:
@@ -497,7 +509,7 @@ class ClusterPlan(Result):
             f"Cannot pause from {sequence.steps[0]} to {sequence.steps[-1]}: {sequence.reason}."
             for sequence in find_critical_sequences(run_plan)
         ]
-        notes += format_cautions(run_plan)
+        notes += map(flags_to_keywords, format_cautions(run_plan))
         plan_notices = [
             *notices.describe_unreachable_steps(run_plan),
             *notices.format_approval_notices(run_plan, self.topology),
@@ -511,7 +523,7 @@ class ClusterPlan(Result):
 
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame()
-        frame = frame.assign(steps=1, changes=frame.index.isin([step.id for step in self.plan.changes]))
+        frame = frame.assign(steps=1, changes=frame.index.isin([step.id for step in list_writes(self.plan)]))
         cost_column = "cost_usd_per_month"
         groups = frame.groupby("phase", sort=False)
         totals = groups[["steps", "changes", cost_column]].sum()

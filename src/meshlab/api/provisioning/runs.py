@@ -23,6 +23,7 @@ from meshlab.provision.run.progress import format_step_status, is_check
 from meshlab.provision.run.status import COMPLETED_STATES, compute_step_states
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems import verify
+from meshlab.provision.systems.workloads import describe_kept_namespaces
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -308,6 +309,7 @@ class Run(Result):
             *([status.text] if status.outcome.final and status.text else []),
             *status.format_pause_notes(),
             *describe_remaining_resources(status.plan),
+            *describe_kept_namespaces(self._handle.results()),
             *format_observed_interruptions(self._handle.interruptions()),
         ]
         if status.open and status.in_process:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.commands.bringup import options
 from meshlab.commands.output import (
     Json,
     Spec,
@@ -44,6 +45,8 @@ def credentials(
     ] = False,
     approve: Approve = None,
     as_json: Json = False,
+    kubeconfig: options.Kubeconfig = None,
+    context: options.KubeContext = None,
 ) -> None:
     """Write the admin kubeconfig and talosconfig (mode 0600). Example: `meshlab credentials cluster.yaml`"""
     from meshlab.live import private_file
@@ -51,19 +54,19 @@ def credentials(
     from meshlab.provision.systems.vault.keys import INIT_REPLY, PENDING_KEYS
 
     topology = load_topology(spec)
-    live_target = resolve_target(target, topology)
+    live_target = options.bind_kubeconfig(target, kubeconfig, context) or resolve_target(target, topology)
     store = _open_secret_store(live_target, topology.name)
     if live_target.real:
         _require_confirmation(
             f"credentials {topology.name}", approve, "these files grant admin access to a real cluster"
         )
     file_contents = {}
-    kubeconfig = store.get(KUBECONFIG)
+    stored_kubeconfig = store.get(KUBECONFIG)
     talosconfig = store.get(TALOSCONFIG)
     init_reply = store.get(INIT_REPLY)
-    if kubeconfig is not None:
+    if stored_kubeconfig is not None:
         file_contents["kubeconfig"] = _point_kubeconfig_at(
-            kubeconfig, live_target, topology.name, topology.control_plane[0].address
+            stored_kubeconfig, live_target, topology.name, topology.control_plane[0].address
         )
     if talosconfig is not None:
         file_contents["talosconfig"] = talosconfig.reveal_text()
@@ -95,6 +98,8 @@ def backup(
     output: Annotated[Path, typer.Option("--output", "-o", help="file to write")] = Path("strongbox.backup"),
     passphrase_file: PassphraseFile = None,
     as_json: Json = False,
+    kubeconfig: options.Kubeconfig = None,
+    context: options.KubeContext = None,
 ) -> None:
     """Back up the cluster's secret store. Example: `meshlab backup cluster.yaml -o secrets.backup`
 
@@ -103,7 +108,8 @@ def backup(
     from meshlab.provision.state.secret_store import SecretStore
 
     topology = load_topology(spec)
-    store = _open_secret_store(resolve_target(target, topology), topology.name)
+    live_target = options.bind_kubeconfig(target, kubeconfig, context) or resolve_target(target, topology)
+    store = _open_secret_store(live_target, topology.name)
     if not store.names():
         raise InputError.single(
             "backup", f"the cluster {topology.name} has no secrets yet", "see `meshlab apply`"
@@ -130,6 +136,8 @@ def restore(
     passphrase_file: PassphraseFile = None,
     approve: Approve = None,
     as_json: Json = False,
+    kubeconfig: options.Kubeconfig = None,
+    context: options.KubeContext = None,
 ) -> None:
     """Restore a lost secret store from a backup. Example: `meshlab restore cluster.yaml secrets.backup`"""
     from meshlab.provision.state.secret_store import SecretStore
@@ -140,7 +148,8 @@ def restore(
             "restore", "specify either a backup file or --lost", "see `meshlab restore --help`"
         )
     topology = load_topology(spec)
-    workspace = Workspace.ensure(resolve_target(target, topology), topology.name)
+    live_target = options.bind_kubeconfig(target, kubeconfig, context) or resolve_target(target, topology)
+    workspace = Workspace.ensure(live_target, topology.name)
     if workspace.secret_store.exists():
         raise InputError.single(
             workspace.secret_store,

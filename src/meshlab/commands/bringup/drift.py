@@ -39,12 +39,16 @@ def drift(
     With `--from-cluster`, unchecked systems other than Kubernetes do not affect the exit code.
     """
     from meshlab.api.live.binding import Binding
+    from meshlab.api.live.discovery import bind_running_cluster
     from meshlab.api.live.drift import detect_drift
 
     topology = load_topology(spec)
     if from_cluster is not None or kubeconfig is not None:
-        report = detect_drift(topology, read_state(topology, kubeconfig, from_cluster, target))
-        is_incomplete = any(comparison.source == "kubernetes" for comparison in report.unchecked)
+        state = read_state(topology, kubeconfig, from_cluster, target)
+        _, binding = bind_running_cluster(kubeconfig, from_cluster or None)
+        deployment = binding.target if binding.has_deployed(topology) else None
+        report = detect_drift(topology, state, deployment, RESOURCES_TIMEOUT_S)
+        is_incomplete = any(comparison.source in ("kubernetes", "plan") for comparison in report.unchecked)
     else:
         binding = Binding(resolve_target(target, topology))
         require_modules("boto3", "grpc")

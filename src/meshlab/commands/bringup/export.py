@@ -32,7 +32,7 @@ def export(
     Works offline; the files contain no secrets. `meshlab plan` recognises resources that Terraform creates from them.
     """
     from meshlab.live.target import Target
-    from meshlab.provision.export.files import export_files
+    from meshlab.provision.export.files import README_FILE, export_files
     from meshlab.provision.systems.talos.sizes import format_size_notices
 
     ensure_writable(output, folder=True)
@@ -45,7 +45,8 @@ def export(
             (output / name).parent.mkdir(parents=True, exist_ok=True)
             (output / name).write_text(text, encoding="utf-8")
     written_paths = [str(output / name) for name in files]
-    omissions = (
-        "not included: bootstrapping etcd, initialising and unsealing Vault, generating keys and certificates"
+    message = (
+        f"Wrote {len(files)} files to {output}. They do not bootstrap etcd, initialise Vault or contain keys.\n"
+        f"{output / README_FILE} lists every difference from `meshlab apply`."
     )
-    print_result({"files": written_paths}, as_json, f"wrote {', '.join(written_paths)}; {omissions}")
+    print_result({"files": written_paths}, as_json, message)

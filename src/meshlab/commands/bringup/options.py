@@ -6,9 +6,14 @@ STATE and EPHEMERAL are the Talos partitions for a machine's configuration and f
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
+
+from meshlab.model.errors import InputError
+
+if TYPE_CHECKING:
+    from meshlab.live.target import Target
 
 
 def _maintenance_option(flag: str, text: str, metavar: str | None = None) -> Any:
@@ -42,7 +47,10 @@ Reboot = Annotated[
     Machines, _maintenance_option("--reboot", "reboot machines one at a time (repeatable)", "MACHINE")
 ]
 Drain = Annotated[
-    bool, _maintenance_option("--drain", "with --reboot: evict the pods first, respecting disruption budgets")
+    bool | None,
+    _maintenance_option(
+        "--drain/--no-drain", "evict the pods before each reboot (default: if Kubernetes is bound)"
+    ),
 ]
 Upgrade = Annotated[Software, _maintenance_option("--upgrade", "rolling upgrade to the version in the spec")]
 Retire = Annotated[
@@ -143,3 +151,23 @@ AwsOnly = Annotated[
         "--aws-only", help="when destroying, delete only the AWS resources; needs no Omni or machine"
     ),
 ]
+Only = Annotated[
+    Literal["workloads"] | None, typer.Option(help="only Vault and the chain nodes, on a running cluster")
+]
+Kubeconfig = Annotated[
+    Path | None, typer.Option(metavar="FILE", help="use this running cluster instead of a target")
+]
+KubeContext = Annotated[
+    str | None, typer.Option(metavar="NAME", help="context in --kubeconfig, or in kubectl's default files")
+]
+
+
+def bind_kubeconfig(target: str, kubeconfig: Path | None, context: str | None) -> Target | None:
+    """Return the target for ``--kubeconfig`` and ``--context``; None if neither was given."""
+    if kubeconfig is None and context is None:
+        return None
+    from meshlab.commands.snapshot import bind_context
+
+    if target != "embedded":  # the default of --target
+        raise InputError.single("--target", "cannot be combined with --kubeconfig or --context")
+    return bind_context(kubeconfig, context)[1].target

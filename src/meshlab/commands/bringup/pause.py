@@ -12,6 +12,7 @@ from typing import Annotated
 
 import typer
 
+from meshlab.commands.bringup import options
 from meshlab.commands.output import (
     Json,
     Spec,
@@ -32,6 +33,8 @@ def pause(
         bool, typer.Option("--stop", help="also terminate the runner process, so that another plan can run")
     ] = False,
     as_json: Json = False,
+    kubeconfig: options.Kubeconfig = None,
+    context: options.KubeContext = None,
 ) -> None:
     """Pause the current run after its active steps finish. Example: `meshlab pause cluster.yaml`
 
@@ -46,7 +49,7 @@ def pause(
     if release and end:
         raise InputError.single("--stop", "cannot be combined with --resume", "use only one of them")
     topology = load_topology(spec)
-    live_target = resolve_target(target, topology)
+    live_target = options.bind_kubeconfig(target, kubeconfig, context) or resolve_target(target, topology)
     open_run_ids = list_open_runs(live_target, topology.name)
     if not open_run_ids:
         raise InputError.single(

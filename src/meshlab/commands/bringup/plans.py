@@ -81,7 +81,10 @@ def plan(
     aws_only: options.AwsOnly = False,
     adopt: options.Adopt = False,
     installer_image: options.InstallerImage = None,
-    drain: options.Drain = False,
+    drain: options.Drain = None,
+    only: options.Only = None,
+    kubeconfig: options.Kubeconfig = None,
+    context: options.KubeContext = None,
 ) -> None:
     """Preview a bring-up or maintenance operation without changing anything.
 
@@ -98,7 +101,8 @@ def plan(
 
     request = _build_request(locals())
     topology = load_topology(spec)
-    live_target = resolve_target(target, topology)
+    live_target = options.bind_kubeconfig(target, kubeconfig, context) or resolve_target(target, topology)
+    command = request.format_command(str(spec), target, kubeconfig=kubeconfig, context=context)
     ensure_writable(output, folder=policy)
     ensure_writable(graph)
     if graph and policy:
@@ -151,7 +155,7 @@ def plan(
             *format_cautions(run_plan),
             *_format_refusals(run_plan, step_verdicts),
             *plan_text.format_destroy_notices(run_plan, request.leave_out),
-            _format_approval_hint(run_plan, request.format_command(str(spec), target), open_run is not None),
+            _format_approval_hint(run_plan, command, open_run is not None),
         ]
     )
     document = _build_plan_document(run_plan, step_rows)
@@ -191,7 +195,10 @@ def apply(
     skip_check: options.SkipCheck = None,
     adopt: options.Adopt = False,
     installer_image: options.InstallerImage = None,
-    drain: options.Drain = False,
+    drain: options.Drain = None,
+    only: options.Only = None,
+    kubeconfig: options.Kubeconfig = None,
+    context: options.KubeContext = None,
 ) -> None:
     """Bring up the cluster, run a maintenance operation, or resume a run.
 
@@ -208,7 +215,8 @@ def apply(
 
     request = _build_request(locals())
     topology = load_topology(spec)
-    live_target = resolve_target(target, topology)
+    live_target = options.bind_kubeconfig(target, kubeconfig, context) or resolve_target(target, topology)
+    command = request.format_command(str(spec), target, kubeconfig=kubeconfig, context=context)
     with show_activity(f"reading the state of {live_target.name}"):
         run_plan = request.plan(topology, live_target, mode)
     for line in plan_text.format_approval_notices(run_plan, topology):
@@ -231,7 +239,7 @@ def apply(
         )
     elif adopt:
         message += "; now run `meshlab plan` to see what the spec would change"
-    _print_outcome(run, request.format_command(str(spec), target), as_json, message)
+    _print_outcome(run, command, as_json, message)
 
 
 def destroy(
@@ -248,6 +256,9 @@ def destroy(
     pause_before_irreversible: options.PauseBeforeIrreversible = False,
     verbose: Verbose = False,
     aws_only: options.AwsOnly = False,
+    only: options.Only = None,
+    kubeconfig: options.Kubeconfig = None,
+    context: options.KubeContext = None,
 ) -> None:
     """Permanently delete the cluster and its data. Example: `meshlab destroy cluster.yaml --yes`
 
@@ -256,28 +267,34 @@ def destroy(
     """
     from meshlab.provision.notices import describe_remaining_resources
     from meshlab.provision.run.start import PauseOptions
+    from meshlab.provision.systems.workloads import describe_kept_namespaces, is_workloads_plan
 
-    request = PlanRequest(destroy=True, leave_out=tuple(leave_out or ()), aws_only=aws_only)
+    request = PlanRequest(destroy=True, leave_out=tuple(leave_out or ()), aws_only=aws_only, only=only)
     topology = load_topology(spec)
-    live_target = resolve_target(target, topology)
+    live_target = options.bind_kubeconfig(target, kubeconfig, context) or resolve_target(target, topology)
+    command = request.format_command(str(spec), target, kubeconfig=kubeconfig, context=context)
     with show_activity(f"reading the state of {live_target.name}"):
         run_plan = request.plan(topology, live_target, mode)
+    for line in plan_text.format_approval_notices(run_plan, topology) if is_workloads_plan(run_plan) else ():
+        print_notice(line)
     for line in plan_text.format_destroy_notices(run_plan, request.leave_out):
         print_notice(line)
     pause_options = PauseOptions(until, step, pause_before_irreversible)
     run = _execute_plan(run_plan, topology, live_target, approve, yes, override, pause_options, verbose)
+    subject = "workloads" if is_workloads_plan(run_plan) else "cluster"
     lines = [
-        "done: AWS resources deleted" if aws_only else "done: cluster destroyed",
+        "done: AWS resources deleted" if aws_only else f"done: {subject} destroyed",
+        *describe_kept_namespaces(run.results()),
         *describe_remaining_resources(run_plan),
     ]
-    _print_outcome(run, request.format_command(str(spec), target), as_json, "\n".join(lines))
+    _print_outcome(run, command, as_json, "\n".join(lines))
 
 
 def _build_request(arguments: dict[str, Any]) -> PlanRequest:
     """Build the request from a command's arguments, which are named after its fields."""
     values = {field.name: arguments[field.name] for field in fields(PlanRequest) if arguments.get(field.name)}
     values |= {name: tuple(value) for name, value in values.items() if isinstance(value, list)}
-    return PlanRequest(**values)
+    return PlanRequest(**values | {"drain": arguments["drain"]})
 
 
 def bring_up(spec: Path, target: Target, verbose: bool = False) -> RunHandle:
@@ -295,6 +312,7 @@ def _build_plan_document(run_plan: Plan, rows: list[dict[str, Any]]) -> dict[str
         **run_plan.to_dict(),
         "hash": run_plan.hash,
         "approve": format_approval_phrase(run_plan),
+        "last_copies": list(run_plan.last_copies),
         "rows": rows,
     }
 
@@ -363,7 +381,7 @@ def _execute_plan(
         run_plan,
         topology,
         target,
-        lambda phrase: _ask_for_approval(run_plan, target, yes, phrase),
+        lambda phrase: _ask_for_approval(target, yes, phrase),
         print_notice,
         override=override,
         show_verdicts=lambda verdicts: print_notice(format_approval_summary(run_plan, verdicts)),
@@ -374,7 +392,7 @@ def _execute_plan(
     )
 
 
-def _ask_for_approval(run_plan: Plan, target: Target, yes: bool, required_phrase: str) -> str:
+def _ask_for_approval(target: Target, yes: bool, required_phrase: str) -> str:
     if yes:
         if target.real:
             raise InputError.single(
@@ -385,7 +403,7 @@ def _ask_for_approval(run_plan: Plan, target: Target, yes: bool, required_phrase
     if not sys.stdin.isatty():
         raise InputError.single(
             command,
-            f"a plan with {len(run_plan.changes)} changes needs approval",
+            "the plan needs approval",
             f'approve with --approve "{required_phrase}"',
         )
     options_hint = "--destroy" if command == "destroy" else "with the same options"

@@ -49,7 +49,7 @@ def build_terraform_config(plan: Plan, region: str) -> dict[str, Any]:
     region = _escape_templates(region)
     resources: Resources = {}
     for step in plan:
-        if step.intent != "remove" and (exporter := _EXPORTERS.get(step.operation)):
+        if step.intent != "remove" and (exporter := EXPORTERS.get(step.operation)):
             for type_name, name, attributes in exporter(step, plan):
                 if resources.setdefault(type_name, {}).setdefault(name, attributes) != attributes:
                     raise CannotPlan(
@@ -379,7 +379,7 @@ def _export_seal_role(step: Step, plan: Plan) -> ResourceBlocks:
     ]
 
 
-_EXPORTERS: Mapping[str, Callable[[Step, Plan], ResourceBlocks]] = {
+EXPORTERS: Mapping[str, Callable[[Step, Plan], ResourceBlocks]] = {
     "aws.vpc": _export_vpc,
     "aws.subnet": _export_subnet,
     "aws.gateway": _export_gateway,

@@ -3,30 +3,38 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from typing import Any
 
 from meshlab.importers.configs.omni_template import CLASSES_FILE
 from meshlab.live import yaml_text
 from meshlab.live.omni import install_disks, machine_labels
-from meshlab.live.talos.config_schema.minors import get_minor
+from meshlab.live.talos.config_schema.images import set_images
+from meshlab.live.talos.config_schema.minors import get_default_installer, get_minor
 from meshlab.live.talos.config_secrets import mask_secrets
 from meshlab.live.talos.patch import parse_documents
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.compare import is_wait_step
 from meshlab.provision.export.aws import build_terraform_config
+from meshlab.provision.export.readme import format_talosctl_command, render_readme
 from meshlab.provision.plan.builder import Mode
-from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.omni import rendering
 from meshlab.provision.systems.omni.user_patches import build_patch_resources
+from meshlab.provision.systems.operations import OPERATIONS
+from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos.configuration import parse_cluster_settings, parse_node_settings
 from meshlab.provision.systems.talos.patches.references import read_patch_texts
+from meshlab.provision.systems.workloads import CLUSTER_UID
 from meshlab.review.compatibility import parse_version
 
 TERRAFORM_FILE = "aws.tf.json"
 OMNI_TEMPLATE_FILE = "omni-template.yaml"
 OMNI_PATCHES_FILE = "omni-patches.yaml"
+README_FILE = "README.md"
 KUBERNETES_FILE = "kubernetes.yaml"
 _APPLY_FIRST_HEADER = (
     "# Before the template: omnictl apply -f FILE. It replaces the labels that these machines have.\n"
@@ -42,6 +50,10 @@ _PATCH_HEADER = (
 _ENCRYPTION_HEADER = (
     "# Unlike `meshlab apply`, this template does not encrypt user volumes: that needs Omni's KMS URL.\n"
 )
+_PREVIEW_HEADERS = {
+    "omni.cluster": "# Machine names stand for their UUIDs. Volume encryption and registry logins are not shown.\n",
+    "talos.config": "# Merged in this order into the Talos defaults and the cluster's secrets.\n",
+}
 
 
 def export_files(topology: Topology, target: Target, mode: Mode | None = None) -> dict[str, str]:
@@ -49,57 +61,99 @@ def export_files(topology: Topology, target: Target, mode: Mode | None = None) -
 
     `aws.tf.json` is for Terraform or OpenTofu, and `kubernetes.yaml` for ``kubectl apply``.
     `omni-template.yaml` is for ``omnictl cluster template``; direct mode has patches for ``talosctl gen
-    config`` instead. The files do not bootstrap etcd, initialise or unseal Vault, or generate keys and
-    certificates.
+    config`` instead. `README.md` has those commands, and names every difference from an apply.
 
     Raises
     ------
     CannotPlan
         The design cannot be provisioned.
     """
-    plan = plan_bringup(topology, target, mode, compare_live=False, for_export=True)
+    plan = plan_bringup(topology, target, mode, fresh=True, compare_live=False, for_export=True)
     files = {}
     region = next((site.region for site in topology.sites if site.region), "")
     if configuration := build_terraform_config(plan, region):
         files[TERRAFORM_FILE] = json.dumps(configuration, indent=2) + "\n"
-    files |= _export_machine_configs(plan, topology.versions.omni)
-    manifests = [step.settings["manifest"] for step in plan if "manifest" in step.settings]
-    return files | {KUBERNETES_FILE: yaml_text.dump_all(manifests)}
-
-
-def _export_machine_configs(plan: Plan, omni_version: str) -> dict[str, str]:
-    """Return the Omni cluster template, or the configuration patches for talosctl."""
-    files = {}
+    commands = []
     for step in plan:
-        if step.operation == "omni.cluster":
-            names = {name: name for name in step.settings["nodes"]}
-            files[OMNI_TEMPLATE_FILE] = _build_template_header(step.settings) + rendering.render_template(
-                step.settings, names
-            )
-            files |= _export_omni_patches(step.settings)
-            if "classes" in step.settings:
-                class_members = {name: name for name in step.settings["classes"]}
-                resources = rendering.build_extra_resources(step.settings, class_members)
-                # From Omni 1.11, install disks are separate resources.
-                if not omni_version or parse_version(omni_version) >= (1, 11):
-                    resources = list(install_disks.extract_disk_resources(resources))
-                files[CLASSES_FILE] = _UUID_HEADER + _APPLY_FIRST_HEADER + machine_labels.as_yaml(resources)
-        elif step.operation == "talos.config":
-            cluster = parse_cluster_settings(step.settings)
-            node = parse_node_settings(step.settings)
-            node_patches = rendering.build_machine_patch(node)
-            node_patches[0]["machine"]["install"] = {"disk": node.install_disk}
-            files |= {
-                "talos/all.yaml": (
-                    _LAYOUT_HEADER if get_minor(cluster.talos_version).generates_kubernetes_documents else ""
-                )
-                + yaml_text.dump_all(rendering.build_cluster_patch(cluster)),
-                "talos/controlplane.yaml": yaml_text.dump_all(rendering.build_control_plane_patch(cluster)),
-                f"talos/{node.hostname}.yaml": yaml_text.dump_all(node_patches),
-            }
-            for number, text in enumerate(read_patch_texts(step.settings["node"]), 1):
-                files[f"talos/{node.hostname}-patch-{number:02d}.yaml"] = _PATCH_HEADER + _redact(text)
-    return {name: text for name, text in files.items() if text}
+        step_files = _export_machine_configs(step, topology.versions.omni)
+        files |= step_files
+        if step.operation == "talos.config":
+            commands.append(format_talosctl_command(step.settings, list(step_files)))
+    manifests = [step.settings["manifest"] for step in plan if "manifest" in step.settings]
+    return files | {
+        KUBERNETES_FILE: yaml_text.dump_all(manifests),
+        README_FILE: render_readme(plan, topology, commands),
+    }
+
+
+def render_step_content(step: Step, topology: Topology) -> str:
+    """Return the manifest, template or settings that a step sends, as YAML without secrets; empty for checks."""
+    settings = {key: value for key, value in step.settings.items() if key != CLUSTER_UID}
+    if step.intent != "ensure" or not settings or step.operation not in OPERATIONS or is_wait_step(step):
+        return ""
+    if "manifest" in settings:
+        return yaml_text.dump(settings["manifest"])
+    if "kept" in settings and "namespace" in settings:
+        metadata = {key: settings[key] for key in ("name", "namespace")}
+        return yaml_text.dump({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": _REDACTED})
+    if step.operation not in _PREVIEW_HEADERS:
+        return yaml_text.dump(json.loads(json.dumps(settings)))
+    files = _export_machine_configs(step, topology.versions.omni)
+    # The comments at the top of a file are instructions for the user of an export.
+    documents = (re.sub(r"\A(#.*\n)+", "", text) for text in files.values())
+    return _PREVIEW_HEADERS[step.operation] + "---\n".join(documents)
+
+
+def _export_machine_configs(step: Step, omni_version: str) -> dict[str, str]:
+    if step.operation == "omni.cluster":
+        return _export_omni_template(step.settings, omni_version)
+    return _export_talos_patches(step.settings) if step.operation == "talos.config" else {}
+
+
+def _export_omni_template(settings: Mapping[str, Any], omni_version: str) -> dict[str, str]:
+    names = {name: name for name in settings["nodes"]}
+    files = {
+        OMNI_TEMPLATE_FILE: _build_template_header(settings) + rendering.render_template(settings, names)
+    }
+    files |= _export_omni_patches(settings)
+    if "classes" in settings:
+        resources = rendering.build_extra_resources(settings, {name: name for name in settings["classes"]})
+        # From Omni 1.11, install disks are separate resources.
+        if not omni_version or parse_version(omni_version) >= (1, 11):
+            resources = list(install_disks.extract_disk_resources(resources))
+        files[CLASSES_FILE] = _UUID_HEADER + _APPLY_FIRST_HEADER + machine_labels.as_yaml(resources)
+    return files
+
+
+def _export_talos_patches(settings: Mapping[str, Any]) -> dict[str, str]:
+    """Return one machine's patches for ``talosctl gen config``, in the order in which they apply."""
+    cluster = parse_cluster_settings(settings)
+    node = parse_node_settings(settings)
+    header = _LAYOUT_HEADER if get_minor(cluster.talos_version).generates_kubernetes_documents else ""
+    files = {"talos/all.yaml": header + yaml_text.dump_all(rendering.build_cluster_patch(cluster))}
+    if node.role == "controlplane":
+        patch = rendering.build_control_plane_patch(cluster)
+        patch[0]["cluster"]["apiServer"]["disablePodSecurityPolicy"] = True
+        files["talos/controlplane.yaml"] = yaml_text.dump_all(patch)
+    documents = rendering.build_machine_patch(node)
+    image = node.install_image or get_default_installer(cluster.talos_version)
+    documents[0]["machine"] |= {
+        "certSANs": list(node.cert_sans),
+        "features": {"rbac": True, "apidCheckExtKeyUsage": True},
+        "install": {"disk": node.install_disk, "image": image},
+    }
+    set_images(documents[0], cluster.images, cluster.kubernetes_version, control_plane=False)
+    files[f"talos/{node.hostname}.yaml"] = yaml_text.dump_all(documents)
+    for number, text in enumerate(_read_redacted_patches(settings["node"]), 1):
+        files[f"talos/{node.hostname}-patch-{number:02d}.yaml"] = _PATCH_HEADER + text
+    return files
+
+
+def _read_redacted_patches(node: Mapping[str, Any]) -> list[str]:
+    try:
+        return list(map(_redact, read_patch_texts(node)))
+    except StepFailed:  # the plan of a started run has only their digests
+        return [yaml_text.dump({"patch": entry["source"], "content": _REDACTED}) for entry in node["patches"]]
 
 
 def _build_template_header(settings: Mapping[str, Any]) -> str:
@@ -109,7 +163,7 @@ def _build_template_header(settings: Mapping[str, Any]) -> str:
 
 def _export_omni_patches(settings: Mapping[str, Any]) -> dict[str, str]:
     names = {name: name for name in settings["nodes"]}
-    texts = {name: list(map(_redact, read_patch_texts(node))) for name, node in settings["nodes"].items()}
+    texts = {name: _read_redacted_patches(node) for name, node in settings["nodes"].items()}
     patches = build_patch_resources(settings, names, texts)
     header = f"{_UUID_HEADER}# Before the template: omnictl apply -f FILE.\n{_PATCH_HEADER}"
     return {OMNI_PATCHES_FILE: header + machine_labels.as_yaml(patches)} if patches else {}

@@ -6,10 +6,13 @@ from collections import Counter
 from collections.abc import Mapping
 
 from meshlab.provision.guard.rule import GuardVerdict, format_ruling
+from meshlab.provision.plan.data_loss import format_data_losses
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.preview import format_monthly_cost, format_seconds
 from meshlab.provision.plan.step import Step
+from meshlab.provision.run.progress import is_check
 from meshlab.provision.run.timelines import estimate_remaining_s
+from meshlab.provision.systems.workloads import get_server
 
 MAX_LISTED_CHANGES = 20
 """Plans with more changes are summarized by system only."""
@@ -25,16 +28,18 @@ RULING_DESCRIPTIONS = {
 def format_approval_summary(plan: Plan, verdicts: Mapping[str, GuardVerdict] | None = None) -> str:
     """Summarize a plan's changes by system, irreversible steps, cost and guard verdicts."""
     duration = format_seconds(estimate_remaining_s(plan, ()))
+    place = get_server(plan) or plan.target
     lines = [
-        f"{plan.name} on {plan.target}: {format_change_count(plan)}; about {duration}{_format_plan_cost(plan)}"
+        f"{plan.name} on {place}: {format_change_count(plan)}; about {duration}{_format_plan_cost(plan)}"
     ]
     by_system: dict[str, list[Step]] = {}
-    for step in plan.changes:
+    writes = list_writes(plan)
+    for step in writes:
         by_system.setdefault(step.system, []).append(step)
     width = max(map(len, by_system), default=0)
     for system, steps in by_system.items():
         lines.append(f"  {system:{width}}  {_format_action_counts(plan, steps)}{_format_steps_cost(steps)}")
-        if len(plan.changes) <= MAX_LISTED_CHANGES or steps[0].operation == "strongbox.adopt":
+        if len(writes) <= MAX_LISTED_CHANGES or steps[0].operation == "strongbox.adopt":
             lines += [f"  {'':{width}}    {step.title}" for step in steps]
     irreversible = [step for step in plan.changes if step.irreversible]
     if irreversible:
@@ -46,15 +51,20 @@ def format_approval_summary(plan: Plan, verdicts: Mapping[str, GuardVerdict] | N
 
 
 def format_cautions(plan: Plan) -> list[str]:
-    """Return the caution of each change or check that has one."""
+    """Return the caution of each change or check that has one, and the data that the plan destroys."""
     steps = [*plan.changes, *(step for step in plan if step.intent == "check")]
-    return [f"caution: {step.caution}" for step in steps if step.caution]
+    return [f"caution: {step.caution}" for step in steps if step.caution] + format_data_losses(plan.losses)
+
+
+def list_writes(plan: Plan) -> list[Step]:
+    """Return the pending steps that change something, without checks and waits."""
+    return [step for step in plan.changes if not is_check(step)]
 
 
 def format_change_count(plan: Plan) -> str:
     """Describe the number of known changes and of steps that could not be checked."""
     unchecked = [*plan.unreachable_steps, *(step for step in plan.changes if step.id in plan.unlooked)]
-    confirmed = len(plan.changes) - len(unchecked)
+    confirmed = sum(step not in unchecked for step in list_writes(plan))
     changes = f"{confirmed} change{'' if confirmed == 1 else 's'} in {len(plan)} steps"
     return changes + (f", {len(unchecked)} more that cannot be checked yet" if unchecked else "")
 

@@ -15,6 +15,7 @@ from meshlab.provision.state.approval import (
     approve,
     consume,
     format_approval_phrase,
+    require_data_consent,
     split_phrase,
 )
 from meshlab.provision.state.workspace import Workspace
@@ -105,6 +106,7 @@ def start_if_new(
         typed, wipes = split_phrase(phrase or "")
         _require_phrase(typed, format_approval_phrase(plan))
         checks.require(wipes)
+        require_data_consent(plan, wipes)
     if replace_paused:
         _end_paused_runs(handle)
     _approve_and_start(handle, phrase, override, pause_options)

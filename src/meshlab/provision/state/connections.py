@@ -450,10 +450,22 @@ class Connections:
             raise
 
     def find_unreachable_machines(self, topology: Topology) -> Iterable[str]:
-        """Return the machines that do not respond on the Talos API."""
+        """Return the machines that do not respond on the Talos API.
+
+        Where meshlab deployed only Vault and has no Talos credentials, return those without a Ready Node.
+        """
         from concurrent.futures import ThreadPoolExecutor
 
         from meshlab.live.talos.errors import TalosError
+
+        if self.talosconfig is None and VAULT_AUTHORITY in self.secret_store and self.is_foreign_cluster:
+            ready = {
+                node["metadata"]["name"]
+                for node in self.kubernetes.list("v1", "Node")
+                for condition in node["status"].get("conditions", ())
+                if (condition["type"], condition["status"]) == ("Ready", "True")
+            }
+            return [machine.name for machine in topology.machines if machine.name not in ready]
 
         def probe_machine(name: str, address: str) -> str:
             """Return `name` after five failures or two timeouts, and "" if the machine responds."""

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
-from meshlab.model import LiveError
+from meshlab.model import LiveError, Machine, Topology
 from meshlab.provision.manifests import probe
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
@@ -40,11 +40,15 @@ class VerifyCluster(Operation):
     name = "verify.claims"
     repeatable = True
 
+    @property
+    def _systems(self) -> list[System]:
+        return [system for system in SYSTEMS if system.name in self.settings["parts"]]
+
     def permissions(self) -> set[Permission]:
         expectations = self.settings["parts"]
         read_permissions = {
             permission
-            for system in SYSTEMS
+            for system in self._systems
             for permission in system.check_permissions(expectations[system.name])
         }
         return (
@@ -62,7 +66,9 @@ class VerifyCluster(Operation):
         skip_reason = self._get_probe_skip_reason(context)
         if not skip_reason:
             probe_pods.remove_probes(context, pods)
-        outcomes = verify(context, VerificationSubject(self.settings["machines"], self.settings["parts"]))
+        outcomes = verify(
+            context, VerificationSubject(self.settings["machines"], self.settings["parts"]), self._systems
+        )
         if not skip_reason and any(outcome.is_blocking for outcome in outcomes):
             skip_reason = "other checks must pass first"
         outcomes += (
@@ -120,13 +126,15 @@ def format_verdict(results: Mapping[str, Mapping[str, Any]]) -> str:
     return f"verified except for {skipped} check{'s' * (skipped > 1)} not run" if skipped else "verified"
 
 
-def verify(context: OperationContext, subject: VerificationSubject) -> list[VerificationResult]:
-    """Run the checks of every system and return their results.
+def verify(
+    context: OperationContext, subject: VerificationSubject, systems: Sequence[System] = ()
+) -> list[VerificationResult]:
+    """Run the checks of some systems, by default all, and return their results.
 
     A failure may be transient, so failing checks are repeated until the retry timeout expires.
     """
     results_by_check = {
-        check: _run_check(context, subject, check) for system in SYSTEMS for check in system.checks
+        check: _run_check(context, subject, check) for system in systems or SYSTEMS for check in system.checks
     }
     # A slow first pass must not use up the time for retries.
     deadline = time.monotonic() + context.target.timeouts.retries
@@ -153,8 +161,17 @@ def _run_check(
 
 
 def add_verification_step(builder: PlanBuilder) -> None:
-    """Add the verification step after all other steps."""
-    pods = probe_pods.plan_placement(builder.topology) if builder.target.real else {}
+    """Add the verification of the whole cluster after all other steps."""
+    expectations = {system.name: system.build_expectations(builder) for system in SYSTEMS}
+    add_partial_verification(builder, "the cluster", expectations, builder.topology.machines)
+
+
+def add_partial_verification(
+    builder: PlanBuilder, subject: str, expectations: Mapping[str, Any], machines: Sequence[Machine]
+) -> None:
+    """Add the verification of the systems in `expectations`, with probe pods on some of `machines`."""
+    hosts = Topology(builder.topology.name, tuple(machines))
+    pods = probe_pods.plan_placement(hosts) if builder.target.real else {}
     image = probe.get_image(builder.topology.versions)
     caution = (
         f"verification creates {', '.join(pods)} ({image}) in namespace {probe.NAMESPACE} and deletes these pods"
@@ -163,7 +180,7 @@ def add_verification_step(builder: PlanBuilder) -> None:
     builder.add(
         VERIFY_STEP_ID,
         "verify.claims",
-        "Verify the cluster against the spec",
+        f"Verify {subject} against the spec",
         "Runs every verification check on the live cluster.",
         VERIFY_DURATION,
         *builder.leaf_steps,
@@ -176,9 +193,9 @@ def add_verification_step(builder: PlanBuilder) -> None:
                     "address": machine.address,
                     "place": machine.place,
                 }
-                for machine in builder.topology.machines
+                for machine in machines
             ],
-            "parts": {system.name: system.build_expectations(builder) for system in SYSTEMS},
+            "parts": dict(expectations),
             **({"probe": pods} if pods else {}),
             **({"probe_image": image} if pods and image != probe.IMAGE else {}),
         },

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import MeshlabError, State, Topology
+from meshlab.provision.plan.data_loss import format_data_losses
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import summarize_plan
@@ -474,9 +475,10 @@ class BringUpPanel(Panel):
             return "No approval is needed: the plan changes nothing."
         if self.run is not None:
             return f"Approved: {phrase_html}"
-        if split_phrase(self._approval_input.value)[0] == format_approval_phrase(self.plan):
-            return f"✔ Ready to run: {phrase_html}"
-        return f"To approve this plan, type: {phrase_html}"
+        typed, wipes = split_phrase(self._approval_input.value)
+        is_complete = typed == format_approval_phrase(self.plan) and set(self.plan.last_copies) <= set(wipes)
+        prompt = "✔ Ready to run" if is_complete else "To approve this plan, type"
+        return "<br>".join([f"{prompt}: {phrase_html}", *map(escape, format_data_losses(self.plan.losses))])
 
     @synchronized
     def _refresh(self) -> None:

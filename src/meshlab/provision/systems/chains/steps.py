@@ -38,14 +38,16 @@ def add_chain_steps(builder: PlanBuilder) -> None:
     CannotPlan
         A workload has an unsupported client image or mode.
     """
-    if not builder.list_chain_workloads():
+    # A workload that is planned for a later date may have no machine yet.
+    workloads = [workload for workload in builder.list_chain_workloads() if workload.machines]
+    if not workloads:
         return
     reason = "A separate namespace for blockchain nodes, which allows the host ports that their peers use."
     namespace_step = add_apply_step(
         builder, "chains-namespace", chains.build_namespace(), reason, API_READY_STEP
     )
     final_state = State.SYNCING if builder.target.real else State.UP
-    for workload in builder.list_chain_workloads():
+    for workload in workloads:
         _require_supported_client(workload)
         role = workload.role
         sizes = get_workload_settings(workload)
@@ -61,31 +63,22 @@ def add_chain_steps(builder: PlanBuilder) -> None:
             builder, workload.name, policies.build_chain_policy(role), policy_reason, namespace_step
         )
         for name, machine in get_machines_by_stateful_set(workload).items():
-            volume = storage.build_local_volume(
-                f"{role}-{machine}",
-                machine=machine,
-                path=f"/var/mnt/{get_volume_name(workload)}",
-                storage_mib=sizes["storage"],
-                claim=(chains.NAMESPACE, f"data-{name}-0"),
-            )
             prerequisites = [
                 service,
                 *policy_steps,
                 *add_chain_secret_steps(builder, role, name, namespace_step),
-                add_apply_step(
-                    builder,
-                    f"{name}-volume",
-                    volume,
-                    "A volume on the worker's local disk, reserved for one PersistentVolumeClaim.",
-                    STORAGE_CLASS_STEP,
-                    *find_volume_wait_steps(builder, machine),
-                ),
+                *_add_local_volume(builder, workload, name, machine),
             ]
             apply_step = add_apply_step(
                 builder,
                 f"{name}-statefulset",
                 chains.build_stateful_set(
-                    role, name=name, machine=machine, consensus_image=workload.consensus_image, **sizes
+                    role,
+                    name=name,
+                    machine=machine,
+                    consensus_image=workload.consensus_image,
+                    storage_class=workload.storage_class,
+                    **sizes,
                 ),
                 "Runs one replica, pinned to its node: two blockchain nodes with the same identity risk"
                 " slashing (loss of stake)." + _describe_port_forwarding(builder, role, machine),
@@ -101,6 +94,21 @@ def add_chain_steps(builder: PlanBuilder) -> None:
                 settings={"pods": {f"{name}-0": machine}},
                 effects=(Effect(role, during=State.SYNCING, after=final_state),),
             )
+
+
+def _add_local_volume(builder: PlanBuilder, workload: Workload, name: str, machine: str) -> list[str]:
+    if workload.storage_class:
+        return []
+    volume = storage.build_local_volume(
+        f"{workload.role}-{machine}",
+        machine=machine,
+        path=storage.get_local_path(workload, get_volume_name(workload)),
+        storage_mib=get_workload_settings(workload)["storage"],
+        claim=(chains.NAMESPACE, f"data-{name}-0"),
+    )
+    reason = "A volume on the worker's local disk, reserved for one PersistentVolumeClaim."
+    prerequisites = (STORAGE_CLASS_STEP, *find_volume_wait_steps(builder, machine))
+    return [add_apply_step(builder, f"{name}-volume", volume, reason, *prerequisites)]
 
 
 def add_chain_secret_steps(builder: PlanBuilder, role: str, name: str, prerequisite: str) -> list[str]:

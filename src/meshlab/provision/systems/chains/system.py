@@ -15,6 +15,7 @@ def _list_chain_nodes(builder: PlanBuilder) -> Any:
     """Return the role, pod and machine of every chain node."""
     return [
         {"role": chain.role, "pod": f"{name}-0", "machine": machine}
+        | ({"storage_class": chain.storage_class} if chain.storage_class else {})
         for chain in builder.list_chain_workloads()
         for name, machine in get_machines_by_stateful_set(chain).items()
     ]

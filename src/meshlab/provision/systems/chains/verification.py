@@ -18,7 +18,7 @@ from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 def check_chain_nodes(
     context: OperationContext, subject: VerificationSubject
 ) -> Iterator[VerificationResult]:
-    """Each chain node is serving on its worker, with its data on a local disk."""
+    """Each chain node is serving on its worker, with its data on the specified storage."""
     if not subject.expectations["chains"]:
         return
     kube = context.connections.kubernetes
@@ -43,6 +43,14 @@ def check_chain_nodes(
         )
         claim = claims.get(f"data-{pod}", {})
         volume = volumes.get(claim.get("spec", {}).get("volumeName", ""), {})
+        if expected_class := chain.get("storage_class"):
+            actual_class = volume.get("spec", {}).get("storageClassName", "no volume")
+            yield VerificationResult(
+                f"{pod} stores its data in StorageClass {expected_class}",
+                actual_class,
+                actual_class == expected_class,
+            )
+            continue
         path = volume.get("spec", {}).get("local", {}).get("path", "")
         yield VerificationResult(
             f"{chain['role']} stores its data on a local disk of {chain['machine']}",

@@ -59,7 +59,10 @@ class AdminTalosconfig(Operation):
 
 
 class ArchiveSecrets(Operation):
-    """Archive the secrets of a destroyed cluster under its generation number."""
+    """Archive the secrets of a destroyed cluster under its generation number.
+
+    The setting `prefixes` limits this to some entries.
+    """
 
     name = "strongbox.retire"
 
@@ -76,9 +79,10 @@ class ArchiveSecrets(Operation):
         context.secret_store.retire(self._list_active_names(context), context.journal.read_generation())
         return {}
 
-    @staticmethod
-    def _list_active_names(context: OperationContext) -> tuple[str, ...]:
-        return tuple(name for name in context.secret_store.names() if not name.startswith("retired/"))
+    def _list_active_names(self, context: OperationContext) -> tuple[str, ...]:
+        prefixes = tuple(self.settings.get("prefixes", [""]))
+        names = context.secret_store.names()
+        return tuple(name for name in names if name.startswith(prefixes) and not name.startswith("retired/"))
 
 
 class AdoptResources(Operation):

@@ -7,12 +7,15 @@ from html import escape
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.systems.workloads import get_server
 
 _MODE_DESCRIPTIONS = {"omni": "Omni configures the machines", "direct": "meshlab calls the Talos API"}
 
 
 def describe_aws_account(plan: Plan, topology: Topology, target: Target) -> str:
     """Ask STS which account the target's credentials belong to, or explain why that is not known."""
+    if get_server(plan):
+        return "not used"
     if not any(site.place == "aws-region" for site in topology.sites):
         return "none (the cluster has no AWS site)"
     if not plan.actions:
@@ -31,8 +34,10 @@ def render_destination(plan: Plan, target: Target, account: str) -> str:
     rows = {
         "Plan": plan.name if plan.name.endswith(f" {plan.cluster}") else f"{plan.name} ({plan.cluster})",
         "Target": f"{target.name} ({'▲ real infrastructure' if target.real else 'emulated, nothing is billed'})",
-        "AWS account": account,
-        "Mode": f"{plan.mode} ({_MODE_DESCRIPTIONS[plan.mode]})",
     }
+    if server := get_server(plan):
+        rows["Kubernetes API"] = server
+    else:
+        rows |= {"AWS account": account, "Mode": f"{plan.mode} ({_MODE_DESCRIPTIONS[plan.mode]})"}
     cells = "".join(f"<b>{name}</b> <span>{escape(value)}</span> " for name, value in rows.items())
     return f'<div class="meshlab-target{" real" if target.real else ""}">{cells}</div>'

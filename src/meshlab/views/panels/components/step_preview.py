@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import State, Topology
 from meshlab.provision.drain_preview import preview_drains
+from meshlab.provision.export.files import render_step_content
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import apply_effects, get_disrupted_components
 from meshlab.provision.plan.preview import (
@@ -97,7 +98,7 @@ _SETTING_LABELS = {
     "volume_throughput": "disk, MiB/s",
     "cidr": "network",
 }
-_HIDDEN_SETTINGS = ("part", "machine")
+_HIDDEN_SETTINGS = ("part", "machine", "cluster_uid")
 MAX_SETTINGS_SHOWN = 8
 
 
@@ -138,6 +139,8 @@ def render_step_preview(plan: Plan, step: Step, impacts: StepImpacts, topology: 
         for term, texts in entries
         if texts
     )
+    if content := render_step_content(step, topology):
+        body += f'<dt>Content</dt><dd><pre style="white-space: pre-wrap; line-height: 1.3">{escape(content)}</pre></dd>'
     return (
         f'<div class="meshlab-preview" aria-live="polite"><p class="meshlab-heading">{escape(step.title)}'
         f" <code>{escape(step.id)}</code></p><dl>{body}</dl></div>"
@@ -145,8 +148,10 @@ def render_step_preview(plan: Plan, step: Step, impacts: StepImpacts, topology: 
 
 
 def describe_settings(plan: Plan, step: Step) -> list[str]:
-    """Format a step's settings. For a machine, include the type, image and disk set by earlier steps."""
-    visible_settings = {key: value for key, value in step.settings.items() if key not in _HIDDEN_SETTINGS}
+    """Format a step's simple settings. For a machine, include the type, image and disk set by earlier steps."""
+    visible_settings = {
+        key: value for key, value in step.settings.items() if key not in _HIDDEN_SETTINGS and _is_flat(value)
+    }
     if "machine" in step.settings:
         ancestors = [plan[name].settings for name in _find_ancestors(plan, step)]
         inherited_settings = {
@@ -175,12 +180,14 @@ def _find_ancestors(plan: Plan, step: Step) -> list[str]:
     return list(visited)
 
 
+def _is_flat(value: object) -> bool:
+    items = value if isinstance(value, (list, tuple)) else [value]
+    return not any(isinstance(item, (Mapping, list, tuple)) for item in items)
+
+
 def _format_value(value: object) -> str:
-    if isinstance(value, Mapping):
-        return f"{len(value)} entries"
     if isinstance(value, (list, tuple)):
-        has_only_scalars = all(isinstance(item, (str, int, float)) for item in value)
-        return ", ".join(map(str, value)) if has_only_scalars and len(value) <= 6 else f"{len(value)} items"
+        value = ", ".join(map(str, value))
     text = {True: "yes", False: "no"}.get(value, str(value)) if isinstance(value, bool) else str(value)
     return text if len(text) <= 120 else f"{text[:119]}…"
 

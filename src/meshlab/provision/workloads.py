@@ -1,0 +1,281 @@
+"""Plan the deployment of the spec's Vault and chain nodes to a running cluster, and their removal.
+
+The steps are those of a bring-up. meshlab owns the objects that it creates, but not the cluster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from meshlab.live.target import Target
+from meshlab.model import Topology, Workload
+from meshlab.provision.adopt import CHECK_DURATION, is_adopted
+from meshlab.provision.manifests import chains, storage
+from meshlab.provision.manifests.vault import Manifest
+from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.ownership import NotOwned
+from meshlab.provision.plan.builder import MIB, CannotPlan, PlanBuilder
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Step
+from meshlab.provision.planner import build_plan
+from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
+from meshlab.provision.state.workspace import Workspace
+from meshlab.provision.systems.chains.system import SYSTEM as CHAINS
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.steps import API_READY_STEP, REMOVE_DURATION, add_apply_step
+from meshlab.provision.systems.secret_store.steps import SECRET_STORE_DURATION
+from meshlab.provision.systems.vault.rollout import add_vault_rollout
+from meshlab.provision.systems.vault.steps import add_vault_steps
+from meshlab.provision.systems.vault.system import SYSTEM as VAULT
+from meshlab.provision.systems.verify import add_partial_verification
+from meshlab.provision.systems.workloads import (
+    CLUSTER_UID,
+    CheckPrerequisites,
+    RemoveClaim,
+    RemoveEmptyNamespace,
+    read_cluster_uid,
+    require_same_cluster,
+)
+
+_DIRECTORIES_PER_GENERATION = 100
+"""Local volumes keep the files of a destroyed Vault, so the next one starts in another directory."""
+_REMOVAL_STAGES = {"StatefulSet": 0, "PersistentVolumeClaim": 1, "Namespace": 3}
+_OTHER_KINDS_STAGE = 2
+_REMOVAL_OPERATIONS = {"PersistentVolumeClaim": RemoveClaim.name, "Namespace": RemoveEmptyNamespace.name}
+_REMOVAL_REASONS = {
+    "PersistentVolumeClaim": "Releases the volume. The reclaim policy of its StorageClass may delete the data.",
+    "PersistentVolume": "The files stay in the folder on the node.",
+    "Namespace": "It is kept if it holds anything that meshlab did not create.",
+}
+
+
+def plan_workloads(
+    topology: Topology, target: Target, *, compare_live: bool = True, report_only: bool = False
+) -> Plan:
+    """Return the plan that deploys or updates the workloads. The options are those of `build_plan`.
+
+    Raises
+    ------
+    CannotPlan
+        The spec has nothing to deploy, Kubernetes is not bound, or an object belongs to someone else.
+    """
+    is_foreign = is_adopted(topology, target)
+
+    def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
+        context = observed.context
+        is_own_cluster = not is_foreign and "kubernetes" in context.connections.systems
+        if is_own_cluster:
+            require_default_storage(topology)
+        workloads = _select_workloads(builder, is_own_cluster)
+        _add_prerequisites(builder, _read_server(context) if compare_live else "", workloads)
+        if not all(workload.storage_class for workload in workloads):
+            reason = "Volumes are on local disks, so binding waits until the pod is scheduled."
+            add_apply_step(builder, "storage-class", storage.build_storage_class(), reason, API_READY_STEP)
+        first_directory = 1 + _DIRECTORIES_PER_GENERATION * observed.journal.read_generation()
+        add_vault_steps(builder, pinned=not is_own_cluster, first_directory=first_directory)
+        CHAINS.bring_up(builder)
+        if compare_live:
+            add_vault_rollout(builder, context)
+        _add_verification(builder, workloads)
+        if compare_live and is_foreign:
+            _tie_to_cluster(builder, context)
+
+    try:
+        return build_plan(
+            topology,
+            target,
+            f"Deploy the workloads of {topology.name}",
+            add_steps,
+            purpose="bring-up",
+            fresh=report_only,
+            compare_live=compare_live,
+            report_only=report_only,
+        )
+    except NotOwned as error:
+        error.add_note("To adopt only these objects, keep `--only workloads` (Python: only='workloads').")
+        raise
+
+
+def require_default_storage(topology: Topology) -> None:
+    """Refuse other storage for a cluster that meshlab creates, whose workloads use Talos user volumes."""
+    for workload in topology.workloads:
+        if workload.storage_class or workload.storage_path:
+            raise CannotPlan(
+                f"{workload.name}: `storage-class` and `storage-path` apply to --only workloads, on a cluster that"
+                " meshlab did not create. Remove them to use Talos user volumes"
+            )
+
+
+def _select_workloads(builder: PlanBuilder, is_own_cluster: bool) -> list[Workload]:
+    candidates = (builder.find_vault(), *builder.list_chain_workloads())
+    workloads = [workload for workload in candidates if workload and workload.machines]
+    if not workloads:
+        raise CannotPlan(
+            f"{builder.topology.name} has no Vault or chain node to deploy: add a workload with a `role` and `machines`"
+        )
+    for workload in workloads:
+        if not workload.image or workload.storage < MIB:
+            raise CannotPlan(f"{workload.name}: set `image` and `storage` (such as 10GiB) in the spec")
+        if workload.storage_class and workload.storage_path:
+            raise CannotPlan(f"{workload.name}: set either `storage-class` or `storage-path`")
+        if workload.seal == "awskms" and not is_own_cluster:
+            raise CannotPlan(f"{workload.name}: only a full bring-up creates the KMS key; set `seal: shamir`")
+    return workloads
+
+
+def _read_server(context: OperationContext) -> str:
+    if "kubernetes" not in context.connections.systems:
+        raise CannotPlan(
+            "this plan needs a running cluster: pass --kubeconfig FILE (Python: bind(kubernetes=...))"
+        )
+    return context.connections.kubernetes.server
+
+
+def _add_prerequisites(builder: PlanBuilder, server: str, workloads: Sequence[Workload]) -> None:
+    builder.add(
+        API_READY_STEP,
+        CheckPrerequisites.name,
+        "Check the Kubernetes cluster",
+        "The API must respond, and the Nodes and StorageClasses that the plan uses must exist.",
+        CHECK_DURATION,
+        settings={
+            "machines": sorted({name for workload in workloads for name in workload.machines}),
+            "classes": sorted({workload.storage_class for workload in workloads} - {""}),
+        },
+        natural_key=server,
+    )
+
+
+def _add_verification(builder: PlanBuilder, workloads: Sequence[Workload]) -> None:
+    expectations = {system.name: system.build_expectations(builder) for system in (VAULT, CHAINS)}
+    if vault := builder.find_vault():
+        expectations["vault_nodes"] = list(vault.machines)
+    names = dict.fromkeys(name for workload in workloads for name in workload.machines)
+    add_partial_verification(
+        builder, "the workloads", expectations, list(map(builder.topology.machine, names))
+    )
+
+
+def _tie_to_cluster(builder: PlanBuilder, context: OperationContext) -> None:
+    """Make the steps, and so their approval, valid for one cluster: that of the earlier deployments, if any."""
+    deployed = list_deployed_steps(builder.topology, builder.target)
+    uid = deployed[0].settings[CLUSTER_UID] if deployed else read_cluster_uid(context)
+    require_same_cluster(context, uid)
+    builder.steps = [replace(step, settings={**step.settings, CLUSTER_UID: uid}) for step in builder.steps]
+
+
+def has_only_workloads(topology: Topology, target: Target) -> bool:
+    """Return whether this state has deployed workloads to a cluster that it did not create."""
+    return is_adopted(topology, target) and bool(list_deployed_steps(topology, target))
+
+
+def list_deployed_steps(topology: Topology, target: Target) -> list[Step]:
+    """Return the steps that may have created an object in someone else's cluster since the last destroy.
+
+    They come from the journal, so they include objects that the spec no longer has.
+    """
+    workspace = Workspace.locate(target, topology.name)
+    with workspace.open_journal() as journal:
+        prefix = f"bring-up-{journal.read_generation()}-"
+        attempted = dict.fromkeys(
+            (row.run, row.step)
+            for row in journal.records()
+            if row.run.startswith(prefix) and row.kind in (RecordKind.INTENT, *COMPLETION_KINDS)
+        )
+    paths = {run: workspace.run(run).plan for run, _ in attempted}
+    return [
+        step
+        for run, path in paths.items()
+        if path.exists()
+        for step in Plan.load(path)
+        if (run, step.id) in attempted and CLUSTER_UID in step.settings and any(iter_objects(step))
+    ]
+
+
+def iter_objects(step: Step) -> Iterator[Manifest]:
+    """Yield a reference to the object that a step applies, and to each claim of a StatefulSet."""
+    settings = step.settings
+    if "kept" in settings:
+        yield _refer_to("v1", "Secret", settings["name"], settings["namespace"])
+    if not (manifest := settings.get("manifest")):
+        return
+    name = manifest["metadata"]["name"]
+    namespace = manifest["metadata"].get("namespace", "")
+    yield _refer_to(manifest["apiVersion"], manifest["kind"], name, namespace)
+    for template in manifest.get("spec", {}).get("volumeClaimTemplates", ()):
+        for ordinal in range(manifest["spec"]["replicas"]):
+            claim = f"{template['metadata']['name']}-{name}-{ordinal}"
+            yield _refer_to("v1", "PersistentVolumeClaim", claim, namespace)
+
+
+def _refer_to(api_version: str, kind: str, name: str, namespace: str) -> Manifest:
+    metadata = {"name": name} | ({"namespace": namespace} if namespace else {})
+    return {"apiVersion": api_version, "kind": kind, "metadata": metadata}
+
+
+def index_objects(steps: Sequence[Step]) -> dict[str, Manifest]:
+    """Return the objects of these steps by their description, such as ``Secret vault/vault-tls``."""
+    return {f"{item['kind']} {_format_path(item)}": item for step in steps for item in iter_objects(step)}
+
+
+def _format_path(item: Manifest) -> str:
+    return "/".join(filter(None, (item["metadata"].get("namespace"), item["metadata"]["name"])))
+
+
+def plan_workload_removal(topology: Topology, target: Target, *, compare_live: bool = True) -> Plan:
+    """Return the plan that deletes what `plan_workloads` created or adopted, and nothing else.
+
+    Raises
+    ------
+    CannotPlan
+        The journal records no such deployment.
+    """
+    objects = index_objects(list_deployed_steps(topology, target))
+    if not objects:
+        raise CannotPlan(
+            f"{target.directory} records no workloads of {topology.name} on an existing cluster, so there is nothing"
+            " to remove. The workloads of a cluster that meshlab created are destroyed with it"
+        )
+
+    def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
+        _add_prerequisites(builder, _read_server(observed.context), ())
+        stages: dict[int, list[str]] = {}
+        for name, item in objects.items():
+            stages.setdefault(_REMOVAL_STAGES.get(item["kind"], _OTHER_KINDS_STAGE), []).append(name)
+        for stage in sorted(stages):
+            previous = builder.leaf_steps
+            for name in stages[stage]:
+                _add_removal(builder, name, objects[name], previous)
+        builder.add(
+            "remove/strongbox",
+            "strongbox.retire",
+            "Archive the secrets of the workloads",
+            "Vault's keys stay archived in the secret store; the next deployment generates new ones.",
+            SECRET_STORE_DURATION,
+            *builder.leaf_steps,
+            system="strongbox",
+            intent="remove",
+            settings={"prefixes": [f"{role} " for role in ("vault", *chains.CHAINS)]},
+        )
+        if compare_live:
+            _tie_to_cluster(builder, observed.context)
+
+    name = f"Destroy the workloads of {topology.name}"
+    return build_plan(topology, target, name, add_steps, purpose="destroy", compare_live=compare_live)
+
+
+def _add_removal(builder: PlanBuilder, name: str, item: Manifest, prerequisites: Sequence[str]) -> None:
+    kind = item["kind"]
+    builder.add(
+        f"remove/kubernetes/{_format_path(item).replace('/', '-')}-{kind.lower()}",
+        _REMOVAL_OPERATIONS.get(kind, "kubernetes.apply"),
+        f"Delete {name}",
+        _REMOVAL_REASONS.get(kind, "meshlab created or adopted it for the workloads."),
+        REMOVE_DURATION,
+        *prerequisites,
+        system="kubernetes",
+        intent="remove",
+        settings={"manifest": item},
+        natural_key=name,
+    )

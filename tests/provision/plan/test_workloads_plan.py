@@ -1,0 +1,181 @@
+"""Plans for only the workloads, Vault's rollout, and the generated probes. `tests/cluster` applies them."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import time
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any
+from urllib.parse import parse_qsl, urlsplit
+
+import pytest
+
+import meshlab
+from meshlab.live.target import Target
+from meshlab.model import InputError, Topology
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.manifests.chains import CHAINS
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.plan import Plan, sort_topologically
+from meshlab.provision.request import PlanRequest
+from meshlab.provision.systems.vault.rollout import add_vault_rollout, describe_deferred_rollout
+from meshlab.provision.systems.vault.steps import PODS_STEP, STATEFUL_SET_STEP
+from meshlab.provision.workloads import index_objects, plan_workload_removal, plan_workloads
+from support import needs
+
+# Vault 1.19, `sys/health`: each state's default status, and the parameter that replaces it.
+VAULT_STATES = {
+    "uninitcode": 501,
+    "sealedcode": 503,
+    "drsecondarycode": 472,
+    "haunhealthycode": 474,
+    "removedcode": 530,
+}
+
+
+def preview(cluster: Topology, target: Target, **changes: Any) -> Plan:
+    for workload in cluster.workloads:
+        cluster = cluster.with_component(replace(workload, **changes))
+    return plan_workloads(cluster, target, compare_live=False)
+
+
+def list_manifests(plan: Plan, kind: str) -> list[dict[str, Any]]:
+    return [
+        step.settings["manifest"] for step in plan if step.settings.get("manifest", {}).get("kind") == kind
+    ]
+
+
+def test_it_creates_the_objects_of_a_bring_up_and_needs_no_machine(cluster: Topology, target: Target) -> None:
+    plan = meshlab.reference().plan(only="workloads").plan
+    assert {step.system for step in plan} == {"kubernetes", "vault", "chains", "verify"}
+    assert index_objects(plan.steps) == index_objects(plan_bringup(cluster, target, compare_live=False).steps)
+    assert PlanRequest.from_plan(plan, cluster) == PlanRequest(only="workloads")
+
+
+def test_a_storage_class_replaces_all_local_volumes(cluster: Topology, target: Target) -> None:
+    plan = preview(cluster, target, storage_class="fast")
+    claims = [
+        claim
+        for item in list_manifests(plan, "StatefulSet")
+        for claim in item["spec"]["volumeClaimTemplates"]
+    ]
+    assert [claim["spec"]["storageClassName"] for claim in claims] == ["fast"] * 6
+    assert list_manifests(plan, "PersistentVolume") == list_manifests(plan, "StorageClass") == []
+
+
+def test_local_volumes_are_below_the_storage_path(cluster: Topology, target: Target) -> None:
+    volumes = list_manifests(preview(cluster, target, storage_path="/srv/"), "PersistentVolume")
+    assert {item["spec"]["local"]["path"].rpartition("/")[0] for item in volumes} == {"/srv"}
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"machines": ()},
+        {"storage": 0},
+        {"image": ""},
+        {"seal": "awskms"},
+        {"storage_class": "a", "storage_path": "/b"},
+    ],
+    ids=str,
+)
+def test_undeployable_workloads_are_refused(
+    cluster: Topology, target: Target, changes: dict[str, Any]
+) -> None:
+    with pytest.raises(CannotPlan):
+        preview(cluster, target, **changes)
+
+
+@pytest.mark.parametrize("plan", [plan_workloads, plan_workload_removal])
+def test_a_target_without_a_cluster_is_refused(cluster: Topology, target: Target, plan: Any) -> None:
+    with pytest.raises(CannotPlan):
+        plan(cluster, target)
+
+
+@pytest.mark.parametrize("options", [{"only": "vault"}, {"only": "workloads", "reboot": "worker-1"}])
+def test_only_takes_no_other_value_or_operation(options: dict[str, Any]) -> None:
+    with pytest.raises(InputError):
+        meshlab.reference().plan(**options)
+
+
+@pytest.mark.parametrize(("probe", "passes"), [("livenessProbe", True), ("readinessProbe", False)])
+def test_a_vault_that_cannot_serve_is_alive_but_not_ready(
+    cluster: Topology, target: Target, probe: str, passes: bool
+) -> None:
+    pod = preview(cluster, target)[STATEFUL_SET_STEP].settings["manifest"]["spec"]["template"]["spec"]
+    path = pod["containers"][0][probe]["httpGet"]["path"]
+    query = dict(parse_qsl(urlsplit(path).query))
+    assert query["standbyok"] == query["perfstandbyok"] == "true"
+    assert {int(query.get(name, status)) < 400 for name, status in VAULT_STATES.items()} == {passes}
+    if passes:
+        assert any(path in repr(finding) for finding in meshlab.review(cluster))
+
+
+@pytest.mark.parametrize(
+    ("pods", "expected", "is_deferred"),
+    [
+        (["active", "", ""], [], False),
+        (["old active", "old", "old"], ["update-vault-1", "update-vault-2", "update-vault-0"], False),
+        (["", "old", "active"], ["update-vault-1"], False),
+        (["old active", "old", "sealed"], [], True),
+        (["old active", "old"], [], True),
+        (["active", "old sealed stopped", ""], ["replace-vault-1"], False),
+    ],
+)
+def test_rollout_follows_the_state_of_the_pods(
+    cluster: Topology, target: Target, pods: list[str], expected: list[str], is_deferred: bool
+) -> None:
+    def make_pod(number: int, state: str) -> dict[str, Any]:
+        labels = {
+            "controller-revision-hash": "old" if "old" in state else "new",
+            "vault-active": str("active" in state).lower(),
+        }
+        return {
+            "metadata": {"name": f"vault-{number}", "labels": labels},
+            "spec": {"nodeName": f"master-{number + 1}"},
+            "status": {
+                "conditions": [{"type": "Ready", "status": str("sealed" not in state)}],
+                "containerStatuses": [{"state": {"waiting" if "stopped" in state else "running": {}}}],
+            },
+        }
+
+    plan = preview(cluster, target)
+    live = plan[STATEFUL_SET_STEP].settings["manifest"] | {
+        "metadata": {"generation": 2},
+        "status": {"observedGeneration": 2, "updateRevision": "new"},
+    }
+    api = SimpleNamespace(
+        ready=lambda: True, get=lambda *_: live, list=lambda *_: [make_pod(*pod) for pod in enumerate(pods)]
+    )
+    context: Any = SimpleNamespace(
+        target=target, secret_store={}, connections=SimpleNamespace(kubernetes=api)
+    )
+    builder = PlanBuilder(cluster, target, list(plan), completed_steps=frozenset({STATEFUL_SET_STEP}))
+
+    add_vault_rollout(builder, context)
+
+    added = [step.id for step in builder.steps[len(plan) :]]
+    plan = replace(plan, steps=sort_topologically(tuple(builder.steps)))
+    assert added == [f"vault/{name}" for name in expected]
+    assert bool(describe_deferred_rollout(plan)) == is_deferred
+    for number, step in enumerate(added):
+        assert {STATEFUL_SET_STEP, *added[:number]} <= plan.ancestors(step)
+        assert (step in plan.ancestors(PODS_STEP)) == ("replace" in step)
+
+
+@pytest.mark.parametrize("role", ["solana", "tron"])
+@pytest.mark.parametrize("answer", ["fresh", "stale", "error", "nothing"])
+def test_a_chain_node_is_ready_only_with_a_fresh_block(role: str, answer: str) -> None:
+    if not needs.find_program("jq"):
+        needs.skip("jq")
+    seconds = time.time() + (3600 if answer == "fresh" else -3600)
+    block = {
+        "block_header": {"raw_data": {"timestamp": seconds * 1000}},
+        "result": {"value": {"data": {"parsed": {"info": {"unixTimestamp": seconds}}}}},
+    }
+    response = {"error": "{}", "nothing": ""}.get(answer, json.dumps(block))
+    script = f"curl() {{ cat; }}; {CHAINS[role].containers[0].readiness_command}"
+    result = subprocess.run(["sh", "-c", script], input=response, text=True, capture_output=True, check=False)
+    assert (result.returncode == 0) == (answer == "fresh")
