@@ -80,6 +80,7 @@ def diagnose(
     ]
 
     writer = _DiagnosisWriter(findings, evidence, subjects, baseline, bursts)
+    bursts = [burst for burst in bursts if not subjects.is_outdated(burst.place)]
     context_signals = {signal for episode in all_episodes for signal in episode.context}
     checks_pass = capture.passing and not capture.scope.gaps
     has_errors = not checks_pass and any(burst.template.level != "warning" for burst in bursts)
@@ -383,6 +384,13 @@ class _DiagnosisWriter:
             "consequences": [failure.label for failure in root.consequences],
             "clients": list(root.clients),
         }
+        if cause.is_dependency:
+            server = " on ".join(dict.fromkeys(("etcd", cause.lead.component)))
+            keys |= {
+                "object": server,
+                "objects": [server],
+                "consequences": [*keys["objects"], *keys["consequences"]],
+            }
         if cause.lead.finding is not root.finding:
             return {**keys, "for": [*other_lines[:1], *own_lines, *other_lines[1:]][:MAX_LINES]}
         names = (
@@ -438,7 +446,12 @@ def _describe_cause(cause: Hypothesis) -> str:
     if root and cause.lead.finding is root.finding:
         return root.name
     title = _describe_fault(cause)
-    if root and root.lead.layer == "workload" and root.lead.check.name not in title:
+    if (
+        root
+        and not cause.is_dependency
+        and root.lead.layer == "workload"
+        and root.lead.check.name not in title
+    ):
         return f"{root.lead.label}: {title}"
     return title
 

@@ -101,7 +101,7 @@ def test_several_clients_point_to_their_shared_address(shop, tmp_path, address, 
 def test_lost_lease_follows_from_a_simultaneous_etcd_stall(shop, tmp_path, stall_s, is_blamed):
     shop.add_service("cp-1", "etcd")
     shop.crash("stock")
-    shop.log("stock", 'stderr F E0504 11:56:40.0 1 main.go:9] "leaderelection lost"', end_s=200)
+    shop.log("stock", 'stderr F E0504 11:56:40.000000 1 main.go:9] "leaderelection lost"', end_s=200)
     shop.logs["cp-1/service-logs/etcd.log"] = "".join(
         json.dumps({"level": level, "ts": ago(age_s), "msg": message, "took": "18s"}) + "\n"
         for age_s, level, message in [(stall_s, "warn", "slow fdatasync"), (1, "info", "compacted")]

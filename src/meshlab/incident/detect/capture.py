@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any
 
@@ -179,12 +179,15 @@ class Capture:
         return " ".join(sentences)
 
     def to_dict(self) -> dict[str, Any]:
+        scope = self.scope
+        if any(check.kind in POD_CHECKS for check in self.derived):
+            scope = replace(scope, summary=scope.summary.replace("Pods were not", "Other pods were not"))
         return {
             "at": format_rfc3339(self.at),
             "summary": self.summarize(),
             "healthy": self.healthy,
             "checks": [check.to_dict() for check in self.checks],
-            "coverage": self.scope.to_dict(),
+            "coverage": scope.to_dict(),
         }
 
 

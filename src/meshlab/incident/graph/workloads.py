@@ -223,7 +223,9 @@ class WorkloadFailures:
                 role="cause" if problems else "intermediate",
                 detail=f"needed by {summarize_names(workloads, 3)}" if workloads else "",
             )
-            yield Failure("PersistentVolumeClaim", build_check("claim", claim, phase), explanation, claim)
+            since = min(filter(None, (failure.check.since for failure in waiting)), default=None)
+            check = replace(build_check("claim", claim, phase), since=since)
+            yield Failure("PersistentVolumeClaim", check, explanation, claim)
 
     def find_idle_schedulers(self, pods: list[Failure]) -> Iterator[Failure]:
         """Yield each scheduler that has neither assigned a pod nor reported why it cannot."""

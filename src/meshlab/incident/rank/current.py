@@ -171,15 +171,13 @@ def rank_current(episode: Episode, diagnosis: ObjectDiagnosis, evidence: Evidenc
         repeats = [one for one in from_logs if one.lead.fault is signal.fault and scope.includes(one.lead)]
         from_logs = [one for one in from_logs if all(one is not repeat for repeat in repeats)]
         own = _build_hypothesis(cause, signal, repeats)
-        stalls = (one for one in from_logs if any(_stalled_api(other, cause) for other in one.signals))
-        deeper = min(stalls, key=lambda one: ROLES.index(one.lead.role), default=None) or next(
-            (one for one in from_logs if _explains(one, cause, signal, scope)), None
-        )
+        stall = _find_stall(from_logs, cause)
+        deeper = stall or next((one for one in from_logs if _explains(one, cause, signal, scope)), None)
         if deeper is None:
             candidates.append([own])
             continue
-        from_logs = [one for one in from_logs if one is not deeper]
-        explained = replace(deeper, root=cause)
+        from_logs = [one for one in from_logs if deeper.lead not in one.signals]
+        explained = replace(deeper, root=cause, is_dependency=bool(stall) and not scope.owns(deeper.lead))
         if scope.owns(deeper.lead) and cause.explanation.doubt and deeper.confidence == "high":
             reasons = (*deeper.confidence_evidence, cause.explanation.doubt)
             explained = replace(explained, confidence="medium", confidence_evidence=reasons)
@@ -198,6 +196,16 @@ def rank_current(episode: Episode, diagnosis: ObjectDiagnosis, evidence: Evidenc
         replace(one, probability=weight * scale) for one, weight in zip(ranked, weights, strict=True)
     )
     return EpisodeRanking(tuple(hypotheses), unexplained, 0.0)
+
+
+def _find_stall(hypotheses: Sequence[Hypothesis], cause: RootCause) -> Hypothesis | None:
+    """Return the deepest fault of etcd that explains a cause, with only its occurrences at that time."""
+    for hypothesis in sorted(hypotheses, key=lambda one: one.lead.role != "cause"):
+        if stalls := tuple(signal for signal in hypothesis.signals if _stalled_api(signal, cause)):
+            reason = f"{cause.lead.label} failed on the API at the same time"
+            confidence = "medium" if hypothesis.confidence == "low" else hypothesis.confidence
+            return replace(hypothesis, signals=stalls, confidence=confidence, confidence_evidence=(reason,))
+    return None
 
 
 def _move_unexplained_last(candidates: Sequence[Sequence[Hypothesis]]) -> list[Hypothesis]:

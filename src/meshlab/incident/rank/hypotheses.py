@@ -36,7 +36,8 @@ _SEVERITY = {"critical": 1.2, "major": 1.0, "minor": 0.4}
 class Hypothesis:
     """A candidate cause: the signals of one fault (the most decisive first), its effects and the other signals.
 
-    `root` is the root cause in the object graph that it stands for or explains.
+    `root` is the root cause in the object graph that it stands for or explains. `is_dependency` means that
+    `root` is only a client of the program with this fault.
     """
 
     signals: tuple[Signal, ...]
@@ -46,6 +47,7 @@ class Hypothesis:
     confidence: str = "low"
     confidence_evidence: tuple[str, ...] = ()
     root: RootCause | None = None
+    is_dependency: bool = False
 
     @property
     def lead(self) -> Signal:
