@@ -64,11 +64,11 @@ accuracy.plot(experiment="mesh-partition-200s-delay0", quantity="back_ms")
 # %% [markdown]
 # ## Where the simulator is wrong
 #
-# It underestimates commit latency when many writers and the members compete for CPU. Size a busy etcd with a benchmark
+# `latency` underestimates commits when many writers and the members compete for CPU. Size a busy etcd with a benchmark
 # on the real machines.
 
 # %%
-accuracy.plot(experiment="etcd-3-commit-64-100-1000-delay0", quantity="latency_ms")
+accuracy.plot(experiment="etcd-3-commit-16-100-1000-delay0", quantity="latency_ms")
 
 # %% [markdown]
 # ## Browse the experiments
@@ -77,6 +77,28 @@ accuracy.plot(experiment="etcd-3-commit-64-100-1000-delay0", quantity="latency_m
 
 # %%
 accuracy.widget(EXPERIMENT)
+
+# %% [markdown]
+# ## Check the model with networkx
+#
+# A cluster is a graph, so you can check its structure yourself. Which links limit the traffic between the starter's
+# control plane and its workers?
+
+# %%
+import networkx as nx
+
+cluster = meshlab.starter()
+physical = cluster.to_networkx("physical")
+bandwidth, sides = nx.minimum_cut(physical, "cp-1", "worker-1")
+links = [link for _, _, link in nx.edge_boundary(physical, *sides, data="link")]
+print(f"The minimum cut is {bandwidth / 1e9:g} Gbps: {', '.join(links)}")
+
+# %% [markdown]
+# What depends on the database? The graph's answer should match the services that `fail` reports as down.
+
+# %%
+print("Depend on db:", ", ".join(sorted(nx.ancestors(cluster.to_networkx("dependencies"), "db"))))
+cluster.fail("db")
 
 # %% [markdown]
 # ## Measure on this machine
