@@ -37,3 +37,11 @@ tolerates-lost-node:
 webhook-blocks-recovery:
   warning: {applications: {guard: {machines: [worker-1], namespace: policy, webhooks: [{}]}}}
   sound: {applications: {guard: {machines: [worker-1], namespace: policy, webhooks: [{except-namespaces: [policy]}]}}}
+dependency-unreachable:
+  error:
+    sites: {barn: {network: 10.41.0.0/24}}
+    machines: {worker-2: {site: barn, address: 10.41.0.12}}
+    links: {to-barn: {between: [region, barn], latency: 4ms}, hall-to-barn: {between: [hall, barn], latency: 4ms}}
+    applications: {db: {machines: [worker-1]}, web: {machines: [worker-2], needs: [db]}}
+  sound:
+    applications: {db: {machines: [worker-1]}, web: {machines: [worker-2], needs: [db]}}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from meshlab.model.components import Firewall
+from meshlab.model.dependencies.firewalls import VXLAN_PORTS, is_internet, opens_port
 from meshlab.model.topology import Topology
 from meshlab.review.ingress import (
     TALOS_AWS_GUIDE,
@@ -12,11 +13,9 @@ from meshlab.review.ingress import (
     find_public_rules,
     find_unprotected_control_plane,
     format_port_range,
-    is_internet,
-    opens_port,
 )
 from meshlab.review.interface import Finding, join_names, review_rule
-from meshlab.review.node_ports import VXLAN_PORTS, find_blocked_pairs, iter_node_services
+from meshlab.review.node_ports import find_blocked_pairs, iter_node_services
 
 INTERNAL_SERVICES = (
     ("the kubelet", "tcp", 10250),

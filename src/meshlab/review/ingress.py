@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from meshlab.model.components import Firewall, FirewallRule, Machine
+from meshlab.model.dependencies.firewalls import is_internet, opens_port
 from meshlab.model.topology import Topology
 
 TALOS_AWS_GUIDE = "The Talos guide for AWS"
-_INTERNET_CIDRS = ("0.0.0.0/0", "::/0")
 
 
 def find_firewalls(topology: Topology, machine: Machine) -> list[Firewall]:
@@ -19,10 +19,6 @@ def find_unprotected_control_plane(topology: Topology) -> tuple[str, ...]:
     return tuple(m.name for m in topology.control_plane if not find_firewalls(topology, m))
 
 
-def opens_port(rule: FirewallRule, protocol: str, port: int) -> bool:
-    return rule.protocol == protocol and rule.ports[0] <= port <= rule.ports[1]
-
-
 def find_public_rules(
     topology: Topology, port: int, protocol: str = "tcp"
 ) -> list[tuple[Firewall, FirewallRule]]:
@@ -33,11 +29,6 @@ def find_public_rules(
         for rule in firewall.rules
         if opens_port(rule, protocol, port) and any(is_internet(source) for source in rule.sources)
     ]
-
-
-def is_internet(source: str) -> bool:
-    """Return whether a source CIDR is the whole internet. A /1 also counts."""
-    return source in _INTERNET_CIDRS or source.endswith("/1")
 
 
 def format_port_range(rule: FirewallRule) -> str:

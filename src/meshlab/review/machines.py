@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from meshlab.model.components import Machine
-from meshlab.model.instances import get_instance_size
+from meshlab.model.instances import get_instance_size, instance_type
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
 from meshlab.model.units import humanize_bytes, humanize_duration
@@ -248,3 +248,29 @@ def check_node_not_ready(topology: Topology) -> Iterator[Finding]:
         f"`not-ready` of {join_truncated(not_ready, 5)}",
         "Repair or remove each NotReady node. Then import the cluster again, or delete `not-ready` from the spec.",
     )
+
+
+@review_rule(
+    "ec2-outside-aws",
+    sources=["https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/using-regions-availability-zones.html"],
+)
+def check_instance_in_data_centre(topology: Topology) -> Iterator[Finding]:
+    """Flag machines in a data centre that are described as EC2 instances."""
+    for site in (site for site in topology.sites if site.place == "datacentre"):
+        if names := [
+            machine.name for machine in topology.machines_in(site.name) if _is_ec2_instance(machine)
+        ]:
+            yield Finding(
+                "ec2-outside-aws",
+                "warning",
+                (site.name, *names),
+                f"the data centre {site.name} has EC2 instance types or Elastic IPs: {join_names(names)}",
+                "Their cost, repair time and reachability are those of AWS, which does not run them.",
+                f"sites {site.name}: place datacentre; machines: instance-type, elastic-ip",
+                "Describe the servers' own hardware and failure rates, or set the site's `place` to aws-region.",
+            ).downgrade_if_assumed((site, "place"))
+
+
+def _is_ec2_instance(machine: Machine) -> bool:
+    instance = instance_type(machine.instance_type)
+    return machine.elastic_ip or (instance is not None and instance.provider == "aws")

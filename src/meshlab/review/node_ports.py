@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Literal
 
-from meshlab.model.components import Firewall, Machine
+from meshlab.model.components import Machine
+from meshlab.model.dependencies.firewalls import VXLAN_PORTS, get_firewalls
 from meshlab.model.reachability import can_connect_directly
 from meshlab.model.topology import Topology
-from meshlab.review.ingress import find_firewalls, is_internet, opens_port
-from meshlab.review.interface import is_specified
+from meshlab.review.ingress import find_firewalls
 
 
 @dataclass(frozen=True)
@@ -32,7 +31,6 @@ class NodeService:
 
 _CONTROL_PLANE = ("control-plane",)
 _ALL_ROLES = ("control-plane", "worker")
-VXLAN_PORTS = {"flannel": 4789, "calico": 4789, "cilium": 8472}
 NODE_SERVICES = (
     NodeService("etcd", "tcp", (2379, 2380), _CONTROL_PLANE, _CONTROL_PLANE),
     NodeService("the Kubernetes API", "tcp", (6443, 6443), _ALL_ROLES, _CONTROL_PLANE),
@@ -65,39 +63,7 @@ def find_blocked_pairs(topology: Topology, service: NodeService) -> Iterator[tup
             ):
                 continue
             if not all(
-                _is_allowed(topology, firewalls, service.protocol, port, source) for port in service.ports
+                get_firewalls(topology).admits(source, target, service.protocol, port)
+                for port in service.ports
             ):
                 yield source, target
-
-
-def _is_allowed(
-    topology: Topology, firewalls: list[Firewall], protocol: str, port: int, source: Machine
-) -> bool:
-    return any(
-        opens_port(rule, protocol, port)
-        and any(_matches_source(topology, text, source) for text in rule.sources)
-        for firewall in firewalls
-        for rule in firewall.rules
-    )
-
-
-def _is_in_network(address: str, network: str) -> bool:
-    return ipaddress.ip_address(address) in ipaddress.ip_network(network)
-
-
-def _matches_source(topology: Topology, source: str, machine: Machine) -> bool:
-    """Return whether a firewall source (a CIDR or a component name) includes a machine.
-
-    An unknown address matches every CIDR, so that it is not reported as blocked.
-    """
-    if "/" in source:
-        has_address = bool(machine.address) and is_specified(machine, "address")
-        return is_internet(source) or not has_address or _is_in_network(machine.address, source)
-    if source not in topology:
-        return False
-    component = topology[source]
-    return (
-        machine.name in component.machines
-        if isinstance(component, Firewall)
-        else machine in topology.machines_in(source)
-    )

@@ -1,4 +1,4 @@
-"""Review rules for pod scheduling, replica placement and disruption budgets."""
+"""Review rules for pod scheduling, replica placement, dependencies and disruption budgets."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ from collections import Counter
 from collections.abc import Iterator
 
 from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
+from meshlab.model.serving import HealthyCluster, describe_missing_path
 from meshlab.model.topology import Topology
-from meshlab.review.interface import Finding, join_names, review_rule
+from meshlab.review.interface import Finding, is_specified, join_names, review_rule
 
 
 @review_rule(
@@ -231,3 +232,45 @@ def check_webhook_blocks_recovery(topology: Topology) -> Iterator[Finding]:
                 f"workloads {server.name}: webhooks, machines",
                 "Run replicas on several nodes, and exclude the webhook's own namespace from its selector.",
             ).downgrade_if_assumed((server, "webhooks"))
+
+
+@review_rule(
+    "dependency-unreachable",
+    sources=["https://kubernetes.io/docs/concepts/services-networking/"],
+)
+def check_dependency_paths(topology: Topology) -> Iterator[Finding]:
+    """Flag pods that have no network path to what they need, even when nothing has failed."""
+    from meshlab.model.failover import initial_placement
+
+    if HealthyCluster(topology, {}).network_is_intact:
+        return
+    paths = HealthyCluster(topology, initial_placement(topology).nodes).pod_paths
+    for workload in topology.all_workloads:
+        if workload.name != topology.platform.get_group(workload).name:
+            continue
+        broken_paths = paths.list_broken_paths(workload.name)
+        for service in dict.fromkeys(path.service for path in broken_paths):
+            machines = [path.machine for path in broken_paths if path.service == service]
+            servers = [pod.node for pod in paths.get_instances(service)]
+            yield _report_missing_path(topology, workload.name, machines, service, servers)
+
+
+def _report_missing_path(
+    topology: Topology, client: str, machines: list[str], service: str, servers: list[str]
+) -> Finding:
+    obstacles = {server: describe_missing_path(topology, machines[0], server) for server in servers}
+    server = next(server for server in servers if obstacles[server])
+    ends = topology.machine(machines[0]), topology.machine(server)
+    is_assumed = all(end.nat for end in ends) and not all(is_specified(end, "nat") for end in ends)
+    target = "enough of its peers" if service == client else service
+    return Finding(
+        "dependency-unreachable",
+        "warning" if is_assumed else "error",
+        tuple(dict.fromkeys((client, service, *machines))),
+        f"{client} on {join_names(machines)} has no network path to {target}"
+        + ("; based on assumed values of `nat`" if is_assumed else ""),
+        "A pod serves only if it reaches a replica of everything that it needs, or the primary where there is one.",
+        obstacles[server],
+        "Open the path, or keep both in one site with `node-selector`. If the client can serve without the dependency, "
+        "list it in `optional-needs`.",
+    )

@@ -9,6 +9,7 @@ from typing import Any, cast
 
 from meshlab.model import InputError, Topology, UnknownComponent
 from meshlab.model.reachability import cannot_join_cluster
+from meshlab.model.serving import describe_missing_path
 from meshlab.planning.explore.default_search import DefaultSearch, plan_default_search
 from meshlab.planning.explore.designs import Design, generate_designs
 from meshlab.planning.explore.dimensions import select_dimensions
@@ -314,7 +315,7 @@ def _find_missing_paths(topology: Topology) -> tuple[ConstraintViolation, ...]:
     if not pairs:
         return ()
     node, other = pairs[0]
-    reason = f"{node} has no network path to {other}"
+    reason = describe_missing_path(topology, node, other)
     return (ConstraintViolation("network", len(pairs), 0, reason, float("inf")),)
 
 

@@ -46,7 +46,7 @@ def list_notes(exploration: Exploration) -> list[str]:
     ]
     if ignored := " and ".join(violation.constraint for violation in exploration.ignored_limits):
         notes.append(
-            f"Not checked, because the current design misses it too: the {ignored} limit; see `capacity`."
+            f"Limits not checked, because the current design misses them too: {ignored}. See `capacity`."
         )
     if any(candidate.measures.unpriced for candidate in exploration.designs):
         notes.append("A cost with + excludes items without a price; `cost` lists them.")

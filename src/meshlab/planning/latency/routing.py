@@ -7,7 +7,7 @@ a failure never improves an estimate by removing a slow server.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
 from itertools import islice
@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
     Indices = NDArray[np.intp]
 
+UsableNodes = Callable[[str], Collection[str]]
+"""Returns the machines of a service that a client on the given machine can use."""
 MAX_ORDERED_PREFERENCES = 7
 """After this many replicas, a request takes any usable one. This bounds the work for a large service."""
 
@@ -73,6 +75,7 @@ def select_replicas(
     clients: Selection | None = None,
     preferred: Indices | None = None,
     remember_skipped: bool = True,
+    usable_nodes: UsableNodes | None = None,
 ) -> Selection:
     """Send each sample to a replica that serves and, if there are `clients`, that its client reaches.
 
@@ -98,6 +101,8 @@ def select_replicas(
                 yield replica
 
     def is_usable(client_machine: str, replica: Replica) -> bool:
+        if usable_nodes and client_machine and replica.current not in usable_nodes(client_machine):
+            return False
         return bool(replica.current) and (
             not client_machine or state.connected(client_machine, replica.current)
         )

@@ -12,6 +12,7 @@ from meshlab.planning.latency.state import ClusterState
 
 if TYPE_CHECKING:
     from meshlab.model import Component, RaftGroup, Service, Timeline, Workload
+    from meshlab.model.dependencies.paths import PodPaths
     from meshlab.simulate.layers.quorums import RaftHistory
     from meshlab.simulate.run.parts import LayerResults
     from meshlab.simulate.tracks import Track
@@ -122,6 +123,14 @@ class SimulatedState(ClusterState):
         if api == kubernetes_api(self.topology):
             return self._read(self._layers.control.servers[machine])
         return self.running(machine)
+
+    def get_pod_paths(self, services: Iterable[str]) -> PodPaths[bool] | None:
+        network = self._layers.pod_network
+        if network is None or network.is_intact:
+            return None
+        for service in services:
+            self._watch(sorted(network.collect_change_times(service)))
+        return network.get_paths(self._now_s)
 
     def place_pods(self, workload: Workload) -> Iterable[tuple[str, str]]:
         if workload.is_managed or self._layers.pods is None:

@@ -14,6 +14,7 @@ from meshlab.simulate.run.steady_state import PermanentFailures, Stopped
 
 if TYPE_CHECKING:
     from meshlab.model import Topology
+    from meshlab.model.dependencies.paths import PodPaths
 
 
 class Replica(NamedTuple):
@@ -64,6 +65,10 @@ class ClusterState(ABC):
     @abstractmethod
     def find_leader(self, group: RaftGroup) -> str:
         """Return the last known leader, or an empty string."""
+
+    @abstractmethod
+    def get_pod_paths(self, services: Iterable[str]) -> PodPaths[bool] | None:
+        """Return which pods of these services reach what they need, or None if no path is broken."""
 
     def get_quorum(self, group: RaftGroup) -> int:
         return group.quorum
@@ -204,6 +209,9 @@ class SettledState(ClusterState):
 
     def find_leader(self, group: RaftGroup) -> str:
         return self._leaders.get(group.name, "")
+
+    def get_pod_paths(self, services: Iterable[str]) -> PodPaths[bool] | None:
+        return None if self._conditions.network_is_intact else self._conditions.pod_paths
 
 
 class _RelayedFailures(PermanentFailures):

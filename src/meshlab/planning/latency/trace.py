@@ -17,7 +17,13 @@ from meshlab.planning.latency.hops import Hop, Kind, Latency, latency_of
 from meshlab.planning.latency.network import Connection, Network
 from meshlab.planning.latency.notes import describe_black_holes, describe_connections
 from meshlab.planning.latency.queueing import Queue
-from meshlab.planning.latency.routing import Selection, list_machine_pairs, select_clients, select_replicas
+from meshlab.planning.latency.routing import (
+    Selection,
+    UsableNodes,
+    list_machine_pairs,
+    select_clients,
+    select_replicas,
+)
 from meshlab.planning.latency.traffic import HopTraffic
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 from meshlab.planning.tables import load_latency_table
@@ -157,11 +163,15 @@ class RequestTrace:
             "" if pick.machine else f"every client in {self.topology.machine(name).site} is down"
             for name, pick in zip(machines, clients.picks, strict=True)
         ]
-        self._fail_groups(causes, clients.index)
+        self.fail_groups(causes, clients.index)
         return clients
 
     def select_replicas(
-        self, replicas: Sequence[Replica], clients: Selection | None = None, preferred: Indices | None = None
+        self,
+        replicas: Sequence[Replica],
+        clients: Selection | None = None,
+        preferred: Indices | None = None,
+        usable_nodes: UsableNodes | None = None,
     ) -> Selection:
         """Choose each sample's server, and fail the samples that find none."""
         servers = select_replicas(
@@ -171,6 +181,7 @@ class RequestTrace:
             clients=clients,
             preferred=preferred,
             remember_skipped=not self.options.actual_paths,
+            usable_nodes=usable_nodes,
         )
         if all(pick.machine for pick in servers.picks):
             return servers
@@ -189,10 +200,10 @@ class RequestTrace:
                 causes.append(f"{service} is down")
             else:
                 causes.append(f"{service or 'the service'} is unavailable")
-        self._fail_groups(causes, index)
+        self.fail_groups(causes, index)
         return servers
 
-    def _fail_groups(self, causes: list[str], index: Indices) -> None:
+    def fail_groups(self, causes: list[str], index: Indices) -> None:
         """Fail sample i with ``causes[index[i]]``, unless that is empty."""
         import numpy as np
 
@@ -207,11 +218,12 @@ class RequestTrace:
         *,
         between_pods: bool = False,
         preferred: Indices | None = None,
+        usable_nodes: UsableNodes | None = None,
     ) -> Selection:
         """Add the hop of a request to one of `replicas` and of its response. Return the servers."""
         import numpy as np
 
-        servers = self.select_replicas(replicas, clients, preferred)
+        servers = self.select_replicas(replicas, clients, preferred, usable_nodes)
         draws = self._begin_stage()
         if self._failed.all():
             self.add_hop(name, "network", np.zeros(self.options.samples))

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import replace
+from functools import cache
 from typing import TYPE_CHECKING
 
 from meshlab.model import Component, Machine, RaftGroup, Service, Topology, Workload
+from meshlab.model.dependencies.edges import list_dependency_notes
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.serving import kubernetes_api
 from meshlab.planning.latency.requests import NoSuchRequest, read_from_api, read_from_vault
@@ -16,7 +17,8 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.planning.latency.routing import Selection
+    from meshlab.model.dependencies.paths import PodPaths
+    from meshlab.planning.latency.routing import Selection, UsableNodes
     from meshlab.planning.latency.state import ClusterState, Replica
 
 Call = tuple[str, str]
@@ -49,7 +51,7 @@ def list_calls(topology: Topology, workload: Workload) -> list[Call]:
     calls: dict[Call, None] = {}
     callers = [workload]
     for caller in callers:
-        for needed in caller.needs:
+        for needed in (name for name in caller.needs if name not in caller.optional_needs):
             service = resolve_endpoint(topology, needed) if needed in topology else None
             if service is not None:
                 calls[caller.name, service.name] = None
@@ -70,6 +72,7 @@ def trace_workload_request(name: str, state: ClusterState, options: RequestOptio
     trace = RequestTrace(name, state, options)
     if len(calls) > 1:
         trace.notes.append(f"{name}: each dependency is called once, one after the other.")
+    trace.notes += list_dependency_notes(state.topology)
     _trace_calls(trace, calls)
     return trace
 
@@ -115,10 +118,13 @@ def _trace_calls(trace: RequestTrace, calls: list[Call]) -> None:
     for name in reversed(components):  # a dependency explains more than the workload that needs it
         if not isinstance(components[name], Machine):
             trace.require(name)
-    replicas = _list_usable_replicas(trace, components.values(), calls)
+    replicas = {name: trace.state.list_replicas(component) for name, component in components.items()}
+    paths = trace.state.get_pod_paths(components)
     entry = calls[0][0]
     with trace.limit_client_time("client-timeout"):
         reached: dict[str, Selection] = {entry: trace.select_replicas(replicas[entry])}
+        if paths and isinstance(components[entry], Workload):
+            _fail_cut_off_clients(trace, paths, entry, reached[entry])
         for client, name in calls:
             service = components[name]
             if isinstance(service, Service):
@@ -130,7 +136,12 @@ def _trace_calls(trace: RequestTrace, calls: list[Call]) -> None:
                 hop = f"{client} to {name} and back"
                 preferred = _prefer_primary(trace, service, replicas[name])
                 servers = trace.call(
-                    hop, reached[client], replicas[name], between_pods=between_pods, preferred=preferred
+                    hop,
+                    reached[client],
+                    replicas[name],
+                    between_pods=between_pods,
+                    preferred=preferred,
+                    usable_nodes=_find_usable_nodes(trace, paths, name) if paths and between_pods else None,
                 )
                 reached.setdefault(name, servers)
     unknown_work = [
@@ -146,43 +157,35 @@ def _trace_calls(trace: RequestTrace, calls: list[Call]) -> None:
         )
 
 
+def _fail_cut_off_clients(trace: RequestTrace, paths: PodPaths[bool], name: str, pods: Selection) -> None:
+    """Fail the requests that start at a pod that does not reach what it needs."""
+    is_cut_off = [not paths.needs_met(name, pick.machine) for pick in pods.picks]
+    if any(is_cut_off):
+        cause = paths.explain(name) or f"{name} does not reach what it needs"
+        trace.fail_groups([cause if cut_off else "" for cut_off in is_cut_off], pods.index)
+
+
+def _find_usable_nodes(trace: RequestTrace, paths: PodPaths[bool], service: str) -> UsableNodes:
+    if paths.has_cut_off_replicas(service):
+        trace.notes.append(
+            f"{paths.explain(service)}. Clients of {service} are assumed to use its other pods; "
+            "without a readiness probe that detects this, some of their requests fail."
+        )
+    return cache(lambda machine: frozenset(paths.list_usable_nodes(machine, service)))
+
+
 def _prefer_primary(
     trace: RequestTrace, service: Component, replicas: list[Replica]
 ) -> NDArray[np.intp] | None:
-    """Return every sample's first choice if the spec names the primary of a service, or else None."""
+    """Return every sample's first choice if a service has a primary or a stated leader, or else None."""
     import numpy as np
 
-    if (
-        not isinstance(service, Workload)
-        or not (group := trace.topology.platform.get_group(service)).has_leader
-    ):
+    if not isinstance(service, Workload):
         return None
-    for position, replica in enumerate(replicas):
-        if replica.usual == group.stated_leader:
-            return np.full(trace.options.samples, position)
-    trace.notes.append(f"The primary of {service.name} is not stated, so each of its pods is equally likely.")
-    return None
-
-
-def _list_usable_replicas(
-    trace: RequestTrace, components: Iterable[Component], calls: list[Call]
-) -> dict[str, list[Replica]]:
-    """Return the replicas of each component. Those that cannot reach a dependency do not serve, as in `fail`."""
-    state = trace.state
-    replicas = {component.name: state.list_replicas(component) for component in components}
-    for client, service in reversed(calls):
-        servers = {replica.current for replica in replicas[service]} - {""}
-        clients = {replica.current for replica in replicas[client]} - {""}
-        isolated = {
-            name for name in clients if not any(state.connected(name, server) for server in sorted(servers))
-        }
-        if isolated and isolated != clients:
-            replicas[client] = [
-                replica._replace(current="") if replica.current in isolated else replica
-                for replica in replicas[client]
-            ]
-            trace.notes.append(
-                f"{client} on {join_truncated(sorted(isolated), 3)} cannot reach {service}, and is assumed to get no"
-                " requests. Without a readiness probe that detects this, those requests fail."
-            )
-    return replicas
+    group = trace.topology.platform.get_group(service)
+    nodes = [replica.usual for replica in replicas]
+    leader = group.find_leader_node(nodes) if group.has_primary else group.stated_leader
+    if group.has_leader and not group.stated_leader:
+        assumption = f"it is assumed to be on {leader}" if leader else "each of its pods is equally likely"
+        trace.notes.append(f"The primary of {service.name} is not stated, so {assumption}.")
+    return np.full(trace.options.samples, nodes.index(leader)) if leader in nodes else None
