@@ -30,6 +30,9 @@ CELLS = (
     "import meshlab\nmeshlab.starter().widget(file='fixed.yaml')",
     "meshlab.new_cluster('large', workers=97).fail().widget()",
     "meshlab.starter().simulate(fail='us-east-1a', duration='20m', replicates=2).widget()",
+    "c = meshlab.starter().add_site('colo').add_link('cloud', 'colo', latency='4ms')\n"
+    "c = c.add_link('on-prem', 'colo', latency='4ms').update('worker-2', site='colo')\n"
+    "c.update('db', software='cloudnative-pg', leader='worker-1').widget()",
 )
 EDITOR = ".meshlab-editor-panel"
 
@@ -62,7 +65,7 @@ def get_focused_name(tab: Any) -> str:
 
 
 def test_zone_is_failed_and_the_design_fixed_and_saved(lab: JupyterLabServer, tab: Any) -> None:
-    panel = tab.locator(EDITOR)
+    panel = tab.locator(EDITOR).first
     verdicts = panel.locator("table.meshlab-verdicts")
     comparison = panel.locator("table.meshlab-comparison")
     find_component(panel, "us-east-1a").click()
@@ -119,7 +122,7 @@ def test_pool_is_operated_by_keyboard(tab: Any) -> None:
 
 
 def test_arrow_keys_reach_every_component(tab: Any) -> None:
-    unreached = tab.locator(f"{EDITOR} .meshlab-stage").evaluate(
+    unreached = tab.locator(f"{EDITOR} .meshlab-stage").first.evaluate(
         """stage => {
             const reached = new Set([stage.querySelector('[tabindex="0"]')]);
             for (const node of reached) {
@@ -145,3 +148,15 @@ def test_time_slider_moves_through_a_simulation(tab: Any) -> None:
     expect(machine).to_have_attribute("aria-label", re.compile("▼ down"))
     tab.keyboard.press("End")
     expect(machine).to_have_attribute("aria-label", re.compile("● up"))
+
+
+def test_three_sites_are_readable_with_the_dependencies_of_a_workload(tab: Any) -> None:
+    panel = tab.locator(EDITOR).last
+    find_component(panel, "db").click(modifiers=["Shift"])
+    expect(panel.locator(".meshlab-inspector")).to_contain_text("no path from worker-2")
+    tab.locator(".meshlab-inspector").last.scroll_into_view_if_needed()
+    tab.screenshot(path="/tmp/pl_shot.png")  # TEMP
+    sizes_px = panel.locator(".meshlab-stage text").evaluate_all(
+        "labels => labels.map(label => parseFloat(getComputedStyle(label).fontSize) * label.getScreenCTM().a)"
+    )
+    assert min(sizes_px) >= 8

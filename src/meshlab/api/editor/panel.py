@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from html import escape
@@ -326,9 +327,12 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
             has_own_price = getattr(self.cluster[names[0]], "monthly_cost", None) is not None
             keeps_price = has_own_price and _SIZE_KEYS & values.keys() and "monthly-cost" not in values
             advice = "The stated monthly price has not changed with the size." if keeps_price else ""
-            return self._edit_and_report(
-                apply_fields(self.cluster, names, values), f"changed {subject}: {changes}", advice
-            )
+            with warnings.catch_warnings(action="ignore", category=UserWarning):  # the gaps say the same
+                cluster = apply_fields(self.cluster, names, values)
+            new_gaps = (gap for gap in cluster[names[0]].gaps if gap not in self.cluster[names[0]].gaps)
+            if fields := ", ".join(gap.partition(":")[0] for gap in new_gaps):
+                advice += f" Now assumed or unknown: {fields}."
+            return self._edit_and_report(cluster, f"changed {subject}: {changes}", advice.strip())
 
         self._run_action(apply)
 

@@ -30,6 +30,7 @@ from meshlab.views.shortlist import describe_omitted, most_affected
 from meshlab.views.state_badges import STATE_SYMBOLS, make_state_cell, render_png
 from meshlab.views.topology.drawing import mark_down
 from meshlab.views.topology.plot import plot_topology
+from meshlab.views.topology.services import count_connected
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
@@ -148,13 +149,13 @@ class FailurePanel(Panel):
         group = next((candidate for candidate in self.topology.raft_groups if candidate.name == name), None)
         if group is None:
             return str(self._workload_states.get(name, ""))
-        live_voters = self.voters_up(group)
-        margin = len(live_voters) - group.quorum
+        connected = count_connected(self.topology, self._get_diagram_states(), self.voters_up(group))
+        margin = connected - group.quorum
         if margin < 0:
-            return f"{len(live_voters)} of {len(group.voters)} voters, {group.quorum} needed"
+            return f"{connected} of {len(group.voters)} voters, {group.quorum} needed"
         if margin == 0:
-            return f"{len(live_voters)} of {len(group.voters)} voters: one more failure loses quorum"
-        return f"{len(live_voters)} of {len(group.voters)} voters, can lose {margin} more"
+            return f"{connected} of {len(group.voters)} voters: one more failure loses quorum"
+        return f"{connected} of {len(group.voters)} voters, can lose {margin} more"
 
     def voters_up(self, group: RaftGroup) -> tuple[str, ...]:
         """Return the running voters of a Raft group."""

@@ -28,6 +28,7 @@ def describe_components(drawer: TopologyDrawer) -> dict[str, list[str]]:
         *topology.links,
         *topology.get_components(LoadBalancer),
         *filter(None, (topology.orchestrator, topology.discovery)),
+        *topology.all_workloads,
         *(topology[name] for name in topology.service_names),
     )
     details = {component.name: [component.name, *_describe(drawer, component)] for component in components}

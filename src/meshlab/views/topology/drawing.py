@@ -8,6 +8,7 @@ from meshlab.model import State, Topology
 from meshlab.model.failover import initial_placement
 from meshlab.views.topology.badges import arrange_badges
 from meshlab.views.topology.canvas import Canvas
+from meshlab.views.topology.dependencies import DependencyFocus, draw_dependencies
 from meshlab.views.topology.layout import COMPACT, FULL, compute_layout
 from meshlab.views.topology.links import draw_site_links, draw_site_mesh, list_drawn_links
 from meshlab.views.topology.machines import draw_card, measure_card_height
@@ -19,6 +20,7 @@ from meshlab.views.topology.services import (
     draw_services,
     select_other_components,
     select_services,
+    select_workloads,
 )
 from meshlab.views.topology.shapes import Drawing
 
@@ -33,7 +35,7 @@ class TopologyDrawer:
     list_services
         List the services whose state is known.
     list_healthy_components
-        List hosts, load balancers and links within a site even when they are healthy, so that they can be clicked.
+        List workloads, hosts, load balancers and links within a site even when healthy, so that they can be clicked.
     show_pods
         Show where application pods normally run.
     """
@@ -53,10 +55,11 @@ class TopologyDrawer:
         self._sizes = COMPACT if compact else FULL
         self._list_services = list_services
         self._list_healthy_components = list_healthy_components
+        self._listed_workloads = select_workloads(topology) if list_healthy_components else []
         self._drawn_links = list_drawn_links(topology)
 
-    def draw(self, states: Mapping[str, State]) -> Drawing:
-        """Return the diagram. A component without a state is drawn plain."""
+    def draw(self, states: Mapping[str, State], focus: DependencyFocus | None = None) -> Drawing:
+        """Return the diagram, with the dependencies of `focus`. A component without a state is drawn plain."""
         topology = self.topology
         badge_rows = {
             card.name: arrange_badges(topology, card, states, self._sizes.card_width, self.placement)
@@ -74,6 +77,7 @@ class TopologyDrawer:
         components = select_other_components(
             topology, states, {*self._drawn_links, *services}, include_healthy=self._list_healthy_components
         )
+        components += [name for name in self._listed_workloads if name not in services]
         layout = compute_layout(
             topology,
             self.cards,
@@ -82,6 +86,8 @@ class TopologyDrawer:
             service_count=len(services) + bool(omitted_note),
             component_count=len(components),
         )
+        if focus:
+            layout.height += focus.height
         canvas = Canvas(topology, states, layout)
         draw_title(canvas)
         for site in layout.sites:
@@ -94,12 +100,15 @@ class TopologyDrawer:
         draw_rails(canvas)
         draw_services(canvas, services, omitted_note)
         draw_other_components(canvas, components)
+        if focus:
+            draw_dependencies(canvas, focus, self.cards)
         return canvas.finish()
 
 
 def mark_down(topology: Topology, failed: Iterable[str]) -> dict[str, State]:
-    """Return the state ``down`` for failed components and for the zones and machines within them."""
-    names = set(failed)
+    """Return ``down`` for failed components, their contents and NotReady nodes, and ``up`` for the other machines."""
+    names = {*failed, *topology.not_ready}
     zones = [zone.name for zone in topology.zones if zone.site in names]
     machines = [machine.name for name in sorted(names) for machine in topology.machines_in(name)]
-    return dict.fromkeys((*sorted(names), *zones, *machines), State.DOWN)
+    running = {machine.name: State.UP for machine in topology.machines}
+    return running | dict.fromkeys((*sorted(names), *zones, *machines), State.DOWN)

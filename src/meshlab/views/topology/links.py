@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from itertools import combinations, pairwise
 
 from meshlab.model import Link, State, Topology
+from meshlab.model.serving import network_classes, path_components
 from meshlab.model.units import humanize_bandwidth
 from meshlab.views import style
 from meshlab.views.topology.canvas import Canvas, measure_state_chip
@@ -21,6 +23,25 @@ def list_drawn_links(topology: Topology) -> set[str]:
     """Return the names of the links that are drawn as lines, which are those between two sites."""
     links = (topology.link_between(a.name, b.name) for a, b in combinations(topology.sites, 2))
     return {link.name for link in links if link}
+
+
+def has_path(topology: Topology, states: Mapping[str, State], a: str, b: str) -> bool:
+    """Return whether two machines can connect, and nothing between them is known to have failed."""
+    parts = () if a == b else path_components(topology, a, b)
+    return parts is not None and all(states.get(part.name, State.UP).serving for part in parts)
+
+
+def _count_broken_tunnels(canvas: Canvas, left: SiteLayout, right: SiteLayout) -> int:
+    topology = canvas.topology
+    left_classes, right_classes = (
+        network_classes(topology, topology.machines_in(s.name)) for s in (left, right)
+    )
+    return sum(
+        len(ours) * len(theirs)
+        for ours in left_classes
+        for theirs in right_classes
+        if not has_path(topology, canvas.states, ours[0].name, theirs[0].name)
+    )
 
 
 def draw_site_mesh(canvas: Canvas, site: SiteLayout) -> None:
@@ -59,6 +80,8 @@ def _draw_tunnels(canvas: Canvas, left: SiteLayout, right: SiteLayout) -> None:
     if overlay is None or not left_count or not right_count:
         return
     state = canvas.states.get("mesh") or canvas.states.get(overlay.name) or State.UP
+    if broken_count := _count_broken_tunnels(canvas, left, right):
+        state = State.DOWN if broken_count == left_count * right_count else State.DEGRADED
     y = left.mesh_y
     ends = ((left.box.right - 0.16, y), (right.box.x + 0.16, y))
     canvas.add(Line(ends, style.MESH_COLOUR, 6.5, alpha=0.30, z=1.6))

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.model.components import LoadBalancer
+from meshlab.model.dependencies.edges import list_dependencies
 from meshlab.views import style
 from meshlab.views.shortlist import most_affected
 from meshlab.views.topology.canvas import Canvas, measure_state_chip
 from meshlab.views.topology.layout import ROW_HEIGHT, SiteLayout
+from meshlab.views.topology.links import has_path
 from meshlab.views.topology.shapes import Box, Line, Rectangle, VoterMarker
 from meshlab.views.topology.text import estimate_width, truncate, truncate_name
 
@@ -57,10 +60,19 @@ def draw_rails(canvas: Canvas) -> None:
 def _describe_quorum(canvas: Canvas, group: RaftGroup) -> str:
     """State the quorum size and, if the state of every voter is known, how many are available."""
     count = len(group.voters)
-    known_states = [canvas.states[voter] for voter in group.voters if voter in canvas.states]
-    if len(known_states) < count:
+    if not all(voter in canvas.states for voter in group.voters):
         return f"{group.name}: quorum {group.quorum} of {count}"
-    return f"{group.name}: {sum(state.serving for state in known_states)} of {count}, needs {group.quorum}"
+    running = [voter for voter in group.voters if canvas.states[voter].serving]
+    connected = count_connected(canvas.topology, canvas.states, running)
+    state = canvas.states.get(group.name)
+    if canvas.layout.compact and connected >= group.quorum and state in (State.NO_QUORUM, State.SEALED):
+        return f"{group.name}: {state}"  # the cause is not in the states of machines and links
+    return f"{group.name}: {connected} of {count}, needs {group.quorum}"
+
+
+def count_connected(topology: Topology, states: Mapping[str, State], voters: Sequence[str]) -> int:
+    """Return the most voters that any one of them reaches, including itself."""
+    return max((sum(has_path(topology, states, a, b) for b in voters) for a in voters), default=0)
 
 
 def _find_rail_site(canvas: Canvas, group: str) -> SiteLayout | None:
@@ -111,19 +123,35 @@ def select_other_components(
     ]
 
 
+def select_workloads(topology: Topology) -> list[str]:
+    """Return the workloads to list for selection, starting with those that have the most dependencies."""
+    edge_counts = Counter(
+        name for edge in list_dependencies(topology) for name in (edge.client, edge.service)
+    )
+    names = {workload.name for workload in topology.all_workloads if not workload.group} & {
+        *topology.service_names
+    }
+    return [name for name, _ in edge_counts.most_common() if name in names][:_MAX_LISTED_WORKLOADS]
+
+
 def draw_other_components(canvas: Canvas, names: Sequence[str]) -> None:
     """List components as small boxes below the services."""
     width = canvas.layout.sizes.list_column_width - 0.06
     for index, name in enumerate(names):
         x, y = _locate_list_entry(canvas, canvas.layout.components_y, index)
-        box = Box(x, y - 0.115, width, 0.23)
-        state = canvas.states.get(name, State.UP)
-        is_healthy = state is State.UP
-        edge = style.MUTED_COLOUR if is_healthy else style.get_state_style(state).colour
-        canvas.add(Rectangle(box, style.BACKGROUND_COLOUR, edge, 0.6 if is_healthy else 1.8, 0.05))
-        chip_left = canvas.add_state_chip(box.right - 0.04, y, None if is_healthy else state)
-        canvas.add_text(x + 0.07, y, truncate_name(name, chip_left - x - 0.09, 7), 7)
-        canvas.add_target(name, box)
+        draw_component_box(canvas, name, Box(x, y - 0.115, width, 0.23))
+
+
+def draw_component_box(canvas: Canvas, name: str, box: Box) -> None:
+    """Draw a small clickable box with a component's name and, unless it is healthy, its state."""
+    y = box.y + box.height / 2
+    state = canvas.states.get(name, State.UP)
+    is_healthy = state is State.UP
+    edge = style.MUTED_COLOUR if is_healthy else style.get_state_style(state).colour
+    canvas.add(Rectangle(box, style.BACKGROUND_COLOUR, edge, 0.6 if is_healthy else 1.8, 0.05))
+    chip_left = canvas.add_state_chip(box.right - 0.04, y, None if is_healthy else state)
+    canvas.add_text(box.x + 0.07, y, truncate_name(name, chip_left - box.x - 0.09, 7), 7)
+    canvas.add_target(name, box, primary=all(target.name != name for target in canvas.targets))
 
 
 def _locate_list_entry(canvas: Canvas, top: float, index: int) -> tuple[float, float]:

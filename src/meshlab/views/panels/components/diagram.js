@@ -289,9 +289,10 @@ class DiagramView {
 
   // Return a component's title, kind, other details and state.
   describe(name) {
-    const { states, causes } = this.model.get("scene");
+    const { states, causes, dependencies = {} } = this.model.get("scene");
     const lookUp = (table) => (Object.hasOwn(table, name) ? table[name] : "");
     const [title = name, kind = "", ...lines] = lookUp(this.model.get("details"));
+    lines.push(...lookUp(dependencies));
     return { title, kind, lines, state: [lookUp(states), lookUp(causes)].filter(Boolean).join(": ") };
   }
 

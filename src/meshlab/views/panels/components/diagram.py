@@ -15,6 +15,7 @@ from meshlab.model import State, Timeline, Topology
 from meshlab.model.sanitize import join_truncated, sanitize_text
 from meshlab.model.units import humanize_duration
 from meshlab.views.state_badges import STATE_SYMBOLS
+from meshlab.views.topology.dependencies import find_dependencies
 from meshlab.views.topology.details import describe_components
 from meshlab.views.topology.drawing import TopologyDrawer
 from meshlab.views.topology.svg import encode_drawing
@@ -39,7 +40,7 @@ class Diagram(anywidget.AnyWidget):
     Attributes
     ----------
     selected
-        The component or pool that the user inspects; empty if there is none.
+        The component or pool that the user inspects; empty if there is none. Its dependencies are drawn.
     scene
         What the browser displays: the drawing, its description, and the states.
     """
@@ -61,14 +62,17 @@ class Diagram(anywidget.AnyWidget):
         show_pods: bool = True,
     ) -> None:
         super().__init__(inspect_label=inspect_label)
+        self._draw_lock = threading.RLock()
         self._on_toggle = on_toggle
         self._show_pods = show_pods
         self.set_topology(topology)
+        self.observe(lambda _: self._show_selection(), names="selected")
         self.on_msg(self._on_browser_message)
         self.add_class("meshlab-diagram")
 
     def set_topology(self, topology: Topology) -> None:
         """Change the design. Call `show` afterwards to draw it."""
+        self._states: Mapping[str, State] | None = None
         can_fail = self._on_toggle is not None
         self.drawer = TopologyDrawer(
             topology,
@@ -95,12 +99,25 @@ class Diagram(anywidget.AnyWidget):
         `description` is the text alternative. `failed` names the components that the user has failed, and `causes`
         explains states on hover.
         """
-        self.scene = encode_drawing(self.drawer.draw(states)) | {
+        annotations = {
             "description": description,
             "states": {name: f"{STATE_SYMBOLS[state]} {state}" for name, state in states.items()},
             "failed": sorted(failed),
             "causes": {name: sanitize_text(cause) for name, cause in (causes or {}).items() if cause},
         }
+        with self._draw_lock:
+            self._states = states
+            self.scene = annotations | self._draw(states, failed)
+
+    def _draw(self, states: Mapping[str, State], failed: Collection[str]) -> dict[str, Any]:
+        focus = find_dependencies(self.drawer.topology, self.selected, states, failed)
+        dependencies = {focus.name: list(map(sanitize_text, focus.describe()))} if focus else {}
+        return encode_drawing(self.drawer.draw(states, focus)) | {"dependencies": dependencies}
+
+    def _show_selection(self) -> None:
+        with self._draw_lock:
+            if self._states is not None:
+                self.scene = self.scene | self._draw(self._states, self.scene["failed"])
 
     def _on_browser_message(self, _widget: object, message: Any, _buffers: object) -> None:
         # The component may have been removed from the design since the browser sent this.
@@ -126,7 +143,6 @@ class TimelineDiagram(Diagram):
 
     def __init__(self, topology: Topology, timeline: Timeline, time: float = 0.0) -> None:
         super().__init__(topology)
-        self._draw_lock = threading.Lock()
         self.set_timeline(timeline, time)
         self.observe(lambda _: self._show_current_time(), names="time")
 
