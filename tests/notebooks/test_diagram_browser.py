@@ -154,8 +154,6 @@ def test_three_sites_are_readable_with_the_dependencies_of_a_workload(tab: Any) 
     panel = tab.locator(EDITOR).last
     find_component(panel, "db").click(modifiers=["Shift"])
     expect(panel.locator(".meshlab-inspector")).to_contain_text("no path from worker-2")
-    tab.locator(".meshlab-inspector").last.scroll_into_view_if_needed()
-    tab.screenshot(path="/tmp/pl_shot.png")  # TEMP
     sizes_px = panel.locator(".meshlab-stage text").evaluate_all(
         "labels => labels.map(label => parseFloat(getComputedStyle(label).fontSize) * label.getScreenCTM().a)"
     )

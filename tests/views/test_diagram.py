@@ -82,7 +82,7 @@ def test_clicks_fail_and_restore_components() -> None:
     click(panel.diagram, "master-2")
     assert panel.states["etcd"] is State.DEGRADED
     panel.reset()
-    assert panel.down == () and "master-1" not in panel.diagram.scene["states"]
+    assert panel.down == () and panel.diagram.scene["states"]["master-1"] == "● up"
 
 
 def test_click_on_a_pool_or_a_removed_component_fails_nothing() -> None:

@@ -15,7 +15,7 @@ from meshlab.model.topology import Topology
 SHARED_SITE_ASSUMPTION = "assuming all machines share a site"
 _MAX_ASSUMED_LOSS = 0.01
 """An import assumes less packet loss than this."""
-_ASSUMED_VALUE = re.compile(r"; (?:assuming (?:version |the CIDR )?([^\s,]+)(?:,|$)|(\S+) is assumed$)")
+_ASSUMED_VALUE = re.compile(r"; (?:assuming (?:version |the CIDR )?([^\s,]+)(?:,|$)|(\S+/\d+) is assumed$)")
 _VALUES_BY_PHRASE = {
     "assuming the machine is behind NAT": "true",
     "assuming a data centre": "datacentre",

@@ -261,14 +261,15 @@ def _report_missing_path(
     obstacles = {server: describe_missing_path(topology, machines[0], server) for server in servers}
     server = next(server for server in servers if obstacles[server])
     ends = topology.machine(machines[0]), topology.machine(server)
-    is_assumed = all(end.nat for end in ends) and not all(is_specified(end, "nat") for end in ends)
+    grounds = [(end, "site") for end in ends] + [(end, "nat") for end in ends if all(m.nat for m in ends)]
+    assumed = [f"{field} of {end.name}" for end, field in grounds if not is_specified(end, field)]
     target = "enough of its peers" if service == client else service
     return Finding(
         "dependency-unreachable",
-        "warning" if is_assumed else "error",
+        "warning" if assumed else "error",
         tuple(dict.fromkeys((client, service, *machines))),
         f"{client} on {join_names(machines)} has no network path to {target}"
-        + ("; based on assumed values of `nat`" if is_assumed else ""),
+        + (f"; based on assumed values: {join_names(assumed)}" if assumed else ""),
         "A pod serves only if it reaches a replica of everything that it needs, or the primary where there is one.",
         obstacles[server],
         "Open the path, or keep both in one site with `node-selector`. If the client can serve without the dependency, "
