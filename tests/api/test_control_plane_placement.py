@@ -67,6 +67,12 @@ def test_stated_values_override_the_conversion() -> None:
     assert not {"nat", "monthly-cost"} & list_gaps(cluster, "cp-3")
 
 
+def test_move_can_change_the_role_and_the_name() -> None:
+    cluster = STARTER.update("cp-3", site="on-prem", role="worker", name="worker-3")
+    assert cluster.raft_group("etcd").voters == cluster["cp-firewall"].machines == ("cp-1", "cp-2")
+    assert cluster.machine("worker-3").address == "10.41.0.13"
+
+
 def test_whole_control_plane_can_leave_aws() -> None:
     cluster = meshlab.reference()
     for machine in cluster.control_plane:

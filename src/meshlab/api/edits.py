@@ -193,6 +193,9 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
     if isinstance(component, Machine):
         place = _get_destination(topology, component, fields)
         if needs_conversion(topology, component, place):
+            if "role" in fields:  # it decides which lists the machine leaves and joins
+                topology = update(topology, name, {"role": fields["role"]})
+                component = topology[name]
             topology = move_machine(topology, name, place)
             fields = _without_place(fields)
     spec = to_spec(topology)

@@ -62,29 +62,26 @@ def move_machine(topology: Topology, name: str, place: str) -> Topology:
     machine = topology.machine(name)
     moved = relocate(topology, machine, place)
     neighbours = _list_neighbours(topology, moved)
-    peers = {neighbour.name for neighbour in neighbours if neighbour.role == neighbours[0].role}
-    former_neighbours = {neighbour.name for neighbour in topology.machines_in(machine.site)}
+    peers = {neighbour.name for neighbour in neighbours if neighbour.role == moved.role}
+
+    def exchange(members: tuple[str, ...], required: set[str]) -> tuple[str, ...]:
+        """Return a member list that has the machine only if it has all of `required`."""
+        others = tuple(member for member in members if member != name)
+        return (*others, name) if required and required.issubset(others) else others
+
     variant = topology.with_component(moved)
     for component in topology:
         match component:
-            case LoadBalancer(technology="aws-nlb" | "vip") if former_neighbours.issuperset(
-                component.targets
-            ):
-                targets = tuple(target for target in component.targets if target != name)
-                variant = variant.with_component(replace(component, targets=targets or component.targets))
-            case LoadBalancer() if (
-                name not in component.targets and peers and peers == set(component.targets)
-            ):
-                if neighbours[0].role == moved.role:
-                    variant = variant.with_component(replace(component, targets=(*component.targets, name)))
-            case Firewall() | MachineGroup(technology="autoscaling-group" | "switch"):
-                members = tuple(member for member in component.machines if member != name)
+            case LoadBalancer(technology="aws-nlb" | "vip"):
+                # It keeps its last target, because it would otherwise no longer count as a service.
+                targets = exchange(component.targets, peers) or component.targets
+                variant = variant.with_component(replace(component, targets=targets))
+            case Firewall() | MachineGroup(technology="autoscaling-group" | "switch") if component.machines:
                 is_switch = isinstance(component, MachineGroup) and component.technology == "switch"
-                if peers and peers.issubset(members) and (is_switch or neighbours[0].role == moved.role):
-                    members = (*members, name)
-                if members:
+                required = {neighbour.name for neighbour in neighbours} if is_switch else peers
+                if members := exchange(component.machines, required):
                     variant = variant.with_component(replace(component, machines=members))
-                elif component.machines:
+                else:
                     variant = variant.without(component.name)
     return variant
 
@@ -135,6 +132,7 @@ def _convert(machine: Machine, provider: str, neighbour: Machine | None) -> Mach
         cores=instance.cores if instance else cores,
         memory=instance.memory if instance else memory,
         disks=_convert_disks(machine, provider, neighbour),
+        spot=False,
         network_rate=0.0,
         monthly_cost=None,
         boot=template.boot,
