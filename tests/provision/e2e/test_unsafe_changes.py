@@ -8,6 +8,7 @@ import pytest
 
 from meshlab.emulate import lifecycle
 from meshlab.model.spec import load
+from meshlab.model.spec.inline_patch import InlinePatch
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.maintenance.retire import plan_retirement
 from meshlab.provision.run.attach import start_or_attach
@@ -52,7 +53,7 @@ def site(tmp_path):
 
 def patch_control_plane(cluster, patch):
     for machine in cluster.control_plane:
-        cluster = cluster.with_component(replace(machine, patches=(f"{patch}\n",)))
+        cluster = cluster.with_component(replace(machine, patches=(InlinePatch(patch),)))
     return cluster
 
 

@@ -18,6 +18,7 @@ from meshlab.live.talos.machine_config import build_node_config
 from meshlab.live.talos.patch import apply_patches, parse_documents
 from meshlab.live.talos.setting_effects import get_setting_effect
 from meshlab.live.talos.volume_formats import read_volume_formats
+from meshlab.model.spec.inline_patch import InlinePatch
 from meshlab.provision import planner
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.compare import compare
@@ -180,7 +181,8 @@ def test_a_volume_must_still_open_with_an_enrolled_key(live, desired, enrolled, 
 
 
 def set_patches(site, name, *patches):
-    site.topology = site.topology.with_component(replace(site.topology.machine(name), patches=patches))
+    machine = replace(site.topology.machine(name), patches=tuple(map(InlinePatch, patches)))
+    site.topology = site.topology.with_component(machine)
 
 
 @contextmanager
@@ -232,7 +234,7 @@ def test_inserting_a_patch_in_omni_leaves_the_others_alone(tmp_path):
     bond = "apiVersion: v1alpha1\nkind: BondConfig\nname: bond0\nlinks: [eno1]\nbondMode: 802.3ad\n"
     with install(tmp_path, "omni", bond) as (site, machines):
         before = site.client.resources(types.CONFIG_PATCH)
-        set_patches(site, "worker-1", f"{FILE}\n", bond)
+        set_patches(site, "worker-1", FILE, bond)
         with open_context(site.target, "lab") as context:
             assert "not drained" in compare(site.plan_installation(), context)["omni/cluster"].caution
         assert site.run(site.plan_installation()) is Outcome.DONE, site.text
