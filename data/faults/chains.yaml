@@ -117,6 +117,14 @@ damaged-chain:
       fallback: true
       matches: 'thread ''main'' panicked at ''Failed to open ledger: Corruption: SST file is ahead'', core/src/validator.rs:599:9'
       ignores: '[2026-05-02T03:04:05.120000000Z ERROR solana_core::validator] no port is free'
+    - error: 'gap in the chain between ancients|freezer table \S+ has (?:a )?differing|failed to retrieve genesis from ancient|genesis (?:block|config|state) missing from db|Failed to repair (?:state )?history|Database corrupt: fork choice|Database corruption may be present'
+      matches: 'Fatal: Failed to register the Ethereum service: gap in the chain between ancients [0 - #90] and leveldb [#120 - #400]'
+    - operation: 'Fatal: (?:Failed to (?:register the Ethereum|create the protocol)|Could not open database)|Failed to start (?:beacon node|validator)|Failed to open ledger|Open Database \S+ failed|Can.t initialize database'
+      unless: 'snapshot'
+      error: 'corrupt|checksum mismatch|missing (?:trie node|head header)|Missing(?:Split|EpochBoundary)State|Unable to load fork choice from disk|\.(?:sst|ldb): no such file'
+      matches:
+        - 'May 02 03:04:05.000 CRIT Failed to start beacon node             reason: Unable to open database: HotColdDBError(MissingSplitState(0x01, Slot(64)))'
+        - 'Fatal: Failed to register the Ethereum service: pebble/table: invalid table 000123 (checksum mismatch at 0/4096)'
   check:
     - kubectl -n {namespace} logs {pod}
     - kubectl get pods -A -o wide
@@ -148,6 +156,9 @@ bad-snapshot:
       error: snapshot
       matches: '[2026-05-02T03:04:05.120000000Z ERROR solana_runtime::bank] Snapshot bank for slot 17 failed to verify'
       ignores: '[2026-05-02T03:04:05.120000000Z INFO  solana_runtime::bank] Loading bank from snapshot'
+    - unless: 'no space left|permission denied|too many open files|Cannot allocate memory'
+      error: 'failed to load bank(?:: .*snapshot archive| from snapshot)|there is no local state to startup from'
+      matches: '[2026-05-02T03:04:05.120000000Z ERROR agave_validator] Failed to start validator: failed to load bank from snapshot ''/ledger/snapshots/90'': I/O error: unexpected end of file'
   check:
     - kubectl -n {namespace} logs {pod}
     - kubectl get pods -A -o wide
@@ -199,6 +210,11 @@ too-slow:
   state: syncing
   persistent: true
   leads-to: [chain-stands, chain-behind, crash]
+  signatures:
+    - unless: 'Process (?:sync )?block|bad block'
+      error: 'different resultCode txId: \w+, expect: \w+, actual: OUT_OF_TIME'
+      matches: '03:04:05.000 ERROR [main] [DB](Manager.java:500) different resultCode txId: 9f3c, expect: SUCCESS, actual: OUT_OF_TIME'
+      ignores: '03:04:05.000 ERROR [main] [DB](Manager.java:500) different resultCode txId: 9f3c, expect: SUCCESS, actual: REVERT'
   check: kubectl top pods -A
   advice:
     do: raise vm.maxTimeRatio, and run it on a faster machine with a supported JDK
@@ -259,3 +275,256 @@ chain-stands:
   names-scenario: true
   injection:
     effect: halt solana
+
+chain-network:
+  title: '{component} is configured for a different network than its data or peers'
+  kind: config
+  role: cause
+  severity: critical
+  subject: chain
+  state: down
+  leads-to: [crash, unhealthy, chain-stands, chain-behind, refused]
+  source: Agave, core/src/validator.rs; geth 1.17.11, core/genesis.go; Lighthouse 2e0eb6d1; java-tron 1e35f79a, Manager.java
+  signatures:
+    - unless: '\bpeer|handshake'
+      error: 'database contains incompatible genesis|genesis mismatch: 0x|genesis hash mismatch: |shred version mismatch: |Snapshot state appears to be from the wrong network|Genesis block modify'
+      matches:
+        - 'Fatal: Failed to register the Ethereum service: database contains incompatible genesis (have d4e5, new 25a5)'
+        - '03:04:05.000 ERROR [main] [DB](Manager.java:500) Genesis block modify, please delete database directory(output-directory) and restart.'
+      ignores: 'DEBUG[05-02|03:04:05.000] Ethereum handshake failed err="genesis mismatch: 0xd4 (!= 0x25)"'
+  recovery:
+    - error: 'Imported new (?:potential )?chain segment|Validator initialized|Beacon chain initialized|PushBlock block number'
+      matches: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] Validator initialized'
+  check:
+    - kubectl -n {namespace} logs {pod} --previous
+    - kubectl get pods -A -o wide
+  advice:
+    do: 'compare its network flag, genesis and expected shred version with the data directory or checkpoint URL that it uses'
+    why: 'the client refuses data of another network'
+    never: 'do not delete the database before you have checked the flags'
+  injection:
+    symptoms: inject-log chain-network worker-1
+    log:
+      by: solana
+      source: "Agave, core/src/validator.rs [S]"
+      lines: |
+        [$nanos ERROR agave_validator] Failed to start validator: shred version mismatch: actual 50093, expected 9065
+
+chain-database-format:
+  title: '{component} cannot use its database with this version or these flags'
+  kind: config
+  role: cause
+  severity: critical
+  subject: chain
+  state: down
+  leads-to: [crash, unhealthy, chain-stands, chain-behind, refused]
+  source: java-tron 1e35f79a, RocksDbDataSourceImpl.java; geth 1.17.11, eth/backend.go and core/rawdb; Lighthouse 2e0eb6d1, schema_change.rs
+  signatures:
+    - error: 'database version is v\d+, Geth|db\.engine choice was|incompatible state scheme, stored|ancient chain segments already extracted|UnsupportedSchemaVersion|failed to check database: \S+ engine do not match'
+      matches:
+        - 'Fatal: Failed to register the Ethereum service: incompatible state scheme, stored: hash, provided: path'
+        - 'May 02 03:04:05.000 CRIT Failed to start beacon node             reason: Unable to open database: HotColdDBError(UnsupportedSchemaVersion { target_version: SchemaVersion(19) })'
+      ignores: 'INFO [05-02|03:04:05.000] State scheme set to already existing scheme=path'
+  recovery:
+    - error: 'Imported new (?:potential )?chain segment|Validator initialized|Beacon chain initialized|PushBlock block number'
+      matches: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] Validator initialized'
+  check:
+    - kubectl -n {namespace} logs {pod} --previous
+    - kubectl get pods -A -o wide
+  advice:
+    do: 'return to the client version, database engine, state scheme and paths that wrote the data'
+    why: 'the error is about the format or location of the data, and does not show damage'
+    never: 'do not resync before you have tried the previous settings'
+  injection:
+    symptoms: inject-log chain-database-format worker-3
+    log:
+      by: tron
+      source: "java-tron 1e35f79a, RocksDbDataSourceImpl.java [S]"
+      lines: |
+        $tron ERROR [main] [DB](RocksDbDataSourceImpl.java:170) failed to check database: account, engine do not match
+
+chain-data-directory:
+  title: '{component} cannot lock or write its data directory'
+  kind: config
+  role: cause
+  severity: critical
+  subject: chain
+  state: down
+  leads-to: [crash, unhealthy, chain-stands, chain-behind, refused]
+  source: Agave, ledger/src/blockstore.rs; geth 1.17.11, node/errors.go; Lighthouse 2e0eb6d1; java-tron 1e35f79a
+  signatures:
+    - error: 'datadir already used by another process|Check if another validator is running'
+      matches: 'Fatal: Failed to create the protocol stack: datadir already used by another process'
+    - operation: 'Fatal: (?:Failed to (?:register the Ethereum|create the protocol)|Could not open database)|Failed to start (?:beacon node|validator)|Failed to open ledger|Open Database \S+ failed|Can.t initialize database'
+      unless: 'no space left|JWT'
+      error: 'permission ?denied|read-only file system|/LOCK: |resource temporarily unavailable'
+      matches: 'May 02 03:04:05.000 CRIT Failed to start beacon node             reason: Unable to open database: DBError { message: "IO error: lock /data/chain_db/LOCK: Resource temporarily unavailable" }'
+      ignores: 'open /etc/app.conf: permission denied'
+  recovery:
+    - error: 'Imported new (?:potential )?chain segment|Validator initialized|Beacon chain initialized|PushBlock block number'
+      matches: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] Validator initialized'
+  check:
+    - kubectl -n {namespace} logs {pod} --previous
+    - kubectl get pods -A -o wide
+  advice:
+    do: 'check that no second process uses the directory, and that its owner matches the runAsUser and fsGroup of the pod'
+    why: 'the database needs exclusive write access'
+    never: 'do not delete the LOCK file while another process runs'
+  injection:
+    symptoms: inject-log chain-data-directory worker-1
+    log:
+      by: solana
+      source: "Agave, ledger/src/blockstore.rs [S]"
+      lines: |
+        [$nanos ERROR agave_validator] Failed to start validator: blockstore error: Permission denied (os error 13)
+
+engine-jwt:
+  title: 'the consensus and execution clients of {component} do not share a valid JWT secret'
+  kind: config
+  role: cause
+  severity: critical
+  subject: chain
+  state: down
+  leads-to: [crash, unhealthy, chain-stands, chain-behind, refused]
+  source: Lighthouse 2e0eb6d1, execution_layer/src/engines.rs; geth 1.17.11, node/node.go
+  signatures:
+    - error: 'Failed jwt authorization|Failed to (?:read|open) JWT secret file|Fatal: .*invalid JWT secret|Auth\(InvalidToken'
+      matches: 'May 02 03:04:05.000 ERRO Failed jwt authorization                error: InvalidToken, service: exec'
+      ignores: 'INFO [05-02|03:04:05.000] Loaded JWT secret file path=/secrets/jwt.hex'
+  recovery:
+    - error: 'Execution engine online'
+      matches: 'May 02 03:04:05.000 INFO Execution engine online                 service: exec'
+  check:
+    - kubectl -n {namespace} logs {pod} --previous
+    - kubectl get pods -A -o wide
+  advice:
+    do: 'give both clients the same 32-byte secret (--authrpc.jwtsecret and --execution-jwt), and compare their clocks'
+    why: 'the Engine API rejects a token with another secret or an old timestamp'
+  injection:
+    symptoms: inject-log engine-jwt worker-2
+    log:
+      by: ethereum
+      source: "Lighthouse 2e0eb6d1, execution_layer/src/engines.rs [S]"
+      lines: |
+        $lighthouse ERRO Failed jwt authorization                error: InvalidToken, service: exec
+
+checkpoint-sync:
+  title: '{component} has no usable checkpoint to start from'
+  kind: config
+  role: cause
+  severity: critical
+  subject: chain
+  state: down
+  leads-to: [crash, unhealthy, chain-stands, chain-behind, refused]
+  source: Lighthouse 2e0eb6d1, client/src/builder.rs
+  signatures:
+    - error: 'Error (?:loading checkpoint state|fetching finalized blo(?:ck|bs)) from remote|Checkpoint (?:state missing from remote|server is missing blobs)|Syncing from genesis is insecure|Ensure the checkpoint-sync-url refers'
+      matches: 'May 02 03:04:05.000 CRIT Failed to start beacon node             reason: Error loading checkpoint state from remote: HttpClient(kind: timeout)'
+      ignores: 'May 02 03:04:05.000 INFO Starting checkpoint sync'
+  recovery:
+    - error: 'Imported new (?:potential )?chain segment|Validator initialized|Beacon chain initialized|PushBlock block number'
+      matches: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] Validator initialized'
+  check:
+    - kubectl -n {namespace} logs {pod} --previous
+    - kubectl get pods -A -o wide
+  advice:
+    do: 'set --checkpoint-sync-url to a reachable, trusted beacon node of the same network'
+    why: 'an empty beacon node starts from a recent finalized state'
+  injection:
+    symptoms: inject-log checkpoint-sync worker-2
+    log:
+      by: ethereum
+      source: "Lighthouse 2e0eb6d1, client/src/builder.rs [S]"
+      lines: |
+        $lighthouse CRIT Failed to start beacon node             reason: Checkpoint state missing from remote
+
+chain-host:
+  title: 'the CPU or resource limits are insufficient for {component}'
+  kind: limit
+  role: cause
+  severity: critical
+  subject: chain
+  state: down
+  leads-to: [crash, unhealthy, chain-stands, chain-behind, refused]
+  source: Agave, core/src/validator.rs
+  signatures:
+    - error: 'PoH hashes/second rate is slower than the cluster|Incompatible CPU detected: missing|Unable to increase the maximum (?:open file descriptor|memory lock) limit|OS network limit test failed'
+      matches: '[2026-05-02T03:04:05.120000000Z ERROR agave_validator] Incompatible CPU detected: missing AVX2 support. Please build from source on the target'
+      ignores: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] Maximum open file descriptors: 1000000'
+  recovery:
+    - error: 'Imported new (?:potential )?chain segment|Validator initialized|Beacon chain initialized|PushBlock block number'
+      matches: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] Validator initialized'
+  check:
+    - kubectl -n {namespace} logs {pod} --previous
+    - kubectl get pods -A -o wide
+  advice:
+    do: 'raise the limit or sysctl in the quoted line, or use a CPU with the required speed and instructions'
+    why: 'the validator tests its host at start'
+  injection:
+    symptoms: inject-log chain-host worker-1
+    log:
+      by: solana
+      source: "Agave, core/src/validator.rs [S]"
+      lines: |
+        [$nanos ERROR agave_validator] Failed to start validator: PoH hashes/second rate is slower than the cluster target: mine 7000000, cluster 10000000
+
+chain-ports:
+  title: 'the ports of {component} are not reachable from its network'
+  kind: config
+  role: cause
+  severity: critical
+  subject: chain
+  state: down
+  leads-to: [crash, unhealthy, chain-stands, chain-behind, refused]
+  source: Agave, net-utils
+  signatures:
+    - error: 'Received no response at (?:tcp|udp)/\d+, check your port configuration'
+      matches: '[2026-05-02T03:04:05.120000000Z ERROR agave_validator] Received no response at tcp/8001, check your port configuration'
+      ignores: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] tcp/8001 is reachable'
+  recovery:
+    - error: 'Imported new (?:potential )?chain segment|Validator initialized|Beacon chain initialized|PushBlock block number'
+      matches: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] Validator initialized'
+  check:
+    - kubectl -n {namespace} logs {pod} --previous
+    - kubectl get pods -A -o wide
+  advice:
+    do: 'open and forward the gossip port and the dynamic port range, for TCP and UDP'
+    why: 'the validator exits if its entrypoint cannot connect back'
+  injection:
+    symptoms: inject-log chain-ports worker-1
+    log:
+      by: solana
+      source: "Agave, net-utils [S]"
+      lines: |
+        [$nanos ERROR agave_validator] Received no response at tcp/8001, check your port configuration
+
+chain-signing-state:
+  title: '{component} cannot load its signing keys or its record of earlier votes'
+  kind: config
+  role: cause
+  severity: critical
+  subject: chain
+  state: down
+  leads-to: [crash, unhealthy, chain-stands, chain-behind, refused]
+  source: Agave, core/src/validator.rs; Lighthouse 2e0eb6d1, validator_client; java-tron 1e35f79a, Args.java
+  signatures:
+    - error: 'Requested mandatory tower restore failed|Failed to open (?:or create )?slashing protection database|Unable to initialize validators: |This is a witness node, but localWitnesses is null'
+      matches: '03:04:05.000 ERROR [main] [DB](Manager.java:500) This is a witness node, but localWitnesses is null'
+      ignores: 'May 02 03:04:05.000 INFO Initialized validators'
+  recovery:
+    - error: 'Imported new (?:potential )?chain segment|Validator initialized|Beacon chain initialized|PushBlock block number'
+      matches: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] Validator initialized'
+  check:
+    - kubectl -n {namespace} logs {pod} --previous
+    - kubectl get pods -A -o wide
+  advice:
+    do: 'restore the keys and the latest tower file or slashing protection database, and check that no other node signs with them'
+    why: 'the record prevents conflicting votes'
+    never: 'do not start with an empty record or disable the check'
+  injection:
+    symptoms: inject-log chain-signing-state worker-1
+    log:
+      by: solana
+      source: "Agave, core/src/validator.rs [S]"
+      lines: |
+        [$nanos ERROR agave_validator] Requested mandatory tower restore failed: IO Error: No such file or directory

@@ -86,6 +86,14 @@ corrupt:
   severity: critical
   persistent: true
   leads-to: [election, no-leader, lease, unhealthy, crash, peer-lost, diskless]
+  signatures:
+    - operation: 'panic: (?:freepages: |invalid freelist page|page \d+ already freed|assertion failed: Page expected|invalid page type)'
+      error: 'etcd/(?:server|mvcc|etcdserver)|\betcd\[\d+\]: '
+      matches: 'May  2 03:04:05 node-1 etcd[7]: panic: invalid freelist page: 0, page type is meta'
+      ignores: 'panic: page 7 already freed'
+    - program: [etcd]
+      error: 'panic: (?:freepages: |invalid freelist page|page \d+ already freed|assertion failed: Page expected|invalid page type)'
+      matches: 'May  2 03:04:05 node-1 etcd: panic: invalid page type: 7: 10'
   check: talosctl -n {address} logs etcd
   advice:
     do: check that the other members are healthy and have quorum, and take a snapshot from one of them
@@ -130,6 +138,8 @@ misjoined:
     - error: 'member \S+ has already been bootstrapped|member count is unequal|unmatched member while checking PeerURLs|could(?:n''t| not) find local name|does not include the local member'
       matches: 'discovery failed: member 8e9e05c52164694d has already been bootstrapped'
       ignores: etcd data directory is not empty
+    - error: 'but missing from --initial-(?:cluster|advertise-peer-urls)=|initial cluster \S+ has duplicate url|failed to resolve \S+ to match --initial-cluster'
+      matches: '--initial-advertise-peer-urls has https://10.0.0.2:2380 but missing from --initial-cluster=a=https://10.0.0.3:2380'
   recovery:
     - error: 'service\[etcd\]\(Running\): Health check successful'
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Running): Health check successful'
@@ -416,6 +426,8 @@ etcd-version:
     - error: cluster cannot be downgraded|invalid downgrade; server version|incompatible with current running cluster
       matches: invalid downgrade; server version is lower than determined cluster version
       ignores: updated cluster version from 3.5 to 3.6
+    - error: 'cannot downgrade storage, WAL contains newer entries'
+      matches: 'cannot downgrade storage, WAL contains newer entries'
   recovery:
     - error: 'service\[etcd\]\(Running\): Health check successful'
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Running): Health check successful'
@@ -480,6 +492,9 @@ etcd-data-directory:
       unless: no space left|input/output error
       matches: 'cannot access data directory: open /var/lib/etcd/.touch: permission denied'
       ignores: 'cannot access data directory: open /var/lib/etcd/.touch: no space left on device'
+    - unless: 'no space left|input/output error'
+      error: 'cannot write to (?:WAL|member) directory|failed to (?:list data directory|open WAL|create WAL).*(?:permission denied|already locked)|member/snap/db: permission denied|invalid datadir; both member and proxy'
+      matches: 'cannot write to WAL directory: open /var/lib/etcd/member/wal/.touch: permission denied'
   recovery:
     - error: 'service\[etcd\]\(Running\): Health check successful'
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Running): Health check successful'
@@ -498,3 +513,57 @@ etcd-data-directory:
       source: "etcd-io/etcd 3.6.15 [S]"
       lines: |
         {"level":"fatal","ts":"$iso","caller":"etcdmain/etcd.go:183","msg":"discovery failed","error":"cannot access data directory: open /var/lib/etcd/.touch: permission denied"}
+
+etcd-config:
+  title: 'etcd on {component} rejects its configuration'
+  kind: config
+  role: cause
+  severity: critical
+  leads-to: [crash, unhealthy, peer-lost, refused, lease, no-leader]
+  source: etcd c34dc7ee, server/embed/config.go
+  signatures:
+    - error: 'failed to verify flags|error verifying flags|--election-timeout\[\d+ms\] (?:is too long|should be at least)|--advertise-client-urls is required|expected IP in URL for binding|multiple discovery or bootstrap flags|unknown auto-compaction-mode'
+      matches: '--election-timeout[1000ms] should be at least as 5 times as --heartbeat-interval[500ms]'
+      ignores: 'Running: etcd --election-timeout=1000'
+  recovery:
+    - error: 'ready to serve client requests'
+      matches: 'ready to serve client requests'
+  check: talosctl -n {address} logs etcd
+  advice:
+    do: 'correct the flag in the quoted line; on Talos it is in cluster.etcd.extraArgs'
+    why: 'etcd checks its flags before it opens its data'
+    never: 'do not apply the same change to the other members'
+  injection:
+    symptoms: inject-log etcd-config master-2
+    log:
+      by: etcd
+      source: "etcd c34dc7ee, server/embed/config.go [S]"
+      lines: |
+        {"level":"fatal","ts":"$iso","caller":"etcdmain/etcd.go:183","msg":"failed to verify flags","error":"expected IP in URL for binding (https://etcd:2380)"}
+
+etcd-join-unreachable:
+  title: 'etcd on {component} cannot reach a member to join'
+  kind: peer-lost
+  role: intermediate
+  severity: critical
+  leads-to: [crash, unhealthy, refused]
+  source: etcd c34dc7ee, server/etcdserver/bootstrap.go
+  signatures:
+    - error: 'cannot fetch cluster info from peer urls'
+      matches: 'cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs'
+      ignores: 'fetched cluster info from peer'
+  recovery:
+    - error: 'ready to serve client requests'
+      matches: 'ready to serve client requests'
+  check: talosctl -n {address} logs etcd
+  advice:
+    do: 'check that the existing members run, and that port 2380 of their peer URLs is reachable from {component}'
+    why: 'a new member gets the member list from a peer'
+    never: 'do not bootstrap it: that starts a second cluster'
+  injection:
+    symptoms: inject-log etcd-join-unreachable master-2
+    log:
+      by: etcd
+      source: "etcd c34dc7ee, server/etcdserver/bootstrap.go [S]"
+      lines: |
+        {"level":"fatal","ts":"$iso","caller":"etcdmain/etcd.go:183","msg":"discovery failed","error":"cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs"}

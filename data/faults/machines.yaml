@@ -88,6 +88,9 @@ full-disk:
       fallback: true
       matches: 'May  2 03:04:05 node-1 kernel: critical space allocation error, dev sda, sector 64'
       ignores: 'E0502 03:04:05.000000 7 status.go:71] etcdserver: mvcc: database space exceeded'
+    - fallback: true
+      error: 'Low disk space\. Gracefully shutting down Geth'
+      matches: 'Low disk space. Gracefully shutting down Geth to prevent database corruption.'
   check:
     - talosctl -n {address} mounts
     - df -h
@@ -196,6 +199,32 @@ stalled:
       source: "Linux 6.12 [S]"
       lines: |
         watchdog: BUG: soft lockup - CPU#3 stuck for 22s! [etcd:4211]
+
+bolt-corrupt:
+  title: 'the bbolt database of {program} on {component} is corrupt'
+  kind: corrupt
+  role: cause
+  severity: critical
+  persistent: true
+  leads-to: [crash, unhealthy, refused]
+  source: bbolt
+  signatures:
+    - fallback: true
+      error: 'panic: (?:freepages: |invalid freelist page|page \d+ already freed|assertion failed: Page expected|invalid page type)'
+      matches: 'panic: page 7 already freed'
+      ignores: 'panic: page not found'
+  check: talosctl -n {address} dmesg
+  advice:
+    do: 'find the program in the stack trace, copy its database file, and check the disk'
+    why: 'bbolt panics on damaged pages, which can follow a power loss'
+    never: 'do not delete the file unless the program can rebuild it'
+  injection:
+    symptoms: inject-log bolt-corrupt worker-3
+    log:
+      by: kubelet
+      source: "bbolt [S]"
+      lines: |
+        panic: page 7 already freed
 
 ended:
   title: '{program} on {component} exited with a fatal error'
@@ -856,6 +885,8 @@ port-in-use:
     - error: 'listen (?:tcp|udp)\d? \S+ bind: address already in use'
       matches: 'listen tcp 0.0.0.0:10250: bind: address already in use'
       ignores: listening on 0.0.0.0:10250
+    - error: 'Address already in use \(os error 98\)|kind: AddrInUse|BindException: Address already in use'
+      matches: 'java.net.BindException: Address already in use'
   check: talosctl -n {address} netstat --listening --programs
   advice:
     do: stop the other listener, or change the port
@@ -919,3 +950,30 @@ heap-exhausted:
       source: "the Go runtime [S]"
       lines: |
         fatal error: runtime: out of memory
+
+disk-offline:
+  title: 'a disk of {component} stopped responding, and the kernel could not reset it'
+  kind: hardware
+  role: cause
+  severity: critical
+  persistent: true
+  leads-to: [slow-disk, hardware, io-error, corrupt, crash, stalled, peer-lost, chain-stands, election, no-leader, lease, unhealthy, timeout]
+  source: Linux, drivers/nvme/host and drivers/scsi
+  signatures:
+    - error: 'nvme nvme\d+: (?:Device not ready; aborting (?:reset|init)|Disabling device after reset failure|Removing after probe failure)|Device offlined - not ready after error recovery|ata[\d.]+: reset failed, giving up'
+      matches:
+        - 'May  2 03:04:05 node-1 kernel: nvme nvme1: Disabling device after reset failure: -19'
+        - 'May  2 03:04:05 node-1 kernel: ata3: reset failed, giving up'
+      ignores: 'May  2 03:04:05 node-1 kernel: nvme nvme1: Shutdown timeout set to 8 seconds'
+  check: talosctl -n {address} get disks
+  advice:
+    do: 'verify your backups, then check the device''s SMART data, firmware, power saving and connection'
+    why: 'the device is offline, not slow; it may return after a power cycle'
+    never: 'do not restart other members of a quorum meanwhile'
+  injection:
+    symptoms: inject-log disk-offline worker-3
+    log:
+      by: kernel
+      source: "Linux, drivers/nvme/host and drivers/scsi [S]"
+      lines: |
+        nvme nvme1: Disabling device after reset failure: -19

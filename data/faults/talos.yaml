@@ -226,7 +226,7 @@ talos-volume:
   role: intermediate
   severity: critical
   during-boot: true
-  leads-to: [unhealthy, pending, refused]
+  leads-to: [unhealthy, pending, refused, service-fails]
   source: Talos, controllers/block and internal/pkg/encryption
   signatures:
     - operation: '"volume": "(?P<volume>[\w-]+)"'
@@ -237,6 +237,10 @@ talos-volume:
     - error: 'no disks matched (?:selector )?for volume|error opening encrypted volume|no handlers available to get encryption keys|encryption key rejected|filesystem type mismatch'
       unless: KMS
       matches: 'error opening encrypted volume: encryption key rejected'
+    - operation: '"volume": "(?P<volume>[\w-]+)"'
+      unless: 'KMS'
+      error: 'not enough space|error (?:formatting|growing|allocating partition|creating partition|reading GPT|evaluating (?:disk|volume) locator)|block dev type mismatch|multiple disks matched locator|filesystem not found on|volume is encrypted, but no encryption config|sealing policy digest does not match|failed to (?:unseal op|enroll the TPM2 key)'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] volume status {"volume": "EPHEMERAL", "phase": "waiting -> failed", "error": "block dev type mismatch: xfs != luks"}'
   recovery:
     - error: 'volume status.*"volume": "(?P<volume>[\w-]+)", "phase": "\w+ -> ready"'
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] volume status {"volume": "u-data", "phase": "failed -> ready"}'
@@ -389,3 +393,160 @@ kernel-module:
       source: "siderolabs/talos 1.13.9 [S]"
       lines: |
         [talos] controller failed {"component": "controller-runtime", "controller": "runtime.KernelModuleSpecController", "error": "error loading module \"zfs\": module not found"}
+
+kubespan-overlap:
+  title: 'two KubeSpan peers of {component} announce the same address'
+  kind: config
+  role: cause
+  severity: major
+  leads-to: [mesh-pair-down, mesh-down, timeout, peer-lost, unhealthy, lease]
+  source: Talos ad882317, controllers/kubespan/peer_spec.go
+  signatures:
+    - error: 'peer address overlap|conflict resolution removed all ranges'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] peer address overlap {"controller": "kubespan.PeerSpecController"}'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] reconfigured wireguard link {"link": "kubespan", "peers": 4}'
+  check: talosctl -n {address} get affiliates
+  advice:
+    do: 'give each node unique addresses; if one peer is the old identity of a reinstalled node, wait until discovery expires it'
+    why: 'WireGuard routes an address to only one peer'
+  injection:
+    symptoms: inject-log kubespan-overlap worker-3
+    log:
+      by: kernel
+      source: "Talos ad882317, controllers/kubespan/peer_spec.go [S]"
+      lines: |
+        [talos] peer address overlap {"component": "controller-runtime", "controller": "kubespan.PeerSpecController"}
+
+talos-mount:
+  title: 'Talos cannot configure or mount a volume on {component}'
+  kind: pending
+  role: cause
+  severity: critical
+  during-boot: true
+  leads-to: [unhealthy, pending, refused, crash, service-fails]
+  source: Talos ad882317, controllers/block
+  signatures:
+    - operation: 'controller failed.*"block\.\w+Controller'
+      unless: 'no space left|structure needs cleaning|input/output error'
+      error: 'failed to (?:mount|remount|create target path|chown|chmod|create symlink)|is not a (?:directory|symlink)|error (?:building|creating) .*volume|error converting encryption|unknown parent directory volume'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] controller failed {"component": "controller-runtime", "controller": "block.MountController", "error": "failed to mount \"EPHEMERAL\": invalid argument"}'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] controller failed {"component": "controller-runtime", "controller": "block.MountController", "error": "context canceled"}'
+  check: talosctl -n {address} get volumestatus
+  advice:
+    do: 'correct the volume or path in the quoted error'
+    why: 'services wait until their volumes are mounted, and one failing mount holds up the others'
+    never: 'do not wipe the volume before you know what it holds'
+  injection:
+    symptoms: inject-log talos-mount worker-3
+    log:
+      by: kernel
+      source: "Talos ad882317, controllers/block [S]"
+      lines: |
+        [talos] controller failed {"component": "controller-runtime", "controller": "block.MountController", "error": "target path \"/var/log\" is not a directory"}
+
+talos-setting:
+  title: 'Talos cannot apply a setting of the machine configuration on {component}'
+  kind: config
+  role: cause
+  severity: major
+  during-boot: true
+  leads-to: [unhealthy, pending, refused, crash, booted, service-fails]
+  source: Talos ad882317, controllers/k8s, controllers/runtime and the boot sequence
+  signatures:
+    - operation: 'controller failed'
+      error: 'error (?:merging arguments|creating kubelet configuration|generating configuration)|can.t be overridden|KernelParamSpecController.*(?:no such file|invalid argument)|CRIConfigPartsController.*toml'
+      matches:
+        - 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] controller failed {"component": "controller-runtime", "controller": "k8s.KubeletSpecController", "error": "error creating kubelet configuration: field \"port\" can''t be overridden"}'
+        - 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] controller failed {"component": "controller-runtime", "controller": "runtime.KernelParamSpecController", "error": "open /proc/sys/net/core/typo: no such file or directory"}'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] controller failed {"component": "controller-runtime", "controller": "k8s.KubeletSpecController", "error": "error getting nodename"}'
+    - error: 'create operation not allowed outside of /var|file must exist: .?"/'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] task writeUserFiles (1/1): failed: create operation not allowed outside of /var: "/etc/a.conf"'
+  check: talosctl -n {address} logs controller-runtime
+  advice:
+    do: 'correct or remove the quoted setting, and apply the machine configuration again'
+    why: 'it passed validation, but fails on the machine'
+    never: 'do not apply the same patch to other machines'
+  injection:
+    symptoms: inject-log talos-setting worker-3
+    log:
+      by: kernel
+      source: "Talos ad882317, controllers/k8s, controllers/runtime and the boot sequence [S]"
+      lines: |
+        [talos] controller failed {"component": "controller-runtime", "controller": "k8s.KubeletSpecController", "error": "error creating kubelet configuration: field \"port\" can't be overridden"}
+
+talos-manifest:
+  title: 'Talos cannot download or apply a bootstrap manifest on {component}'
+  kind: config
+  role: cause
+  severity: major
+  during-boot: true
+  leads-to: [unhealthy, pending, network-plugin]
+  source: Talos ad882317, controllers/k8s/extra_manifest.go and manifest_apply.go
+  signatures:
+    - operation: 'controller failed.*k8s\.(?:ExtraManifest|ManifestApply)Controller'
+      error: 'bad response code|no matches for kind|is invalid: |error converting|error loading JSON manifest'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] controller failed {"component": "controller-runtime", "controller": "k8s.ExtraManifestController", "error": "error downloading \"https://example.com/cni.yaml\": bad response code: 404"}'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] controller failed {"component": "controller-runtime", "controller": "k8s.ManifestApplyController", "error": "error creating mapping for object: connection refused"}'
+  check: talosctl -n {address} logs controller-runtime
+  advice:
+    do: 'correct the entry in cluster.extraManifests or cluster.inlineManifests'
+    why: 'Talos retries until every manifest is applied, which may include the CNI'
+  injection:
+    symptoms: inject-log talos-manifest worker-3
+    log:
+      by: kernel
+      source: "Talos ad882317, controllers/k8s/extra_manifest.go and manifest_apply.go [S]"
+      lines: |
+        [talos] controller failed {"component": "controller-runtime", "controller": "k8s.ExtraManifestController", "error": "error downloading: bad response code: 404"}
+
+omni-join-token:
+  title: 'Omni rejects the join token of {component}'
+  kind: config
+  role: cause
+  severity: major
+  leads-to: [peer-lost, provider-away, unhealthy]
+  source: Omni b1ea5df2, internal/pkg/siderolink/provision.go
+  signatures:
+    - operation: 'siderolink\.ManagerController'
+      error: 'invalid join token|code = PermissionDenied'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] controller failed {"component": "controller-runtime", "controller": "siderolink.ManagerController", "error": "error provisioning: rpc error: code = PermissionDenied desc = invalid join token"}'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] controller failed {"component": "controller-runtime", "controller": "siderolink.ManagerController", "error": "error provisioning: rpc error: code = Unavailable"}'
+  check: omnictl jointoken list
+  advice:
+    do: 'check whether the token has expired or was revoked, and give the machine a valid one'
+    why: 'SideroLink is provisioned only with a valid token'
+  injection:
+    symptoms: inject-log omni-join-token worker-3
+    log:
+      by: kernel
+      source: "Omni b1ea5df2, internal/pkg/siderolink/provision.go [S]"
+      lines: |
+        [talos] controller failed {"component": "controller-runtime", "controller": "siderolink.ManagerController", "error": "error provisioning: rpc error: code = PermissionDenied desc = invalid join token"}
+
+talos-controller:
+  title: 'a Talos controller keeps failing on {component}'
+  kind: unhealthy
+  role: intermediate
+  severity: major
+  during-boot: true
+  leads-to: [unhealthy, pending, service-fails]
+  source: Talos ad882317, controller runtime
+  signatures:
+    - unless: 'context canceled|connection refused|timeout|deadline exceeded|EOF'
+      min-count: 5
+      fallback: true
+      error: 'controller failed.*"controller": "(?P<controller>(?:block|files|cri|secrets|config|hardware)\.\w+)"'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] controller failed {"component": "controller-runtime", "controller": "files.EtcFileController", "error": "error updating: operation not permitted"}'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] controller failed {"component": "controller-runtime", "controller": "secrets.APIController", "error": "connection refused"}'
+  check: talosctl -n {address} logs controller-runtime
+  advice:
+    do: 'read the error of the controller; it names the resource or setting'
+    why: 'services wait for the volumes, files and certificates of these controllers'
+  injection:
+    symptoms: inject-log talos-controller worker-3
+    log:
+      by: kernel
+      source: "Talos ad882317, controller runtime [S]"
+      times: 5
+      lines: |
+        [talos] controller failed {"component": "controller-runtime", "controller": "files.EtcFileController", "error": "error updating: operation not permitted"}

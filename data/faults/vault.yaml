@@ -411,6 +411,10 @@ vault-config:
       unless: address already in use
       matches: 'Error initializing listener of type tcp: error loading TLS cert: open /vault/tls/tls.crt: no such file or directory'
       ignores: 'Listener 1: tcp (addr: "[::]:8200", tls: "enabled")'
+    - error: 'error loading configuration from \S*(?:vault|bao|\.hcl)|Unknown storage type \w+$|disable_mlock must be configured|Error initializing service_registration of type|Error parsing (?:cluster address|api address|listener configuration)'
+      matches: 'error loading configuration from /vault/config/server.hcl: At 12:3: illegal char'
+    - error: 'raft recovery failed'
+      matches: '2026-05-02T03:04:05.000Z [ERROR] core: failed to unseal: error="raft recovery failed to parse peers.json: unexpected EOF"'
   recovery:
     - error: 'vault is unsealed'
       matches: 'core: vault is unsealed'
@@ -428,3 +432,74 @@ vault-config:
       source: "hashicorp/vault 2.0.1 [S]"
       lines: |
         Error initializing listener of type tcp: error loading TLS cert: open /vault/tls/tls.crt: no such file or directory
+
+vault-corrupt:
+  title: 'the Raft storage of {component} is corrupt'
+  kind: corrupt
+  role: cause
+  severity: critical
+  subject: vault
+  state: down
+  persistent: true
+  leads-to: [crash, sealed, unhealthy, peer-lost]
+  source: Vault 2.0.1, Raft storage and bbolt
+  signatures:
+    - operation: 'Error initializing storage|failed to open bolt file|\] +(?:core|storage\.raft): '
+      error: 'invalid database|checksum error|file size too small|failed to load any existing snapshots|failed to get last log'
+      matches: 'Error initializing storage of type raft: failed to create fsm: failed to open bolt file: invalid database'
+      ignores: 'failed to open bolt file: timeout'
+    - operation: 'panic: (?:freepages: |invalid freelist page|page \d+ already freed|assertion failed: Page expected|invalid page type)'
+      error: 'hashicorp/vault|openbao/openbao|\b(?:vault|bao)\[\d+\]: '
+      matches: 'May  2 03:04:05 node-1 vault[7]: panic: page 7 already freed'
+    - program: [vault, openbao]
+      error: 'panic: (?:freepages: |invalid freelist page|page \d+ already freed|assertion failed: Page expected|invalid page type)'
+      matches: 'May  2 03:04:05 node-1 vault: panic: page 7 already freed'
+  recovery:
+    - error: 'vault is unsealed'
+      matches: 'core: vault is unsealed'
+  check:
+    - kubectl -n {namespace} logs {pod} --previous
+    - kubectl get pods -A -o wide
+  advice:
+    do: 'check that the other servers have quorum, and take a Raft snapshot from the active one before you replace this server'
+    why: 'a server that joins with empty storage gets an intact copy from the leader'
+    never: 'do not delete vault.db or raft.db unless another server or a snapshot has the data'
+  injection:
+    symptoms: inject-log vault-corrupt master-2
+    log:
+      by: vault
+      source: "Vault 2.0.1, Raft storage and bbolt [S]"
+      lines: |
+        Error initializing storage of type raft: failed to create fsm: failed to open bolt file: invalid database
+
+vault-setup:
+  title: '{component} cannot load its keyring, mounts or audit devices'
+  kind: sealed
+  role: intermediate
+  severity: critical
+  subject: vault
+  state: down
+  leads-to: [crash, sealed, unhealthy, peer-lost, no-leader, election]
+  source: Vault 2.0.1, post-unseal setup
+  signatures:
+    - unless: 'context canceled|leadership lost|node is not the leader'
+      error: 'post-unseal setup failed|failed to setup (?:mount|auth|audit) table|keyring unexpectedly missing'
+      matches: '2026-05-02T03:04:05.000Z [ERROR] core: post-unseal setup failed: error="failed to setup mount table"'
+      ignores: '2026-05-02T03:04:05.000Z [ERROR] core: post-unseal setup failed: error="context canceled"'
+  recovery:
+    - error: 'post-unseal setup complete'
+      matches: 'core: post-unseal setup complete'
+  check:
+    - kubectl -n {namespace} logs {pod} --previous
+    - kubectl get pods -A -o wide
+  advice:
+    do: 'restore the plugin, audit path or storage that the preceding error names'
+    why: 'a server gives up leadership if it cannot load them'
+    never: 'do not initialize Vault again'
+  injection:
+    symptoms: inject-log vault-setup master-2
+    log:
+      by: vault
+      source: "Vault 2.0.1, post-unseal setup [S]"
+      lines: |
+        $iso [ERROR] core: post-unseal setup failed: error="failed to setup mount table"

@@ -50,6 +50,9 @@ server:
   - [corrupt, critical, 'wal[a-z]*: crc (?P<damage>mismatch)']
   - [corrupt, critical, 'snap file is (?P<damage>corrupt)']
   - [corrupt, critical, 'failed to find (?P<damage>database snapshot)']
+  # etcdserver/bootstrap.go and storage/backend.go: the database is older than the last Raft snapshot, or missing
+  - [corrupt, critical, '(?P<damage>snapshot file doesn.t exist|does not match with snapshot|backend is missing)']
+  - [corrupt, critical, '(?P<damage>WAL, cannot be repaired|snap: crc mismatch|do not increase continuously)']
   - [corrupt, critical, 'failed to get all (?P<damage>reachable pages)|invalid (?P<damage_>freelist)']
   - [corrupt, critical, 'range (?P<damage>cannot find rev|failed to find revision)|(?P<damage_>page \d+ already freed)',
      '|(?P<damage__>[Pp]age expected to be: \d+)|(?P<damage___>invalid database)']

@@ -51,7 +51,7 @@ def get_first_cause(folder: Path) -> dict:
 
 
 def test_written_cause_leads_every_result(outage: meshlab.Incident, tmp_path: Path) -> None:
-    edited = outage.with_cause(WRITTEN, evidence=[REFERENCE])
+    edited = outage.with_cause(WRITTEN, evidence=[REFERENCE], fault="unknown")
     assert edited.causes().loc[1, ["cause", "confidence", "probability"]].tolist() == [
         WRITTEN,
         "confirmed",
@@ -236,3 +236,55 @@ def test_replay_of_a_recording_follows_the_edits(tmp_path: Path) -> None:
     written = meshlab.load_incident(tmp_path)._post_mortem
     assert written.replay.scenario.faults == () and WRITTEN in written.report.title
     assert written.to_dict()["causes"][0]["name"] == WRITTEN
+
+
+@pytest.mark.parametrize("evidence", [None, "cp-1/service-logs/etcd.log:43-49"])
+def test_own_words_keep_onset_advice_and_replay(example: meshlab.Incident, evidence: str | None) -> None:
+    edited = example.with_cause("A backup saturated the disk", evidence=evidence)
+    assert edited.timeline().loc[1, "time"] == example.timeline().loc[1, "time"]
+    assert edited.scenario is not None and edited.scenario.faults == example.scenario.faults
+    pd.testing.assert_frame_equal(edited.actions().to_frame(), example.actions().to_frame())
+
+
+def test_unlinked_words_keep_only_the_onset(example: meshlab.Incident) -> None:
+    edited = example.without_cause(1).with_cause(WRITTEN)
+    assert edited.scenario is None
+    assert f"{edited.timeline().loc[1, 'time']:%T}" == "03:12:03"
+
+
+def test_details_and_timeline_edits_are_saved(example: meshlab.Incident, tmp_path: Path) -> None:
+    details = {name: f"<i>our {name}" for name in example.details}
+    edited = (
+        example.with_details(**details)
+        .with_event("03:15", "On-call paged")
+        .without_event("became etcd leader")
+    )
+    loaded = meshlab.load_incident(edited.save(tmp_path / "night"), year=2026)
+
+    assert loaded.with_details(owner="").details == details | {"owner": ""}
+    assert len(loaded.timeline()) == len(example.timeline())
+    assert loaded.timeline().iloc[-1]["time"] == pd.Timestamp("2026-03-10 03:15Z")
+    assert "On-call paged" not in list(loaded.without_event("03:15").timeline()["description"])
+    first_page = loaded.report(tmp_path / "report.md").read_text().partition("## Cause")[0]
+    assert all(f"our {name}" in first_page for name in details) and "On-call paged" in first_page
+    assert "<i>" not in first_page and "became etcd leader" not in first_page
+
+
+def test_time_of_day_is_on_the_nearest_date(example: meshlab.Incident) -> None:
+    first = example.with_event("23:50", "Backup scheduled").timeline().loc[1, "time"]
+    assert first == pd.Timestamp("2026-03-09 23:50Z")
+
+
+@pytest.mark.parametrize("event", ["03:13", "no such words", 99, "25:00", ""])
+def test_removal_needs_exactly_one_entry(example: meshlab.Incident, event: str | int) -> None:
+    with pytest.raises(InputError):
+        example.without_event(event)
+
+
+@pytest.mark.long
+def test_every_design_gets_an_answer(example: meshlab.Incident) -> None:
+    today = meshlab.load(example.topology)
+    designs = {"same": today, "single": today.remove("cp-2").remove("cp-3"), "other": meshlab.reference()}
+    effects = example.counterfactuals(designs=designs).to_frame()["effect"]
+    assert (effects["same", "etcd"], effects["single", "etcd"]) == ("no effect", "worse")
+    assert list(effects["other"]) == ["not simulated"]

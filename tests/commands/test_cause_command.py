@@ -79,3 +79,16 @@ def test_invalid_edit_saves_nothing(meshlab: Cli, folder: str, options: tuple[st
     result = meshlab("incident", "cause", folder, *options)
     assert (result.returncode, named in result.stderr) == (2, True)
     assert not (Path(folder) / "edits.json").exists()
+
+
+def test_edit_saves_details_and_events(meshlab: Cli, folder: str) -> None:
+    automatic = meshlab("incident", "edit", folder, "--json").document["timeline"]
+    meshlab(
+        "incident", "edit", folder, "--owner", "Platform", "--event", "09:15 Paged", "--remove-event", "1"
+    )
+    saved = meshlab("incident", "edit", folder, "--json").document
+    assert saved["owner"] == "Platform"
+    assert [row["description"] for row in saved["timeline"]] == [
+        *(row["description"] for row in automatic[1:]),
+        "Paged",
+    ]

@@ -59,9 +59,9 @@ _JOURNAL_MESSAGE = re.compile(
     r"|(?:request|streaming request) (?:sent was ignored|ignored|cluster ID mismatch) ?\("
     r"|failed to dial [0-9a-f]{8,16} on stream |(?:panic: )?(?:tocommit\(|[0-9a-f]{8,16} state\.commit )"
     r"|member [0-9a-f]{8,16} has already been bootstrapped|member count is unequal|could(?:n't| not) find local name "
-    r"|panic: (?:freepages: |recovering backend |mvcc: |wal: |page |assertion failed: [Pp]age ))"
+    r"|panic: (?:recovering backend |mvcc: |wal: ))"
 )
-"""etcd 3.3 logs to the journal without timestamp, level or package."""
+"""etcd 3.3 logs to the journal without timestamp, level or package. Other programs share bbolt's panics."""
 _MEMBER_LINE = re.compile(
     r"(?P<id>[0-9a-f]{1,16}), (?P<status>started|unstarted), (?P<name>[^,]*), (?P<peers>[^,]*(?:,http[^,]*)*), "
     r"(?P<clients>[^,]*(?:,http[^,]*)*), (?P<learner>true|false)$"
