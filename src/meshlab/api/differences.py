@@ -65,7 +65,7 @@ class SnapshotDiff(Result):
 
     def to_text(self, verbose: bool = False) -> str:
         """Return the differences by object: as many as fit on one screen, or all of them if `verbose`."""
-        lines = list(self._iter_lines(None if verbose else MAX_FIELDS_PER_OBJECT))
+        lines = list(self._iter_lines(verbose))
         if not verbose:
             lines = [shorten(line, MAX_WIDTH) for line in lines[:MAX_LINES]]
             total = sum(len(differences) for _, differences in self._objects)
@@ -73,11 +73,11 @@ class SnapshotDiff(Result):
                 lines.append(f"({rest} more: --verbose, or .to_frame())")
         return "\n".join([self.title, *lines, *(f"Note: {sanitize_text(note)}" for note in self.notes)])
 
-    def _iter_lines(self, field_limit: int | None) -> Iterator[str]:
+    def _iter_lines(self, verbose: bool) -> Iterator[str]:
         for key, differences in self._objects:
             yield sanitize_text(format_object(key), single_line=True)
-            for difference in differences[:field_limit]:
-                yield f"  {sanitize_text(str(difference), single_line=True)}"
+            for difference in differences if verbose else differences[:MAX_FIELDS_PER_OBJECT]:
+                yield f"  {sanitize_text(difference.describe(in_full=verbose), single_line=True)}"
 
     def __repr__(self) -> str:
         return shorten(self.to_text(), MAX_REPR_LENGTH)

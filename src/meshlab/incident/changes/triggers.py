@@ -103,6 +103,15 @@ class _TriggerSelector:
         for record in records:
             own.update(self._iter_owners(record))
             needed.update(self._iter_dependencies(record))
+        if all(record.kind == "PersistentVolumeClaim" for record in records):
+            # An unbound claim or an absent Service does no harm until a change makes a pod use it.
+            users = (
+                self._keys[label]
+                for label in cause.get("consequences", ())[:MAX_OBJECTS]
+                if label in self._keys
+            )
+            for user in filter(None, (self._objects.find(*key) for key in users)):
+                needed.update(self._iter_owners(user))
         onset = unix_time(cause["at"]) or self._objects.capture.at
         is_unscheduled = any(
             record.kind == "Pod" and not self._objects.get_node(record) for record in records

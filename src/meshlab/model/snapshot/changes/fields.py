@@ -6,6 +6,7 @@ import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from difflib import SequenceMatcher
+from os.path import commonprefix
 from typing import Any, NamedTuple
 
 from meshlab.model.masking.text import MASK
@@ -15,6 +16,7 @@ from meshlab.model.snapshot.revisions import get_pod_template
 
 RESTARTED_AT = "annotations[kubectl.kubernetes.io/restartedAt]"
 MAX_DESCRIBED_FIELDS = 3
+MAX_VALUE_LENGTH = 42
 _GENERATED_LABELS = ("pod-template-hash", "controller-revision-hash", "pod-template-generation")
 _MAP_FIELDS = ("labels", "annotations", "selector", "nodeSelector", "matchLabels", "hard")
 _ITEM_KEYS = ("name", "mountPath", "key", "port", "containerPort", "type")
@@ -30,16 +32,26 @@ class Difference(NamedTuple):
     before: str
     after: str
 
-    def __str__(self) -> str:
+    def describe(self, *, in_full: bool = False) -> str:
+        """Return the field and its values on one line. Long values are cut to where they begin to differ."""
         if self.before == self.after:
             return f"{self.field} changed (values are masked)"
-        return f"{self.field}: {self.before or '(none)'} -> {self.after or '(none)'}"
+        values = [" ".join(value.split()) or "(none)" for value in (self.before, self.after)]
+        if not in_full and max(map(len, values)) > MAX_VALUE_LENGTH:
+            start = max(len(commonprefix(values)) - MAX_VALUE_LENGTH // 3, 0)
+            values = [_excerpt(value, start) for value in values]
+        return f"{self.field}: {' -> '.join(values)}"
+
+
+def _excerpt(value: str, start: int) -> str:
+    end = start + MAX_VALUE_LENGTH
+    return ("…" if start else "") + value[start:end] + ("…" if end < len(value) else "")
 
 
 def describe_differences(differences: Sequence[Difference]) -> str:
     """Return the first few differences on one line."""
     rest = len(differences) - MAX_DESCRIBED_FIELDS
-    return "; ".join(map(str, differences[:MAX_DESCRIBED_FIELDS])) + (
+    return "; ".join(map(Difference.describe, differences[:MAX_DESCRIBED_FIELDS])) + (
         f"; and {rest} more" if rest > 0 else ""
     )
 

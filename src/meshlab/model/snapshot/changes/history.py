@@ -148,5 +148,5 @@ def _iter_edits(record: Record) -> Iterator[ObjectChange]:
     for write in as_mappings(record.get("metadata", "specWrites")):
         fields = [f"spec.{field}" for field in as_strings(write.get("fields")) if field != "unschedulable"]
         if fields and write.get("manager") not in _CONTROLLERS:
-            text = f"was edited by {write.get('manager')}, which set {', '.join(fields)}"
+            text = f"was edited by {write.get('manager')}, which manages {', '.join(fields)}"
             yield ObjectChange(record.key, "edit", unix_time(write.get("time")), text, record.source)
