@@ -121,6 +121,7 @@ damaged-chain:
       matches: 'Fatal: Failed to register the Ethereum service: gap in the chain between ancients [0 - #90] and leveldb [#120 - #400]'
     - operation: 'Fatal: (?:Failed to (?:register the Ethereum|create the protocol)|Could not open database)|Failed to start (?:beacon node|validator)|Failed to open ledger|Open Database \S+ failed|Can.t initialize database'
       unless: 'snapshot'
+      fallback: true
       error: 'corrupt|checksum mismatch|missing (?:trie node|head header)|Missing(?:Split|EpochBoundary)State|Unable to load fork choice from disk|\.(?:sst|ldb): no such file'
       matches:
         - 'May 02 03:04:05.000 CRIT Failed to start beacon node             reason: Unable to open database: HotColdDBError(MissingSplitState(0x01, Slot(64)))'

@@ -27,6 +27,7 @@ FORMS = (
     "https://hooks.slack.com/services/T01/B02/%s",
     "Exec lifecycle hook ([flush -uroot -p%s]) for Container main failed",
     "Exec lifecycle hook ([/bin/sh -c register --license-key %s]) for Container main failed",
+    "Exec lifecycle hook ([/bin/sh -c set -e\nflush -p%s\n]) for Container main failed",
     "error: command 'warm -a %s' exited with 1",
     'Liveness probe failed: command "check -w %s" timed out after 1s',
     'execCommand=["drain","--auth","%s"] containerName="main"',

@@ -255,8 +255,8 @@ SECRET_PATTERNS = (
         (b"hook (", b"command ", b"command=", b"cmd="),
         rb"\\*[\[\"']",
         re.compile(
-            rb"\w+[ =]\(?(?=\\*[\[\"'])(?P<secret>[^\n]{1,2000}?)"
-            rb"(?=\]\) for |' exited with|\" timed out|[\]\"] \w+=|\n|\Z)"
+            rb"\w+[ =]\(?(?=\\*[\[\"'])(?P<secret>(?<=hook \()[\s\S]{1,8000}?(?=\]\) for )"
+            rb"|(?:(?!' exited with|\" timed out|[\]\"] \w+=)[^\n]){1,8000})"
         ),
         narrow=find_command_credentials,
     ),

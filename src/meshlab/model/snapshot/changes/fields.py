@@ -38,7 +38,7 @@ class Difference(NamedTuple):
             return f"{self.field} changed (values are masked)"
         values = [" ".join(value.split()) or "(none)" for value in (self.before, self.after)]
         if not in_full and max(map(len, values)) > MAX_VALUE_LENGTH:
-            start = max(len(commonprefix(values)) - MAX_VALUE_LENGTH // 3, 0)
+            start = max(len(commonprefix(values)) - MAX_VALUE_LENGTH // 3, 0)  # noqa: RUF071 (not paths)
             values = [_excerpt(value, start) for value in values]
         return f"{self.field}: {' -> '.join(values)}"
 
