@@ -13,6 +13,7 @@ from meshlab.incident.changes.baseline import merge_baseline
 from meshlab.incident.changes.machines import iter_extra_arguments, iter_machine_changes
 from meshlab.incident.collect.files.source import EvidenceFile
 from meshlab.incident.detect.interface import Evidence
+from meshlab.incident.graph.focus import Focus
 from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model.dependencies.services import ServiceResolver
@@ -39,6 +40,7 @@ def add_changes(
     evidence: Evidence,
     sources: Sequence[EvidenceFile],
     baseline: Snapshot | None,
+    focus: Focus | None = None,
 ) -> Json:
     """Return the diagnosis with its ``history`` and ``history_notes``, and a ``trigger`` in each cause."""
     snapshot = objects.snapshot
@@ -59,10 +61,16 @@ def add_changes(
         {**episode, "causes": [{**cause, "trigger": selector.select(cause)} for cause in episode["causes"]]}
         for episode in diagnosis["episodes"]
     ]
+    history = list(map(_serialize, changes))
+    if focus is not None:
+        labels = {format_object(record.key) for record in (*focus.records, *focus.servers)}
+        labels |= {f"Node {name}" for name in focus.nodes}
+        triggers = [cause["trigger"] for episode in episodes for cause in episode["causes"]]
+        history = [change for change in history if change["object"] in labels or change in triggers]
     return {
         **diagnosis,
         "episodes": episodes,
-        "history": list(map(_serialize, changes)),
+        "history": history,
         "history_notes": notes,
         "has_baseline": baseline is not None,
     }
