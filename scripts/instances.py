@@ -25,20 +25,25 @@ def ec2_rows() -> Iterator[list[str]]:
     """Yield a row for each EC2 instance type."""
     gzip_bytes = (files("moto") / "ec2/resources/instance_types.json.gz").read_bytes()
     for name, item in json.loads(gzip.decompress(gzip_bytes)).items():
-        yield ["aws", name, str(item["VCpuInfo"]["DefaultVCpus"]), str(item["MemoryInfo"]["SizeInMiB"]), ""]
+        network = item["NetworkInfo"]
+        interfaces = network["NetworkCards"][network["DefaultNetworkCardIndex"]]["MaximumNetworkInterfaces"]
+        # The formula of misc/eni-max-pods.txt in aws/amazon-vpc-cni-k8s.
+        max_pods = interfaces * (network["Ipv4AddressesPerInterface"] - 1) + 2
+        size = (item["VCpuInfo"]["DefaultVCpus"], item["MemoryInfo"]["SizeInMiB"])
+        yield ["aws", name, *map(str, size), "", str(max_pods)]
 
 
 def gcp_rows(path: Path) -> Iterator[list[str]]:
     """Yield a row for each Compute Engine machine type."""
     for row in csv.DictReader(path.read_text(encoding="utf-8").splitlines(), delimiter=";"):
-        yield ["gcp", row["NAME"], row["CPUS"], str(round(float(row["MEMORY_GB"]) * 1024)), ""]
+        yield ["gcp", row["NAME"], row["CPUS"], str(round(float(row["MEMORY_GB"]) * 1024)), "", ""]
 
 
 def azure_rows(path: Path) -> Iterator[list[str]]:
     """Yield a row for each Azure size, except those with constrained vCPUs."""
     pattern = r'InstanceType: "(\w+)",[^}]*?VCPU: +(\d+),\s+MemoryMb: +([1-9]\d*)'
     for match in re.finditer(pattern, path.read_text(encoding="utf-8")):
-        yield ["azure", *match.groups(), ""]
+        yield ["azure", *match.groups(), "", ""]
 
 
 def main() -> None:

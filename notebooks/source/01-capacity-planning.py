@@ -13,7 +13,8 @@
 # %% [markdown]
 # # Capacity planning
 #
-# When does this cluster stop surviving the loss of a node or zone (*N+1 capacity*), and what is the cheapest fix?
+# What must you order, and when, so that this cluster keeps surviving the loss of a node, zone or site
+# (*N+1 capacity*)? And where does it overspend?
 # Set `SPEC` and `USAGE` to your own files and run all cells. No live system is contacted.
 
 # %% tags=["parameters"]
@@ -21,6 +22,7 @@ SPEC = None  # your spec; None: the starter cluster, with sample usage
 USAGE = None  # Prometheus JSON or CSV files, or a DataFrame; None: use the spec's growth rates
 PRICES = None  # a CSV file of your prices
 HORIZON = "24mo"  # how long the cluster has to last
+BUDGET = None  # USD per month
 SCENARIOS = "../scenarios"
 OUT = "../out"
 
@@ -29,8 +31,26 @@ import meshlab
 
 cluster = meshlab.load(SPEC) if SPEC else meshlab.starter()
 cluster = cluster.with_inputs(usage=USAGE, prices=PRICES)
-sizing = cluster.size_workers(HORIZON)
+sizing = cluster.size_workers(HORIZON, budget=BUDGET)
 sizing
+
+# %% [markdown]
+# ## Where can you save?
+#
+# The recommended requests follow the usage. `savings.export(folder)` writes them as Kubernetes patches, and
+# `savings.fixed` is the cluster with them and without the workers that it then no longer needs.
+
+# %%
+savings = cluster.rightsize()
+savings
+
+# %% [markdown]
+# ## What if demand jumps?
+#
+# Here it doubles in a year. To plan for a new workload, use `add_workload("sol", role="solana", starts="12mo")`.
+
+# %%
+cluster.add_demand(at="12mo", scale=2).size_workers(HORIZON, budget=BUDGET)
 
 # %% [markdown]
 # ## What does the fix change?
@@ -77,7 +97,7 @@ outage.widget(SCENARIOS)
 # The plan is one self-contained page, in which each number links to its method and sources.
 
 # %%
-cluster.report(f"{OUT}/decision.html", f"{OUT}/decision.md", horizon=HORIZON)
+cluster.report(f"{OUT}/decision.html", f"{OUT}/decision.md", horizon=HORIZON, budget=BUDGET)
 
 # %% [markdown]
 # ## Go further
@@ -89,7 +109,8 @@ cluster.report(f"{OUT}/decision.html", f"{OUT}/decision.md", horizon=HORIZON)
 # | Does the design have known flaws? | `cluster.review()` |
 # | Which disk or quota fills first? | `cluster.capacity()` |
 # | How fast are requests? | `cluster.latency()` |
-# | What does it cost? | `cluster.cost()` |
+# | What does it cost? | `cluster.cost()`, `cluster.cost(by="namespace")` |
+# | How many more replicas fit? | `cluster.headroom()` |
 # | What should I do while a node is down? | `cluster.advise(node)` |
 # | Which of many variants is best? | `cluster.explore(masters=[3, 5])` |
 #

@@ -24,7 +24,7 @@ from meshlab.commands.bringup import credentials as credential_commands
 from meshlab.commands.bringup import doctor, drift, export, journals, media, pause
 from meshlab.commands.bringup import plans as plan_commands
 from meshlab.commands.bringup import status as cluster_status
-from meshlab.commands.capacity import availability, cost, explore, forecast, latency, report, site
+from meshlab.commands.capacity import availability, cost, explore, forecast, latency, report, savings, site
 from meshlab.commands.helptext import Command, Group
 from meshlab.commands.incidents import advising, injecting, watching
 from meshlab.commands.incidents import evidence as evidence_commands
@@ -58,6 +58,8 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
         "latency": latency.latency,
         "capacity": forecast.capacity,
         "cost": cost.cost,
+        "rightsize": savings.rightsize,
+        "headroom": savings.headroom,
         "explore": explore.explore,
         "report": report.report,
         "site": site.site,
@@ -77,7 +79,12 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
         "restore": credential_commands.restore,
         "journal": journals.journal,
     },
-    "Incident": {"triage": evidence_commands.triage, "observe": watching.observe, "advise": advising.advise},
+    "Incident": {
+        "triage": evidence_commands.triage,
+        "diff": snapshot.diff,
+        "observe": watching.observe,
+        "advise": advising.advise,
+    },
     "Emulate": {"demo": getting_started.demo, "lab": getting_started.lab},
     "Accuracy": {"validate": validation.validate, "calibrate": calibration.calibrate},
 }

@@ -226,6 +226,15 @@ PLAN_ONLY = {
     "workloads.snapshot-every",
 }
 """Only provisioning reads these; ``tests/provision/plan/test_spec_coverage.py`` covers plans."""
+PURCHASING_ONLY = {
+    "demand.scale",
+    "groups.max-cores",
+    "groups.max-memory",
+    "groups.max-nodes",
+    "workloads.containers.cores",
+    "workloads.containers.memory",
+}
+"""``test_purchasing.py`` and ``test_valid_fixes.py`` in ``tests/planning`` check the effect of these."""
 
 
 def build_cluster(changes: str) -> meshlab.Cluster:
@@ -298,4 +307,4 @@ def normalize_path(path: str) -> str:
 
 def test_every_numeric_key_has_an_extreme():
     tested = {normalize_path(path) for path, *_ in EXTREMES}
-    assert set(map(normalize_path, list_numeric_keys(Spec, ""))) == tested | PLAN_ONLY
+    assert set(map(normalize_path, list_numeric_keys(Spec, ""))) == tested | PLAN_ONLY | PURCHASING_ONLY

@@ -99,6 +99,7 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
         self,
         *files: str | Path,
         horizon: Duration = "24mo",
+        budget: float | None = None,
         against: Mapping[str, Topology] | None = None,
         comparison: Comparison | None = None,
         samples: int = 20_000,
@@ -112,6 +113,8 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
             ``.html`` or ``.md`` files to write.
         horizon
             How long the cluster has to last.
+        budget
+            USD per month. The plan says when the bill exceeds it.
         against
             Other designs to compare with, by label.
         comparison
@@ -132,11 +135,18 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
         """
         from meshlab.api.analysis.report import CapacityReport
 
-        horizon_s = arguments.parse_duration("horizon", horizon)
+        horizon_s = arguments.parse_horizon(horizon)
         exploration = comparison.exploration if comparison else None
         against = arguments.check_mapping("against", against, "{'bigger': other_cluster}")
         if not all(isinstance(design, Topology) for design in against.values()):
             raise InputError.single("against", "each value must be a cluster", "{'bigger': other_cluster}")
         return CapacityReport(
-            self._prepare_design(), files, horizon_s, against, exploration, samples=samples, seed=seed
+            self._prepare_design(),
+            files,
+            horizon_s,
+            against,
+            exploration,
+            samples=samples,
+            seed=seed,
+            budget=budget,
         )

@@ -111,6 +111,19 @@ def parse_duration(argument: str, value: Duration, *, allow_zero: bool = False, 
     return duration_s
 
 
+def parse_horizon(value: Duration) -> float:
+    """Convert a planning period to seconds. ``12m`` is taken for a mistyped ``12mo``."""
+    from meshlab.planning.reference_date import reject_mistyped_months
+
+    reject_mistyped_months("horizon", value)
+    return parse_duration("horizon", value)
+
+
+def check_budget(value: float | None) -> float | None:
+    """Check an optional monthly budget. An infinite one is no budget."""
+    return None if value is None or value == math.inf else check_number("budget", value)
+
+
 def check_integer(argument: str, value: Any, minimum: int, maximum: int = 2**63 - 1) -> int:
     """Check an integer against its limits."""
     if isinstance(value, bool) or not isinstance(value, Integral) or int(value) < minimum:

@@ -67,7 +67,7 @@ def compare(
     {'today': 6, 'bigger': 7}
     """
     _check_designs(designs)
-    horizon_s = arguments.parse_duration("horizon", horizon)
+    horizon_s = arguments.parse_horizon(horizon)
     change = Change(arguments.check_number("growth", growth), arguments.check_number("load", load))
     samples, seed = arguments.check_sampling(samples, seed)
     day = arguments.parse_date(on)

@@ -24,6 +24,8 @@ MAX_HTML_ROWS = 40
 class Result(ABC):
     """The answer to one question. A notebook shows its title, its table and its notes."""
 
+    _max_column_width = 48
+
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
         arguments.explain_method_call_errors(cls)
@@ -65,7 +67,9 @@ class Result(ABC):
             notes.append(f"({len(self.notes) - len(notes)} more in .notes)")
         cells = _format_frame(frame.head(20))
         for row_count in range(len(cells), -1, -1):
-            table = [cells.head(row_count).to_string(max_colwidth=48)] if row_count else []
+            table = (
+                [cells.head(row_count).to_string(max_colwidth=self._max_column_width)] if row_count else []
+            )
             omitted_rows_note = (
                 [f"({len(frame) - row_count} more rows in .to_frame())"] if row_count < len(frame) else []
             )

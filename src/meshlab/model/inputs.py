@@ -65,6 +65,12 @@ class Measurement:
     values: tuple[float, ...] = field(default=(), repr=False, compare=False)
     spec_machines: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
     """The machines of the spec when the series was read. Any other machine was added later."""
+    pod_maximum: float = 0.0
+    pod_p95: float = 0.0
+    """The highest value and the highest 95th percentile of any one pod, over the whole history."""
+    is_pod_mean: bool = False
+    """Whether the series was a workload's total, so that the figures per pod are means."""
+    is_synthetic: bool = False
 
 
 @dataclass(frozen=True)

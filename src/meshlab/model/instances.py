@@ -26,6 +26,8 @@ class InstanceType:
     cores: int
     memory: float
     disk: float = 0.0
+    vpc_cni_pods: int = 0
+    """The pod limit of an EC2 type with the Amazon VPC CNI, without prefix delegation."""
 
 
 @cache
@@ -40,6 +42,7 @@ def _load_catalogue() -> dict[str, InstanceType]:
             int(row["cores"]),
             int(row["memory-mib"]) * _MIB,
             int(row["disk-gb"] or 0) * 1e9,
+            int(row["vpc-cni-pods"] or 0),
         )
         for row in read_table(data_file("instances.csv")).rows
     }

@@ -106,6 +106,8 @@ _PRICE_UNITS = {
     "inter-az inter-region egress nat-gb": "USD/GB",
     "kms-key hosted-zone omni uplink-* *-other": "USD/month",
     "server-life": "month",
+    "lead-time-*": "day",
+    "spot-share": "%",
     "server-power-*": "kW",
     "server-*-cores tor-switch": "USD",
     "server-memory": "USD/GiB",
@@ -327,8 +329,16 @@ def _parse_amounts(
     return low, mid, high, units[0]
 
 
+def _find_currencies(text: str) -> list[str]:
+    """Return the codes of the currencies that a text names by sign or by code."""
+    words = (_SYMBOLS.get(word, word) for word in re.findall("[$€£]|[a-z]+", text.lower()))
+    return list(dict.fromkeys(word.upper() for word in words if word == "usd" or is_exchange_rate(word)))
+
+
 def _combine_units(cell_unit: str, column_unit: str, currency: str) -> str:
     """Combine the unit in a cell (``$``, ``%``) with the unit and currency columns."""
+    if len(currencies := _find_currencies(f"{cell_unit} {column_unit} {currency}")) > 1:
+        raise ValueError(f"the row gives its price in both {' and '.join(currencies)}; keep one currency")
     if currency and not column_unit.lower().startswith(currency.lower()):
         column_unit = f"{currency}/{column_unit}"
     if not cell_unit or "/" in cell_unit or "/" not in column_unit:

@@ -18,20 +18,24 @@ from typing import TYPE_CHECKING, Any
 from meshlab.api import arguments
 from meshlab.api.design import Design, get_topology_fields
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
-from meshlab.model import Topology
+from meshlab.model import InputError, Topology
 from meshlab.model.errors import LiveError
 from meshlab.model.scheduling.excepted_pods import PINNED
 from meshlab.model.scope import compute_scope
 from meshlab.model.topology import UnknownComponent
 from meshlab.planning.capacity import fits, list_workload_sizes, recoveries, summarise_capacity
 from meshlab.planning.capacity.checks import ClusterDemand
+from meshlab.planning.capacity.dated_demand import without_planned
 from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.end_dates import format_amount
 from meshlab.planning.capacity.forecast import iter_sampled_forecasts
 from meshlab.planning.capacity.projection import SINGLE_NODE, find_headroom
-from meshlab.planning.cost import monthly_cost
+from meshlab.planning.cost import CostItem, monthly_cost
+from meshlab.planning.cost.allocation import allocate_bill
 from meshlab.planning.cost.price_notes import list_bill_notes
+from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.inputs import describe_unused_inputs
+from meshlab.planning.reference_date import today
 from meshlab.planning.report import formatting
 from meshlab.planning.report.dates import Runout
 from meshlab.planning.report.formatting import DAYS, MOST_YEARS, years
@@ -51,10 +55,15 @@ if TYPE_CHECKING:
     from meshlab.planning.capacity.headroom import Headroom
     from meshlab.planning.explore.sizing import Sizing
     from meshlab.planning.progress import Progress
+    from meshlab.planning.purchasing.schedule import Schedule
     from meshlab.planning.tables import RangeRow
 
 MAX_MACHINES_WITH_FIX = 100
-"""For a larger cluster, the search for a fix takes longer than the forecast, so only `size_workers` runs it."""
+"""For a larger cluster, the search for a fix takes longer than the forecast, so it runs only on request."""
+_ALLOCATION_NOTE = (
+    "pods pay for their requests or their use, whichever is higher; idle is the rest of the workers, including the "
+    "N+1 reserve; shared is the control plane, node disks and the network"
+)
 
 
 class Capacity(Result):
@@ -62,6 +71,7 @@ class Capacity(Result):
 
     The forecast starts on `day` and covers `horizon` seconds, with all growth rates multiplied by `growth`.
     `coverage` records how much of the cluster the spec describes. `progress` replaces the notebook's progress bars.
+    With `schedule` or a `budget`, purchases are planned for a cluster of any size.
     """
 
     def __init__(
@@ -75,9 +85,14 @@ class Capacity(Result):
         seed: int,
         progress: Progress | None = None,
         cluster: Design | None = None,
+        schedule: bool = False,
+        budget: float | None = None,
     ) -> None:
         samples, seed = arguments.check_sampling(samples, seed)
-        self._topology = topology
+        self._design = topology
+        self._topology = topology = without_planned(topology, day)
+        self._budget = arguments.check_budget(budget)
+        self._needs_schedule = schedule or budget is not None
         self._cluster = cluster  # gives the editor's designs their type and binding
         self._horizon_s = horizon
         self._growth_factor = growth
@@ -102,7 +117,7 @@ class Capacity(Result):
 
     @cached_property
     def _demand(self) -> ClusterDemand:
-        return ClusterDemand(self._topology, self._day, self._growth_factor)
+        return ClusterDemand(self._design, self._day, self._growth_factor)
 
     @cached_property
     def headroom(self) -> Headroom:
@@ -114,14 +129,26 @@ class Capacity(Result):
     def _sizing(self) -> Sizing | None:
         """The fix for each pool; None if no pool needs one, or if the cluster is too large."""
         headroom = self.headroom
-        needs_fix = any(pool.date or pool.status == SINGLE_NODE for pool in headroom.pools)
-        if not needs_fix or len(self._topology.machines) > MAX_MACHINES_WITH_FIX:
+        needs_fix = self._demand.dated.workloads or any(
+            pool.earliest or pool.autoscaler or pool.status == SINGLE_NODE for pool in headroom.pools
+        )
+        if not self._needs_schedule and (
+            not needs_fix or len(self._topology.machines) > MAX_MACHINES_WITH_FIX
+        ):
             return None
         from meshlab.planning.explore.sizing import size_pools
 
         with NotebookProgressBar("Sizing the workers") as bar:
             progress = self._progress or bar.update
             return size_pools(self._demand, headroom, self._horizon_s, seed=self._seed, progress=progress)
+
+    @cached_property
+    def _schedule(self) -> Schedule | None:
+        if self._sizing is None:
+            return None
+        from meshlab.planning.purchasing.schedule import build_schedule
+
+        return build_schedule(self._sizing, self._budget, seed=self._seed, progress=self._progress)
 
     @property
     def _losses(self) -> tuple[Loss, ...]:
@@ -137,7 +164,13 @@ class Capacity(Result):
 
     @property
     def title(self) -> str:
-        return ". ".join(self._list_findings())
+        return ". ".join(self._split_findings()[0])
+
+    def _split_findings(self) -> tuple[list[str], list[str]]:
+        """Return the answer, which is whatever fails first and the N+1 result, and the other findings."""
+        findings = self._list_findings()
+        answer = list(dict.fromkeys((findings[0], self.headroom.summary)))
+        return answer, [finding for finding in findings if finding not in answer]
 
     def _list_findings(self) -> list[str]:
         """Return the answer, one sentence each: whatever fails first, and then the rest."""
@@ -182,7 +215,7 @@ class Capacity(Result):
             is_dated = (
                 resource.subject in dated_nodes
                 and resource.resource in RESOURCES
-                and resource.rests_on == "measured"
+                and resource.rests_on in ("measured", "synthetic")
             )
             if resource.fits and not resource.generic and not is_dated:
                 return runout
@@ -192,7 +225,7 @@ class Capacity(Result):
         if self._sizing:
             return [*self._sizing.fix_lines, *self._sizing.pool_lines]
         if self.headroom.date:
-            return ["For the fix and its price, run `meshlab explore` or size_workers()"]
+            return ["For the fix and its price, add --schedule or call size_workers()"]
         return []
 
     def _describe_verdict(self) -> str:
@@ -206,8 +239,9 @@ class Capacity(Result):
         maxima = self.headroom.maxima
         return (
             *self._list_fix_lines(),
+            *self._split_findings()[1],
             *self.coverage.notes,
-            *self.headroom.exception_lines,
+            *self.headroom.caveats,
             *([maxima.summary] if maxima and not self.headroom.autoscaling else []),
             *(f"Does not fit: {text}" for text in self._list_shortages()[1:]),
             *(f"Unknown: {text}" for text in self._fit_summary.unknown),
@@ -232,7 +266,7 @@ class Capacity(Result):
     def _collect_notes(self) -> list[str]:
         notes = [self.headroom.nodes.summary] if self.headroom.nodes else []
         notes += [
-            *describe_unused_inputs(self._topology),
+            *describe_unused_inputs(self._design),
             *usage_notes(self._usage, self._day, self._horizon_s / 86_400),
         ]
         if unexplained := [format_amount(*pair) for pair in self.headroom.unexplained]:
@@ -266,6 +300,9 @@ class Capacity(Result):
             "answer": self._list_findings(),
             "fix": self._sizing and self._sizing.fix and self._sizing.fix.to_dict(),
             "advice": self._list_fix_lines(),
+            "schedule": self._schedule and self._schedule.to_dict(),
+            "below_recommendation": list(self._fit_summary.scarce),
+            "caveats": self.headroom.caveats,
             "day": self._day.isoformat(),
             "horizon_s": self._horizon_s,
             "worlds": self._samples,
@@ -424,7 +461,7 @@ class Capacity(Result):
         from meshlab.api.editor.panel import DesignEditor
         from meshlab.views.panels.whatif import SECONDS_PER_MONTH
 
-        fields = get_topology_fields(self._topology)
+        fields = get_topology_fields(self._design)
         design = Design(**fields) if self._cluster is None else replace(self._cluster, **fields)
         panel = DesignEditor(design, folder, show_sliders=True, seed=self._seed)
         panel.set_sliders(
@@ -448,8 +485,22 @@ def _fetch_live_prices(
         aws.close()
 
 
+def _divide_bill(topology: Topology, by: str, sampler: PriceSampler) -> dict[str, tuple[float, float]]:
+    """Return the total and its part for volumes, in USD per month: largest first, then idle and shared."""
+    allocation = allocate_bill(topology, sampler)
+    rest = {"idle": (allocation.idle, 0.0), "shared": (allocation.shared, 0.0)}
+    shares: dict[str, tuple[float, float]] = {}
+    for workload in topology.all_workloads:
+        name = workload.namespace if by == "namespace" else workload.part_of or workload.name
+        name += f" ({by})" if name in rest else ""
+        total_usd, volumes_usd = shares.get(name, (0.0, 0.0))
+        volumes = allocation.volumes[workload.name]
+        shares[name] = (total_usd + allocation.nodes[workload.name] + volumes, volumes_usd + volumes)
+    return dict(sorted(shares.items(), key=lambda item: -item[1][0])) | rest
+
+
 class Cost(Result):
-    """The monthly bill, item by item. Returned by `Cluster.cost`.
+    """The monthly bill, `by` item, namespace or workload. Returned by `Cluster.cost`.
 
     With `aws`, prices come from the Pricing API and the session is then closed. If the API fails, the error is
     raised when `required` is true; otherwise the bundled prices apply.
@@ -463,19 +514,38 @@ class Cost(Result):
         seed: int,
         aws: AwsSession | None = None,
         required: bool = True,
+        by: str = "item",
     ) -> None:
+        if by not in ("item", "namespace", "workload"):
+            raise InputError.single(
+                "by", f"cannot divide the bill by {by!r}", "use item, namespace or workload"
+            )
+        topology = without_planned(topology, today())
         samples, seed = arguments.check_sampling(samples, seed)
         live_prices, notes = _fetch_live_prices(topology, aws, required) if aws else ({}, ())
         *self._items, self._total = monthly_cost(
             topology, samples=samples, seed=seed, live_prices=live_prices
         )
         self._notes = (*notes, *list_bill_notes(topology, live_prices))
+        self._by = by
+        self._shares: dict[str, tuple[float, float]] = {}
+        if by != "item":
+            self._shares = _divide_bill(
+                topology, by, PriceSampler(samples, seed, live_prices, topology=topology)
+            )
+            self._notes += (_ALLOCATION_NOTE, *compute_scope(topology).notes)
         self._samples = samples
         self._seed = seed
 
     def to_dict(self) -> dict[str, Any]:
         """Return the JSON document of ``meshlab cost``."""
         return {
+            "answer": self.title,
+            "by": self._by,
+            "shares": [
+                {"name": name, "usd_per_month": usd, "volumes_usd_per_month": volumes_usd}
+                for name, (usd, volumes_usd) in self._shares.items()
+            ],
             "currency": "USD",
             "worlds": self._samples,
             "seed": self._seed,
@@ -496,15 +566,34 @@ class Cost(Result):
         if all(item.missing for item in self._items):
             return "The cost is unknown: nothing in the spec has a price"
         total = self._total.monthly
-        qualifier = "At least " if self._total.missing else ""
-        return f"{qualifier}{total.mid:,.0f} USD per month (90 % interval: {total.low:,.0f} to {total.high:,.0f})"
+        title = f"The cluster costs about {total.mid:,.0f} USD per month"
+        if total.high - total.low > 0.05 * total.mid:
+            title += f" ({total.low:,.0f} to {total.high:,.0f})"
+        if count := len(self._total.missing):
+            title += f", plus {formatting.counted(count, 'item')} without a price"
+        if len(self._shares) > 2:
+            name, (usd, _) = next(iter(self._shares.items()))
+            idle_usd, _ = self._shares["idle"]
+            return f"{title}. Of that, {idle_usd:,.0f} is idle, and the largest {self._by} is {name} at {usd:,.0f}"
+        largest = max(self._items, key=lambda item: item.monthly.mid)
+        return (
+            f"{title}. The largest item is {formatting.cost_item(largest.item)} at {largest.monthly.mid:,.0f}"
+        )
 
     @property
     def notes(self) -> Sequence[str]:
         return (*(f"Excludes {text}" for text in self._total.missing), *self._notes)
 
     def to_frame(self) -> pd.DataFrame:
-        """Return the median and the 90 % interval of each item in USD per month; NaN without a price."""
+        """Return the median and the 90 % interval of each item in USD per month; NaN without a price.
+
+        By namespace or workload, return the cost of each and its part for volumes. These rows add up to the total.
+        """
+        if self._shares:
+            shares = ((name, *amounts) for name, amounts in self._shares.items())
+            return build_frame(
+                shares, {self._by: str, "usd_per_month": float, "volumes_usd_per_month": float}
+            )
         rows = []
         for item in self._items:
             prices = (item.monthly.mid, item.monthly.low, item.monthly.high)
@@ -520,11 +609,17 @@ class Cost(Result):
         return build_frame(rows, {"item": str, "quantity": float, "unit": str, **numeric_columns})
 
     def _display_frame(self) -> pd.DataFrame:
-        frame = self.to_frame()[["quantity", "unit", "usd_per_month"]]
+        frame = self.to_frame()
+        if not self._shares:
+            frame = frame[["quantity", "unit", "usd_per_month"]].replace({"unit": {"piece": ""}})
         return frame.sort_values("usd_per_month", ascending=False, kind="stable")
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw the items, largest first, on `ax` or on a new figure."""
         from meshlab.views.plots.plan_figures import plot_cost
 
-        return finish_plot(plot_cost(self._items, self._total, ax), ax)
+        shares = [
+            CostItem(name, 1, "", replace(self._total.monthly, low=usd, mid=usd, high=usd), "")
+            for name, (usd, _) in self._shares.items()
+        ]
+        return finish_plot(plot_cost(shares or self._items, self._total, ax), ax)

@@ -20,12 +20,15 @@ from meshlab.model.scope import (
     PARTIAL_RESULT,
     compute_scope,
 )
-from meshlab.planning.explore import Exploration, explore, formatting, parse_limits
+from meshlab.planning.capacity.checks import ClusterDemand
+from meshlab.planning.capacity.projection import find_headroom
+from meshlab.planning.explore import Exploration, explore, formatting, parse_limits, voter_table
 from meshlab.planning.explore.measures import DAYS_PER_MONTH
 from meshlab.planning.explore.pool_totals import PoolTotals, compute_pool_totals
-from meshlab.planning.explore.sizing import size_workers
+from meshlab.planning.explore.sizing import size_pools
 from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.progress import Progress
+from meshlab.planning.purchasing.schedule import build_schedule, summarize_purchases
 from meshlab.planning.sample_usage import SAMPLE_USAGE_NOTE
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 from meshlab.views.progress_bar import NotebookProgressBar
@@ -90,7 +93,7 @@ def compare(
 ) -> Comparison:
     """Run the search that the arguments of `Cluster.explore` describe."""
     dimension_values = [
-        f"{dimension.replace('_', '-')}={','.join(map(str, _as_list(values)))}"
+        f"{dimension.replace('_', '-')}={','.join('+'.join(map(str, _as_list(value))) for value in _as_list(values))}"
         for dimension, values in dimensions.items()
     ]
     try:
@@ -98,7 +101,7 @@ def compare(
             return search_designs(
                 topology,
                 dimension_values,
-                horizon_s=arguments.parse_duration("horizon", horizon),
+                horizon_s=arguments.parse_horizon(horizon),
                 budget=budget,
                 min_availability=[f"{name}={share}" for name, share in min_availability.items()],
                 max_latency=[
@@ -135,6 +138,8 @@ class Comparison(Result):
 
     @property
     def title(self) -> str:
+        if self.exploration.compares_voters:
+            return voter_table.summarize(self.exploration)
         count = len(self.exploration.designs)
         if self.recommended is None:
             return f"None of {count} designs meets your requirements"
@@ -145,6 +150,8 @@ class Comparison(Result):
     @property
     def notes(self) -> Sequence[str]:
         exploration = self.exploration
+        if exploration.compares_voters:
+            return voter_table.list_notes(exploration)
         advice = formatting.format_recommendation(exploration.recommendation)
         return (
             *formatting.format_scope_notes(exploration),
@@ -180,9 +187,12 @@ class Comparison(Result):
             )
         numeric_columns = ["downtime_min_per_year", "usd_per_month", "runs_out_p50_months"]
         numeric_columns += [f"{kind.replace('-', '_')}_p99_ms" for kind in requests]
-        return build_frame(rows, {"design": str, "verdict": str, **dict.fromkeys(numeric_columns, float)})
+        frame = build_frame(rows, {"design": str, "verdict": str, **dict.fromkeys(numeric_columns, float)})
+        return frame.join(voter_table.build_frame(exploration)) if exploration.compares_voters else frame
 
     def _display_frame(self) -> pd.DataFrame:
+        if self.exploration.compares_voters:
+            return voter_table.build_display_frame(self.exploration)
         return (
             self.to_frame()
             .loc[[variant.design.name for variant in formatting.select_displayed_designs(self.exploration)]]
@@ -201,7 +211,9 @@ class Comparison(Result):
 
 
 class WorkerSizing(Table):
-    """When N+1 capacity ends, and the changes that keep it, cheapest first. Returned by `Cluster.size_workers`.
+    """When N+1 capacity ends, and what to order to keep it. Returned by `Cluster.size_workers`.
+
+    It displays the `schedule`. `to_frame` has the alternative fixes, cheapest first.
 
     Attributes
     ----------
@@ -213,11 +225,20 @@ class WorkerSizing(Table):
         The cluster with the first change applied; None if no change is needed or none helps.
     pools
         The date and the fix of each node pool, earliest first.
+    budget_date
+        The first day on which the bill exceeds the budget; None without a budget, or if no priced order does.
     """
 
-    def __init__(self, cluster: Topology, horizon: float, day: date) -> None:
-        with NotebookProgressBar("Sizing the workers") as bar:
-            self._sizing = sizing = size_workers(cluster, horizon=horizon, day=day, progress=bar.update)
+    _max_column_width = 75
+
+    def __init__(self, cluster: Topology, horizon: float, day: date, budget: float | None = None) -> None:
+        with NotebookProgressBar("Finding the N+1 date") as bar:
+            demand = ClusterDemand(cluster, day)
+            headroom = find_headroom(demand, horizon, progress=bar.update)
+        with NotebookProgressBar(f"{headroom.answer}. Planning the purchases") as bar:
+            self._sizing = sizing = size_pools(demand, headroom, horizon, progress=bar.update)
+            self._schedule = build_schedule(sizing, budget, progress=bar.update)
+        self.budget_date = self._schedule.budget_date
         self.status = sizing.headroom.status
         self.date = sizing.headroom.date
         self.pools = sizing.pools
@@ -237,40 +258,45 @@ class WorkerSizing(Table):
             **dict.fromkeys(("usd_per_month", "added_cores", "added_memory_gib"), float),
             "price_is_lower_bound": bool,
         }
-        notes = (*sizing.lines[1:], *sizing.headroom.exception_lines, *describe_unused_inputs(cluster))
-        super().__init__(sizing.lines[0], build_frame(rows, columns), [f"{note}." for note in notes])
+        title, notes = summarize_purchases(sizing, self._schedule)
+        notes += [*sizing.headroom.caveats, *describe_unused_inputs(cluster)]
+        super().__init__(". ".join(title), build_frame(rows, columns), [f"{note}." for note in notes])
+
+    def schedule(self) -> pd.DataFrame:
+        """Return what to order, by when, when it is needed, and the whole monthly bill afterwards.
+
+        The dates assume growth at its 90th percentile. The bill is NaN from the first change without a price on.
+        """
+        rows = (
+            (number, order.order_by, order.needed_by, order.description, order.usd_per_month)
+            for number, order in enumerate(self._schedule.orders, 1)
+        )
+        dates = dict.fromkeys(("order_by", "needed_by"), "datetime64[s]")
+        return build_frame(rows, {"order": int, **dates, "change": str, "usd_per_month": float})
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
-        """Draw the demand and the capacity of the pool that runs out first, on `ax` or on a new figure."""
+        """Draw the demand and the capacity of the pool that runs out first. A new figure also shows the bill."""
         from meshlab.views.plots.pool_capacity import plot_pool_capacity
 
         is_sample = SAMPLE_USAGE_NOTE in self._sizing.demand.topology.inputs.notes
-        return finish_plot(plot_pool_capacity(self._totals, ax, is_sample=is_sample), ax)
+        return finish_plot(
+            plot_pool_capacity(self._totals, ax, is_sample=is_sample, schedule=self._schedule), ax
+        )
 
     @cached_property
     def _totals(self) -> PoolTotals | None:
-        return compute_pool_totals(self._sizing)
+        return compute_pool_totals(self._sizing, [order.change for order in self._schedule.orders])
 
     def _display_frame(self) -> pd.DataFrame:
-        frame = self.to_frame()
-        return frame if frame["price_is_lower_bound"].any() else frame.drop(columns="price_is_lower_bound")
+        return self.schedule().astype({"order_by": str, "needed_by": str})
 
     def _repr_html_(self) -> str:
-        """Show the date and the fix, then the plot, and then the other changes and the notes."""
-        from meshlab.reporting.html import render_message
-
-        has_fix = self.fixed is not None  # its line is the first note
-        html = f"<p><strong>{render_message(self.title)}.</strong></p>"
-        if has_fix:
-            fix, _, effect = self.notes[0].partition(". This gives ")
-            html += f"<p><strong>{render_message(fix)}.</strong> This gives {render_message(effect)}</p>"
-        if self._totals is not None:
-            html += cast("Any", self.plot())._repr_mimebundle_()["text/html"]
-        return html + self._render_details(self.notes[1:] if has_fix else self.notes)
+        plot: str = cast("Any", self.plot())._repr_mimebundle_()["text/html"] if self._totals else ""
+        return super()._repr_html_() + plot
 
     def to_dict(self) -> dict[str, Any]:
-        """Return the ``n_plus_one`` object of ``meshlab explore --json``."""
-        return self._sizing.to_dict()
+        """Return the ``n_plus_one`` object of ``meshlab explore --json``, with the schedule."""
+        return self._sizing.to_dict() | {"schedule": self._schedule.to_dict()}
 
 
 class Sweep(Table):

@@ -17,7 +17,6 @@ from meshlab.planning.progress import Progress
 from meshlab.planning.report import Signature, capacity_plan, compute_answers, document
 from meshlab.planning.report.chapters import actions
 from meshlab.planning.report.text import format_summary
-from meshlab.planning.sample_usage import SAMPLE_USAGE_NOTE
 from meshlab.reporting.html import render
 from meshlab.views.links import Links
 from meshlab.views.plots.plan_files import WrittenPlan, check_output, write_plans
@@ -39,6 +38,8 @@ class CapacityReport(Result):
         The paths of the pages that were written, and their contents.
     sizing
         When the workloads stop fitting after the loss of a node, host or zone, and the changes that prevent it.
+    schedule
+        The orders that make the first of those changes.
     """
 
     def __init__(
@@ -53,6 +54,7 @@ class CapacityReport(Result):
         seed: int,
         growth: float = 1.0,
         load: float = 0.0,
+        budget: float | None = None,
         day: date | None = None,
         spec_name: str = "",
         signature: Signature | None = None,
@@ -78,6 +80,7 @@ class CapacityReport(Result):
                 samples=samples,
                 seed=seed,
                 day=day,
+                budget=arguments.check_budget(budget),
                 changed=against,
                 progress=progress,
             )
@@ -94,6 +97,7 @@ class CapacityReport(Result):
             else:
                 self._report = capacity_plan(results, exploration=exploration)
         self.sizing = results.sizing
+        self.schedule = results.schedule
         self._compare = partial(
             compare, horizon=f"{horizon}s", growth=growth, load=load, on=day, samples=samples, seed=seed
         )
@@ -114,8 +118,6 @@ class CapacityReport(Result):
     @property
     def notes(self) -> Sequence[str]:
         notes = [document.to_plain_text(line) for line in self._report.summary.details]
-        if SAMPLE_USAGE_NOTE in self._topology.inputs.notes:
-            notes.append(f"{SAMPLE_USAGE_NOTE}.")
         if assumed_count := sum(len(component.gaps) for component in self._topology):
             notes.append(f"Values assumed rather than specified: {assumed_count}. See cluster.gaps.")
         return tuple(notes)

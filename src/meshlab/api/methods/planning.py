@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Self
 
 from meshlab.api import arguments
-from meshlab.api.arguments import Duration
+from meshlab.api.arguments import Duration, Names
 from meshlab.api.methods.base import AnalysedDesign
 
 if TYPE_CHECKING:
@@ -14,8 +14,11 @@ if TYPE_CHECKING:
 
     from meshlab.api.analysis.capacity import Capacity, Cost
     from meshlab.api.analysis.designs import Comparison, WorkerSizing
+    from meshlab.api.analysis.savings import ReplicaHeadroom, Rightsizing
     from meshlab.planning.inputs import TableSource, UsageSource
     from meshlab.prometheus.client import Prometheus
+
+Choices = int | str | Iterable[Any]
 
 
 class PlanningMethods(AnalysedDesign):
@@ -115,7 +118,7 @@ class PlanningMethods(AnalysedDesign):
         from meshlab.api.analysis.capacity import Capacity
         from meshlab.planning.inputs import with_inputs
 
-        horizon_s = arguments.parse_duration("horizon", horizon)
+        horizon_s = arguments.parse_horizon(horizon)
         day = arguments.parse_date(on)
         growth_table: Any = None if isinstance(growth, Real) else growth
         growth_factor = arguments.check_number("growth", growth) if growth_table is None else 1.0
@@ -128,6 +131,7 @@ class PlanningMethods(AnalysedDesign):
     def cost(
         self,
         *,
+        by: str = "item",
         prices: TableSource | None = None,
         live_prices: bool = True,
         samples: int = 20_000,
@@ -137,6 +141,8 @@ class PlanningMethods(AnalysedDesign):
 
         Parameters
         ----------
+        by
+            ``item``, ``namespace`` or ``workload``. The last two have the further rows ``idle`` and ``shared``.
         prices
             Your prices, which override all others; see `with_inputs`.
         live_prices
@@ -159,21 +165,27 @@ class PlanningMethods(AnalysedDesign):
         from meshlab.api.analysis.capacity import Cost
         from meshlab.planning.inputs import with_inputs
 
-        design = with_inputs(self._validated_topology, prices=prices)
+        design = with_inputs(
+            self._validated_topology if by == "item" else self._prepare_design(), prices=prices
+        )
         aws = None
         if live_prices and (binding := getattr(self, "binding", None)):
             from meshlab.live.aws.prices import create_pricing_session
 
             aws = create_pricing_session(binding.target)
-        return Cost(design, aws=aws, required=False, samples=samples, seed=seed)
+        return Cost(design, by=by, aws=aws, required=False, samples=samples, seed=seed)
 
-    def size_workers(self, horizon: Duration = "24mo", *, on: date | str | None = None) -> WorkerSizing:
-        """Find when the cluster stops surviving the loss of a node, host or zone, and the cheapest fix.
+    def size_workers(
+        self, horizon: Duration = "24mo", *, budget: float | None = None, on: date | str | None = None
+    ) -> WorkerSizing:
+        """Find when the cluster stops surviving the loss of a node, host, zone or site, and what to order.
 
         Parameters
         ----------
         horizon
             How long the fix has to last. Growth and prices come from the spec or from `with_inputs`.
+        budget
+            USD per month for the whole cluster. The result says when the bill exceeds it.
         on
             The day to start from; by default today.
 
@@ -194,9 +206,82 @@ class PlanningMethods(AnalysedDesign):
 
         return WorkerSizing(
             self._with_topology(self._prepare_design()),
-            arguments.parse_duration("horizon", horizon),
+            arguments.parse_horizon(horizon),
             arguments.parse_date(on),
+            arguments.check_budget(budget),
         )
+
+    def rightsize(
+        self,
+        horizon: Duration = "90d",
+        *,
+        usage: UsageSource | None = None,
+        prometheus: str | Prometheus | None = None,
+        selector: str = "",
+        on: date | str | None = None,
+    ) -> Rightsizing:
+        """Recommend requests from measured use, and find the workers that N+1 then no longer needs.
+
+        Parameters
+        ----------
+        horizon
+            How long the smaller cluster has to keep N+1 capacity.
+        usage, prometheus, selector
+            Measurements; see `with_inputs`. A workload without any keeps its requests.
+        on
+            The day to start from; by default today.
+
+        Raises
+        ------
+        InputError
+            An argument or one of your tables is invalid.
+        LiveError
+            Prometheus cannot be queried.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> cluster = meshlab.new_cluster("lab", workers=5, cores=8, memory="16GiB", monthly_cost=40)
+        >>> cluster.add_workload("shop", replicas=4, memory="6GiB").rightsize().saving_usd_per_month
+        80.0
+        """
+        from meshlab.api.analysis.savings import Rightsizing
+        from meshlab.planning.inputs import with_inputs
+
+        horizon_s = arguments.parse_horizon(horizon)
+        day = arguments.parse_date(on)
+        cluster = self._with_topology(self._prepare_design())
+        cluster = with_inputs(
+            cluster, usage=usage, prometheus=prometheus, selector=selector, day=day if on else None
+        )
+        return Rightsizing(cluster, horizon_s, day)
+
+    def headroom(self, *workloads: Names, on: date | str | None = None) -> ReplicaHeadroom:
+        """Count how many more replicas fit on today's nodes, with and without N+1 capacity.
+
+        Parameters
+        ----------
+        *workloads
+            Each is counted on its own. By default, every Deployment and StatefulSet.
+        on
+            The day whose demand counts; by default today.
+
+        Raises
+        ------
+        MeshlabError
+            A workload is unknown, or has no replica count.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> cluster = meshlab.new_cluster("lab", cores=8, memory="16GiB").add_workload("shop", memory="6GiB")
+        >>> cluster.headroom("shop").to_frame().loc["shop"].tolist()
+        [5, 3]
+        """
+        from meshlab.api.analysis.savings import ReplicaHeadroom
+
+        design = self._prepare_design()
+        return ReplicaHeadroom(design, arguments.resolve_names(design, *workloads), arguments.parse_date(on))
 
     def explore(
         self,
@@ -209,6 +294,18 @@ class PlanningMethods(AnalysedDesign):
         service: str = "",
         samples: int = 4_000,
         seed: int = 0,
+        voters: Choices | None = None,
+        masters: Choices | None = None,
+        zones: Choices | None = None,
+        disk: Choices | None = None,
+        vault: Choices | None = None,
+        workers: Choices | None = None,
+        worker_size: Choices | None = None,
+        worker_memory: Choices | None = None,
+        spare_workers: Choices | None = None,
+        chain_replicas: Choices | None = None,
+        uplink: Choices | None = None,
+        tor: Choices | None = None,
         **dimensions: Any,
     ) -> Comparison:
         """Compare variants of the design by downtime, latency, headroom and cost, and recommend one.
@@ -223,8 +320,12 @@ class PlanningMethods(AnalysedDesign):
             Compare by this service's downtime only.
         samples, seed
             Number of Monte Carlo samples, and the random seed.
-        **dimensions
+        voters
+            Placements of the control plane, with one site per voter: ``["cloud+cloud+on-prem"]``, or ``"all"``.
+        masters, zones, disk, vault, workers, worker_size, worker_memory, spare_workers, chain_replicas, uplink, tor
             Values to try, such as ``workers=[4, 5]``; see `dimensions`. By default, the usual ones.
+        **dimensions
+            The same, by their command-line names.
 
         Raises
         ------
@@ -239,6 +340,21 @@ class PlanningMethods(AnalysedDesign):
         """
         from meshlab.api.analysis.designs import compare
 
+        choices = {
+            "voters": voters,
+            "masters": masters,
+            "zones": zones,
+            "disk": disk,
+            "vault": vault,
+            "workers": workers,
+            "worker_size": worker_size,
+            "worker_memory": worker_memory,
+            "spare_workers": spare_workers,
+            "chain_replicas": chain_replicas,
+            "uplink": uplink,
+            "tor": tor,
+        }
+        dimensions = {name: values for name, values in choices.items() if values is not None} | dimensions
         options = {"load": load, "service": service, "samples": samples, "seed": seed}
         min_availability = arguments.check_mapping("min_availability", min_availability, "{'etcd': 0.9999}")
         max_latency = arguments.check_mapping("max_latency", max_latency, "{'api-write': '50ms'}")

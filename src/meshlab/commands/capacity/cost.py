@@ -7,7 +7,8 @@ from typing import Annotated
 
 import typer
 
-from meshlab.commands.capacity.inputs import Growth, Prices
+from meshlab.commands.capacity.inputs import Growth, Prices, Usage
+from meshlab.commands.capacity.screen import Verbose, format_screen
 from meshlab.commands.output import (
     Json,
     Samples,
@@ -16,16 +17,16 @@ from meshlab.commands.output import (
     Spec,
     errors_as_options,
     load_topology,
-    print_notice,
     print_result,
     show_activity,
-    table,
 )
 from meshlab.model.errors import InputError
 
 
 def cost(
     spec: Spec,
+    by: Annotated[str, typer.Option("--by", help="item, namespace or workload")] = "item",
+    usage: Usage = None,
     prices: Prices = None,
     growth: Growth = None,
     live: Annotated[
@@ -36,13 +37,15 @@ def cost(
     seed: Seed = 0,
     sources: Sources = False,
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
-    """Estimate the monthly cost, item by item. Example: `meshlab cost cluster.yaml`"""
+    """Estimate the monthly cost, by item or namespace. Example: `meshlab cost cluster.yaml`"""
     from meshlab.api.analysis.capacity import Cost
     from meshlab.planning.inputs import with_inputs
     from meshlab.planning.provenance import describe
+    from meshlab.planning.report.formatting import cost_item, to_sentence
 
-    topology = with_inputs(load_topology(spec), prices=prices, growth=growth)
+    topology = with_inputs(load_topology(spec), prices=prices, growth=growth, usage=usage)
     session = None
     if live:
         from meshlab.live.aws.prices import PRICING_REGION
@@ -52,32 +55,30 @@ def cost(
             raise InputError.single("--live-prices", "the spec has no AWS region", "omit this option")
         session = AwsSession(PRICING_REGION, profile=profile or None)
     with errors_as_options(), show_activity("estimating costs"):
-        bill = Cost(topology, samples=samples, seed=seed, aws=session).to_dict()
+        bill = Cost(topology, samples=samples, seed=seed, aws=session, by=by).to_dict()
+    columns = ["item", "quantity", "USD per month (90 %)", *(["source"] if sources else [])]
     rows = [
         [
-            item["item"],
-            f"{item['count']:.4g} {item['unit']}",
+            cost_item(item["item"]),
+            f"{round(item['count'], 1):,g} {item['unit']}".removesuffix(" piece"),
             "unknown" if item["missing"] else _format_dollars(item["monthly"]),
-            describe(item["source"], urls=sources) if sources or item["missing"] else "",
+            *([describe(item["source"], urls=True)] if sources else []),
         ]
-        for item in bill["items"]
+        for item in sorted(bill["items"], key=lambda item: -item["monthly"]["mid"] if item["monthly"] else 0)
     ]
-    title = "the cost is unknown, because nothing in the spec has a price"
-    if not all(item["missing"] for item in bill["items"]):
-        prefix = "at least " if bill["total_is_at_least"] else ""
-        rows.append(
-            ["total", "", prefix + _format_dollars(bill["total"]), "sum per sample" if sources else ""]
-        )
-        title = f"{prefix}{bill['total']['mid']:,.0f} USD per month"
-    print_result(
-        bill,
-        as_json,
-        table(f"{topology.name}: {title}", ["item", "quantity", "USD per month (90 %)", "source"], rows),
+    if bill["shares"]:
+        columns = [by, "USD per month", "of which volumes"]
+        shares = sorted(bill["shares"], key=lambda share: -share["usd_per_month"])
+        rows = [
+            [s["name"], f"{s['usd_per_month']:,.2f}", f"{s['volumes_usd_per_month']:,.2f}"] for s in shares
+        ]
+    notes = [*(f"No price for {text}" for text in bill["not_in_it"]), *bill["notes"]]
+    if any("your prices" in text for text in notes):
+        notes.append("supply prices with --prices FILE, a CSV with the columns item, price and unit")
+    text = format_screen(
+        [f"{bill['answer']}."], columns, rows, list(map(to_sentence, notes)), verbose=verbose or sources
     )
-    for note in bill["notes"]:
-        print_notice(note)
-    if any("your prices" in text for text in bill["not_in_it"]):
-        print_notice("supply prices with --prices FILE, a CSV with the columns item, price and unit")
+    print_result(bill, as_json, text)
 
 
 def _format_dollars(monthly: Mapping[str, float]) -> str:

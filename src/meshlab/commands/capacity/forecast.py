@@ -16,13 +16,15 @@ import typer
 from meshlab.commands.capacity.inputs import (
     Growth,
     Headers,
+    Prices,
     Prometheus,
     Requirements,
     Selector,
     Usage,
     build_prometheus_client,
 )
-from meshlab.commands.capacity.search import ReferenceDate, parse_horizon
+from meshlab.commands.capacity.screen import Verbose, format_screen
+from meshlab.commands.capacity.search import Budget, ReferenceDate, parse_horizon
 from meshlab.commands.output import (
     Json,
     Samples,
@@ -41,7 +43,6 @@ from meshlab.commands.output import (
 from meshlab.model.errors import InputError
 from meshlab.model.units import humanize_bytes, humanize_duration
 
-MAX_ROWS = 20
 Document = Mapping[str, Any]
 
 
@@ -65,9 +66,14 @@ def capacity(
     samples: Samples = 20_000,
     seed: Seed = 0,
     as_json: Json = False,
-    verbose: Annotated[bool, typer.Option("--verbose", "-v", help="show every row of each table")] = False,
+    verbose: Verbose = False,
+    prices: Prices = None,
+    budget: Budget = None,
+    schedule: Annotated[
+        bool, typer.Option("--schedule", help="plan the purchases also for more than 100 nodes")
+    ] = False,
 ) -> None:
-    """Forecast when N+1 ends and resources run out. Example: `meshlab capacity cluster.yaml --horizon 24mo`"""
+    """Forecast when N+1 ends and what to order. Example: `meshlab capacity cluster.yaml --horizon 24mo`"""
     from meshlab.api.analysis.capacity import Capacity
     from meshlab.planning.inputs import with_inputs
     from meshlab.planning.reference_date import parse_date_option, today
@@ -85,7 +91,7 @@ def capacity(
     horizon_s = parse_horizon(horizon)
     history_s = parse_duration_option("--history", history, "for example 90d")
     start = time.perf_counter()
-    topology = with_inputs(topology, growth=growth, requirements=requirements)
+    topology = with_inputs(topology, prices=prices, growth=growth, requirements=requirements)
     client = build_prometheus_client(prometheus, headers)
     if usage or client or selector:
         with progress_bar("reading usage") as progress:
@@ -101,40 +107,34 @@ def capacity(
             )
     with errors_as_options(), progress_bar("forecasting") as progress:
         result = Capacity(
-            topology, horizon_s, 1.0, day or today(), samples=samples, seed=seed, progress=progress
+            topology,
+            horizon_s,
+            1.0,
+            day or today(),
+            samples=samples,
+            seed=seed,
+            progress=progress,
+            schedule=schedule,
+            budget=budget,
         )
         document = result.to_dict() | {"elapsed_s": time.perf_counter() - start}
     if plot:
         figure: Any = result.plot()
         with report_write_errors(plot):
             figure.savefig(plot, dpi=150)
-    print_result(
-        document, as_json, "" if as_json else "\n".join(_format_forecast(document, horizon, verbose))
-    )
+    lines = [_format_answer(document, verbose), *(_format_tables(document, horizon) if verbose else ())]
+    print_result(document, as_json, "\n".join(lines))
 
 
-def _format_forecast(forecast: Document, horizon: str, verbose: bool) -> Iterator[str]:
-    from meshlab.planning.report.formatting import DAYS, MOST_YEARS
-
+def _format_tables(forecast: Document, horizon: str) -> Iterator[str]:
     def format_section(title: str, columns: list[str], rows: list[list[str]]) -> Iterator[str]:
         if rows:
-            yield "\n" + table(title, columns, rows if verbose else rows[:MAX_ROWS])
-        if len(rows) > MAX_ROWS and not verbose:
-            yield f"{len(rows) - MAX_ROWS} more rows: --verbose shows them"
+            yield "\n" + table(title, columns, rows)
 
-    headline = forecast["headroom"]["summary"]
-    # List the resources that run out within MOST_YEARS or the horizon. DAYS is days per year.
-    cutoff_days = max(MOST_YEARS * DAYS, forecast["horizon_s"] / 86_400)
     resources = sorted(
         forecast["resources"],
         key=lambda resource: (_get_days_left(resource)[1], resource["subject"], resource["resource"]),
     )
-    listed_resources = [
-        resource for resource in resources if verbose or _get_days_left(resource)[0] <= cutoff_days
-    ]
-    yield from _format_answer(forecast)
-    for label, key in (("unknown", "not_known"), ("warning", "to_look_at"), ("note", "notes")):
-        yield from (f"{label}: {text}" for text in forecast[key] if text != headline)
     yield from format_section(
         "N+1 by node pool", ["pool", "nodes", "N+1", "limited by"], _list_pool_rows(forecast)
     )
@@ -153,14 +153,10 @@ def _format_forecast(forecast: Document, horizon: str, verbose: bool) -> Iterato
             resource["rests_on"],
             resource["consequence"],
         ]
-        for resource in listed_resources
+        for resource in resources
     ]
     yield from format_section("", columns, rows)
-    if hidden_count := len(resources) - len(listed_resources):
-        yield f"{hidden_count} more resources last over {cutoff_days / DAYS:.0f} years: --verbose shows them"
-    losses = [
-        loss for loss in forecast["n_plus_one"] if verbose or loss["survives"] is False or loss["unavailable"]
-    ]
+    losses = forecast["n_plus_one"]
     rows = [
         [f"{loss['domain']} {loss['name']}", str(loss["moved"]), loss["reason"] or "recovers"]
         for loss in sorted(losses, key=lambda loss: loss["survives"] is not False)
@@ -179,7 +175,8 @@ def _format_forecast(forecast: Document, horizon: str, verbose: bool) -> Iterato
         "history",
     ]
     yield from format_section(
-        "measured use (requests and peaks of workloads are per pod)",
+        f"{'synthetic' if any(row['synthetic'] for row in forecast['usage']) else 'measured'} use "
+        "(requests and peaks of workloads are per pod)",
         columns,
         list(map(_format_usage_row, forecast["usage"])),
     )
@@ -194,20 +191,46 @@ def _format_forecast(forecast: Document, horizon: str, verbose: bool) -> Iterato
     yield from format_section("recovery time", ["workload", "after", "caught up in (90 %)", "method"], rows)
 
 
-def _format_answer(forecast: Document) -> Iterator[str]:
-    """Yield whatever fails first, the fix, and then the other findings."""
-    first_finding, *other_findings = forecast["answer"]
-    headline = forecast["headroom"]["summary"]
-    if first_finding != headline:
-        yield from (first_finding, headline)
-    else:
-        yield headline
-    yield from forecast["advice"]
-    yield from (finding for finding in other_findings if finding != headline)
+def _format_answer(forecast: Document, verbose: bool) -> str:
+    """Return whatever fails first, the next step, the purchase schedule, and then the other findings."""
+    from meshlab.planning.report.formatting import to_sentence
+
+    headroom = forecast["headroom"]
+    schedule = forecast["schedule"] or {"orders": [], "notes": [], "next_order": ""}
+    step, *advice = forecast["advice"] or [""]
+    answer = list(
+        dict.fromkeys(
+            filter(None, (forecast["answer"][0], headroom["summary"], schedule["next_order"] or step))
+        )
+    )
+    scarce = forecast["below_recommendation"]
     mentioned = " ".join(forecast["answer"])
-    yield from (f"does not fit: {text}" for text in forecast["shortages"] if text not in mentioned)
-    if (maxima := forecast["headroom"]["maxima"]) and maxima["summary"] not in mentioned:
-        yield maxima["summary"]
+    findings = [
+        *schedule["notes"],
+        *([step] if verbose else []),
+        *(line for line in advice if verbose or not schedule["orders"] or not line.endswith(")")),
+        *forecast["answer"],
+        *(f"Does not fit: {text}" for text in forecast["shortages"] if text not in mentioned),
+        *([headroom["maxima"]["summary"]] if headroom["maxima"] and not headroom["autoscaling"] else []),
+        *forecast["caveats"],
+        *(f"Unknown: {text}" for text in forecast["not_known"]),
+        *(f"Warning: {text}" for text in forecast["to_look_at"] if text not in (*answer, *scarce)),
+        *forecast["notes"],
+        *(f"Below the recommended size: {text}" for text in scarce if verbose),
+        "" if verbose else "--verbose adds each pool, loss and disk, and the vendors' recommended sizes",
+    ]
+    rows = [
+        [
+            order["order_by"],
+            order["needed_by"],
+            order["change"],
+            "unknown" if order["usd_per_month"] is None else f"{order['usd_per_month']:,.0f}",
+        ]
+        for order in schedule["orders"]
+    ]
+    columns = ["order by", "needed by (fast growth)", "change", "bill (USD per month)"]
+    notes = [to_sentence(text) for text in findings if text and text not in answer]
+    return format_screen([f"{text}." for text in answer], columns, rows, notes, verbose=verbose)
 
 
 def _list_pool_rows(forecast: Document) -> list[list[str]]:

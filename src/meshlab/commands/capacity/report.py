@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from meshlab.commands.capacity import inputs, search
+from meshlab.commands.capacity.screen import Verbose, format_screen
 from meshlab.commands.output import (
     Json,
     Samples,
@@ -54,6 +55,7 @@ def report(
     prometheus: inputs.Prometheus = None,
     headers: inputs.Headers = None,
     selector: inputs.Selector = "",
+    verbose: Verbose = False,
 ) -> None:
     """Write a capacity plan with its sources. Example: `meshlab report cluster.yaml -o plan.html`
 
@@ -74,9 +76,7 @@ def report(
     horizon_s = search.parse_horizon(horizon)
     growth = arguments.check_number("--growth", growth)
     load = arguments.check_number("--load", load)
-    _require_vary_for_limits(
-        vary, {"--budget": budget, "--min-availability": least, "--max-latency": most, "--service": service}
-    )
+    _require_vary_for_limits(vary, {"--min-availability": least, "--max-latency": most, "--service": service})
     input_options = {
         "prices": prices,
         "growth": growth_table,
@@ -115,6 +115,7 @@ def report(
             seed=seed,
             growth=growth,
             load=load,
+            budget=budget,
             day=parse_date_option("--on", on),
             spec_name=spec.name,
             signature=Signature(date.today(), author),
@@ -128,10 +129,16 @@ def report(
         "answer": written_plan.answer,
         "risks": [risk.to_dict() for risk in written_plan.report.summary.risks],
         "n_plus_one": result.sizing and result.sizing.to_dict(),
+        "schedule": result.schedule and result.schedule.to_dict(),
     }
-    lines = format_summary(written_plan.report.summary)
+    summary = written_plan.report.summary
+    lines = format_summary(summary, brief=not verbose)
+    answer = [
+        *lines[: len(summary.headline)],
+        *(f"wrote {path}" for path in written_plan.files[: None if verbose else 1]),
+    ]
     print_result(
-        document, as_json, "\n".join([*lines, "", *(f"wrote {path}" for path in written_plan.files)])
+        document, as_json, format_screen(answer, [], [], lines[len(summary.headline) :], verbose=verbose)
     )
 
 

@@ -51,6 +51,9 @@ Load = Annotated[
 
 def parse_horizon(horizon: str) -> float:
     """Parse ``--horizon`` to seconds, raising `InputError` unless it is a positive duration."""
+    from meshlab.planning.reference_date import reject_mistyped_months
+
+    reject_mistyped_months("--horizon", horizon)
     return parse_duration_option("--horizon", horizon, "for example 24mo, 3y, 90d")
 
 

@@ -133,6 +133,13 @@ class PodTemplate:
             "none" if shared_types & {"local", "attached"} else "zone" if "zonal" in shared_types else "any"
         )
 
+    @property
+    def is_one_per_node(self) -> bool:
+        """Whether anti-affinity or a host port keeps two of these pods from sharing a node."""
+        return any(
+            domains.per_node and group in self.groups for (_, group, _), domains in self.exclusions.items()
+        )
+
 
 class CompiledCluster:
     """Nodes and pod templates by index. Amounts are whole millicores and bytes, so sums are exact."""

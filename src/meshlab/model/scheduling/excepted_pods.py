@@ -2,6 +2,7 @@
 
 Pinned pods can only run on the lost nodes. Pods that are already Pending would stay so on more nodes of the same kind.
 Expendable pods have a negative priority: they exist to be preempted, as overprovisioning placeholders do.
+Irreplaceable pods still run, but no node would accept them again.
 """
 
 from __future__ import annotations
@@ -19,8 +20,9 @@ from meshlab.model.topology import Topology
 PINNED = "pinned"
 ALREADY_PENDING = "already-pending"
 EXPENDABLE = "expendable"
+IRREPLACEABLE = "irreplaceable"
 _HOSTNAME_LABELS = {"metadata.name", TOPOLOGY_KEYS["node"]}
-_LOCATION_LABELS = {*_HOSTNAME_LABELS, TOPOLOGY_KEYS["host"], TOPOLOGY_KEYS["zone"]}
+_LOCATION_LABELS = {*_HOSTNAME_LABELS, *TOPOLOGY_KEYS.values()}
 _FIRST_DEVICE = 4
 """The index of the first extended resource in `CompiledCluster.resources`."""
 
@@ -102,6 +104,23 @@ def find_equipped_nodes(cluster: CompiledCluster, template: PodTemplate) -> Arra
         if resource_index >= _FIRST_DEVICE:
             mask = mask & (cluster.allocatable[resource_index] >= amount)
     return mask
+
+
+def find_usable_nodes(cluster: CompiledCluster, template: PodTemplate) -> Array:
+    """Return the mask of nodes that would accept a pod if they were empty and large enough."""
+    mask: Array = find_equipped_nodes(cluster, template) & template.tolerated_nodes
+    return mask
+
+
+def list_irreplaceable_workloads(placement: Placement) -> list[str]:
+    """Return the running workloads that no node would accept again, for example because a label was removed."""
+    return [
+        template.workload.name
+        for template in placement.cluster.templates
+        if template.workload.controller not in ("daemonset", "static", "none")
+        and placement.running(template.workload.name)
+        and not find_usable_nodes(placement.cluster, template).any()
+    ]
 
 
 def list_selected_keys(template: PodTemplate) -> set[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from dataclasses import replace
 
 from meshlab.model.components import Machine, is_specified
 from meshlab.model.constraints import TOPOLOGY_KEYS
@@ -10,6 +11,10 @@ from meshlab.model.scheduling.reserved_resources import MIB, NETWORK_PODS, RESER
 from meshlab.model.topology import Topology
 
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
+TEMPORARY_TAINTS = ("node.kubernetes.io/", "node.cloudprovider.", "ToBeDeleted", "karpenter.sh/disrupt")
+"""Conditions, cordons and autoscalers set these taints for a while. They say nothing about a node's purpose."""
+_OWN_LABELS = (TOPOLOGY_KEYS["node"], CONTROL_PLANE, "node-role.kubernetes.io/master")
+"""The labels that a new worker does not take over from the machine that it copies."""
 # Talos' systemReserved ephemeral storage, and the kubelet's default hard eviction threshold for nodefs.
 _SYSTEM_STORAGE = 256 * MIB
 _EVICTION_STORAGE_SHARE = 0.1
@@ -95,3 +100,22 @@ def node_taints(machine: Machine, topology: Topology) -> tuple[str, ...]:
     if machine.unschedulable:
         taints += ("node.kubernetes.io/unschedulable:NoSchedule",)
     return taints
+
+
+def copy_as_worker(template: Machine, name: str, topology: Topology) -> Machine:
+    """Return a new, healthy worker like a machine. Its zone labels follow the template's zone."""
+    has_moved = template.name in topology and topology.machine(template.name).zone != template.zone
+    return replace(
+        template,
+        name=name,
+        role="worker",
+        other_addresses=(),
+        unschedulable=False,
+        not_ready=False,
+        taints=tuple(taint for taint in template.taints if not taint.startswith(TEMPORARY_TAINTS)),
+        labels=tuple(
+            (key, template.zone if has_moved and key.endswith("/zone") else value)
+            for key, value in template.labels
+            if key not in _OWN_LABELS
+        ),
+    )

@@ -350,7 +350,7 @@ def place(topology: Topology, scale: Scale = 1.0, *, reschedule: bool = False) -
         _PLACEMENT_CACHE[id(topology)] = place_compiled(CompiledCluster(topology), False)
         weakref.finalize(topology, _PLACEMENT_CACHE.pop, id(topology), None)
     cached = _PLACEMENT_CACHE[id(topology)]
-    return place_compiled(CompiledCluster(topology), True) if reschedule and cached.overcommitted else cached
+    return place_compiled(cached.cluster, True) if reschedule and cached.overcommitted else cached
 
 
 def place_on_ready_nodes(topology: Topology, scale: Scale = 1.0, *, reschedule: bool = False) -> Placement:

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from meshlab.model.components import Machine, MachineGroup
 from meshlab.model.constraints import TOPOLOGY_KEYS, parse_selector
-from meshlab.model.scheduling.nodes import CONTROL_PLANE, node_labels, node_taints
+from meshlab.model.scheduling.nodes import CONTROL_PLANE, TEMPORARY_TAINTS, node_labels, node_taints
 from meshlab.model.topology import Topology
 
 Key = TypeVar("Key", bound=Hashable)
@@ -20,8 +20,6 @@ _POOL_LABEL_PATTERN = re.compile(
 )
 """Matches labels such as karpenter.sh/nodepool, eks.amazonaws.com/nodegroup and cloud.google.com/gke-nodepool."""
 _ROLE_LABEL_PATTERN = re.compile(r"node-role\.kubernetes\.io/(?!(?:control-plane|master|worker|etcd)$)(.+)")
-# Conditions, cordons and autoscalers set these taints for a while. They say nothing about a node's purpose.
-_TEMPORARY_TAINTS = ("node.kubernetes.io/", "node.cloudprovider.", "ToBeDeleted", "karpenter.sh/disrupt")
 _LOCATION_LABELS = {"metadata.name", *TOPOLOGY_KEYS.values()}
 
 
@@ -71,7 +69,7 @@ def infer_pools(topology: Topology) -> tuple[NodePool, ...]:
         return tuple(dict.fromkeys(filter(None, (declared_names.get(machine.name), *taint_names, *devices))))
 
     candidates = [_Candidate(*item) for item in _group_by(topology.machines, list_traits).items()]
-    for key in _list_selected_labels(topology):
+    for key in list_selected_labels(topology):
         values = {name: f"{key}={found[key]}".rstrip("=") for name, found in labels.items() if key in found}
         candidates = [part for candidate in candidates for part in _split(candidate, values)]
     sizes = {m.name: _describe_size(m) for m in topology.machines if m.name not in declared_names}
@@ -100,11 +98,11 @@ def _list_lasting_taints(machine: Machine, topology: Topology) -> list[str]:
     return sorted(
         taint
         for taint in node_taints(machine, topology)
-        if not taint.startswith(_TEMPORARY_TAINTS) and not taint.endswith(":PreferNoSchedule")
+        if not taint.startswith(TEMPORARY_TAINTS) and not taint.endswith(":PreferNoSchedule")
     )
 
 
-def _list_selected_labels(topology: Topology) -> list[str]:
+def list_selected_labels(topology: Topology) -> list[str]:
     """Return the node labels by which pods choose a kind of node, as opposed to a location."""
     keys = {
         requirement.key

@@ -1,4 +1,4 @@
-"""N+1 redundancy analysis: whether the cluster can reschedule its pods after losing any one node, host or zone."""
+"""N+1 redundancy analysis: whether the cluster can reschedule its pods after losing any one failure domain."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ from meshlab.model.scheduling.excepted_pods import ALREADY_PENDING, EXPENDABLE, 
 from meshlab.model.scheduling.outages import OutageFinder
 from meshlab.model.scheduling.placement import Pending, Placement, place, place_on_ready_nodes
 from meshlab.model.scope import NODES, compute_scope
+from meshlab.model.serving import network_classes, path_components
 from meshlab.model.topology import Topology
 
-DOMAINS = ("node", "host", "zone")
+DOMAINS = ("node", "host", "zone", "site")
 _MACHINE_FIELD_BY_DOMAIN = {"node": "name", "host": "host", "zone": "zone", "site": "site"}
 
 
@@ -47,6 +48,8 @@ class Loss:
         Workloads that tolerate the lost node's taints, so that their replacement pods may be bound to it again.
     all_nodes_known
         If false, nodes that the import did not read could hold votes and capacity, so every verdict is unknown.
+    disconnected
+        The workers that cannot reach the control plane even before the loss. They fail both verdicts.
     """
 
     domain: str
@@ -64,13 +67,14 @@ class Loss:
     already_pending: tuple[Pending, ...] = ()
     expendable: tuple[Pending, ...] = ()
     overloaded: tuple[str, ...] = ()
+    disconnected: tuple[str, ...] = ()
 
     @property
     def survives(self) -> bool | None:
         """Whether etcd keeps its quorum and every pod that can move runs again; None if that is unknown."""
         if not self.all_nodes_known:
             return None
-        if self.pending or self.overloaded or not self.quorum:
+        if self.pending or self.overloaded or self.disconnected or not self.quorum:
             return False
         return None if self.unknown or self.may_rebind else True
 
@@ -80,7 +84,7 @@ class Loss:
         lacks_capacity = any(
             pods.insufficient or pods.workload in self.below_minimum for pods in self.pending
         )
-        if (lacks_capacity or self.overloaded) and self.all_nodes_known:
+        if (lacks_capacity or self.overloaded or self.disconnected) and self.all_nodes_known:
             return False
         return None if self.unknown else True
 
@@ -89,8 +93,9 @@ class Loss:
         """A summary of what does not recover; empty if everything does."""
         parts = [] if self.quorum else ["etcd loses quorum, so no pod is rescheduled"]
         for label, items in (
+            ("cannot reach the control plane", self.disconnected),
             ("Pending", self.pending),
-            ("insufficient at measured use", self.overloaded),
+            ("insufficient for the usage data", self.overloaded),
             ("cannot move", self.pinned),
             ("already Pending", self.already_pending),
             ("expendable", self.expendable),
@@ -121,8 +126,17 @@ def first_few(items: Sequence[object], limit: int = 3) -> str:
     )
 
 
+def list_worker_sites(topology: Topology) -> tuple[str, ...]:
+    """Return the sites whose nodes accept ordinary pods."""
+    machines = topology.machines if topology.settings.allow_scheduling else topology.workers
+    return tuple(dict.fromkeys(machine.site for machine in machines))
+
+
 def group_by_domain(topology: Topology, domains: Sequence[str]) -> dict[tuple[str, str], list[str]]:
-    """Return the machines of each failure domain, by its kind and name."""
+    """Return the machines of each failure domain, by its kind and name.
+
+    Beside other kinds, a site counts only if it has workers, and another site has workers for its pods to move to.
+    """
     members: dict[tuple[str, str], list[str]] = defaultdict(list)
     for domain in [domains] if isinstance(domains, str) else dict.fromkeys(domains):
         if domain not in _MACHINE_FIELD_BY_DOMAIN:
@@ -132,6 +146,11 @@ def group_by_domain(topology: Topology, domains: Sequence[str]) -> dict[tuple[st
         for machine in topology.machines:
             if name := getattr(machine, _MACHINE_FIELD_BY_DOMAIN[domain]):
                 members[domain, name].append(machine.name)
+    if any(domain != "site" for domain, _ in members):
+        worker_sites = list_worker_sites(topology)
+        for site in {machine.site for machine in topology.machines}:
+            if site not in worker_sites or len(worker_sites) == 1:
+                members.pop(("site", site), None)
     return dict(members)
 
 
@@ -163,6 +182,7 @@ def _compute_losses(topology: Topology, domains: Sequence[str], scale: Scale) ->
     all_nodes_known = not compute_scope(topology).reasons(NODES)
     rules = ExceptionRules.from_placement(topology, initial_placement)
     initial_pods = rules.classify_initial(initial_placement.pending, already_down)
+    disconnected = _list_disconnected_workers(topology)
     for (domain, name), machines in members.items():
         failed_machines = {*machines, *topology.not_ready}
         placement = initial_placement.after_loss(machines)
@@ -197,7 +217,20 @@ def _compute_losses(topology: Topology, domains: Sequence[str], scale: Scale) ->
             all_nodes_known=all_nodes_known,
             already_pending=_select_kind(pods, ALREADY_PENDING),
             expendable=_select_kind(pods, EXPENDABLE),
+            disconnected=disconnected,
         )
+
+
+def _list_disconnected_workers(topology: Topology) -> tuple[str, ...]:
+    """Return the workers that have no path to any control-plane node, although nothing has failed."""
+    control_plane = topology.control_plane
+    return tuple(
+        worker.name
+        for workers in network_classes(topology, topology.workers)
+        if control_plane
+        and all(path_components(topology, workers[0].name, node.name) is None for node in control_plane)
+        for worker in workers
+    )
 
 
 def _select_kind(classified_pods: list[tuple[str, Pending]], wanted_kind: str) -> tuple[Pending, ...]:

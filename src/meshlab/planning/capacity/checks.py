@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import date
 from functools import cache, cached_property, partial
@@ -15,7 +15,16 @@ from meshlab.model.scheduling.excepted_pods import ExceptionRules
 from meshlab.model.scheduling.placement import place_on_ready_nodes
 from meshlab.model.scheduling.pools import infer_pools
 from meshlab.model.scheduling.redundancy import DOMAINS, group_by_domain
-from meshlab.planning.capacity.demand import MEASURED_USE, REQUESTS, Demand, DemandSources, SizeProjection
+from meshlab.planning.capacity.dated_demand import DatedDemand
+from meshlab.planning.capacity.demand import (
+    MEASURED_USE,
+    REQUESTS,
+    RESOURCES,
+    Demand,
+    DemandSources,
+    SizeProjection,
+)
+from meshlab.planning.capacity.node_autoscalers import find_autoscalers
 from meshlab.planning.capacity.node_use import NodeUse, NodeUseModel
 from meshlab.planning.capacity.shortfalls import FailureDomains, PodCheck, Shortfall, UseCheck
 from meshlab.planning.capacity.trials import WorkloadSizes
@@ -38,14 +47,20 @@ class Growth(NamedTuple):
 
 
 class ClusterDemand:
-    """The pools, exceptions and demand of a cluster, from `day` on. Growth rates are multiplied by `growth_factor`."""
+    """The pools, exceptions and demand of a cluster, from `day` on. Growth rates are multiplied by `growth_factor`.
+
+    `design` is the cluster as given. In `topology`, the workloads that start later have no pods yet.
+    """
 
     def __init__(self, topology: Topology, day: date, growth_factor: float = 1.0) -> None:
-        self.topology = topology
+        self.design = topology
+        self.dated = DatedDemand(topology, day)
+        self.topology = topology = self.dated.defer(topology)
         self.day = day
         self.growth_factor = growth_factor
         self.pools = infer_pools(topology)
         self.pool_by_machine = {name: pool.name for pool in self.pools for name in pool.machines}
+        self.autoscalers = find_autoscalers(topology, self.pools)
         self.placement: Placement = place_on_ready_nodes(topology, reschedule=True)
         self.rules = ExceptionRules.from_placement(topology, self.placement)
         self._sources = DemandSources(topology, day)
@@ -80,12 +95,25 @@ class ClusterDemand:
             )
         return self._checks[key]
 
+    def check_with_autoscalers(self, domains: Sequence[str] = DOMAINS) -> CapacityCheck:
+        """Return the check of the cluster with each autoscaled pool at its limit."""
+        if not self.autoscalers:
+            return self.get_check(domains)
+        standby = {node: pool for pool, autoscaler in self.autoscalers.items() for node in autoscaler.standby}
+        # The autoscaler of a pool in several zones launches its nodes in those that remain.
+        zone_counts = {p.name: len({self.topology.machine(m).place for m in p.machines}) for p in self.pools}
+        never_lost = {node.name for node, pool in standby.items() if zone_counts[pool] > 1}
+        variant = replace(self.topology, components=(*self.topology.components, *standby))
+        pools = self.pool_by_machine | {node.name: pool for node, pool in standby.items()}
+        return CapacityCheck(self, variant, CompiledCluster(variant), pools, domains, never_lost)
+
     def check_variant(
         self, variant: Topology, domains: Sequence[str], new_machine_pools: Mapping[str, str] | None = None
     ) -> CapacityCheck:
         """Return the check of a changed cluster. By default, a new machine joins the pool of the nodes like it."""
         if variant is self.topology:
             return self.get_check(domains)
+        variant = self.dated.defer(variant)
         pool_by_machine = {**self.pool_by_machine, **(new_machine_pools or {})}
         if any(machine.name not in pool_by_machine for machine in variant.machines):
             for pool in infer_pools(variant):
@@ -117,6 +145,14 @@ class ClusterDemand:
         """Whether the CPU or memory use of any workload or node was measured."""
         return MEASURED_USE in self.get_growth(MEDIAN).bases
 
+    @property
+    def usage_label(self) -> str:
+        """What results call the usage: sample data is never called measured."""
+        is_synthetic = any(
+            m.is_synthetic and m.resource in RESOURCES for m in self.topology.inputs.measurements
+        )
+        return "synthetic use" if is_synthetic else MEASURED_USE
+
     def _mark_overloaded(self, losses: Sequence[Loss], check: CapacityCheck) -> tuple[Loss, ...]:
         resources: dict[tuple[str, str], set[str]] = {}
         for shortfall in check.iter_shortfalls(MEASURED_USE, MEDIAN, 0):
@@ -140,11 +176,12 @@ class CapacityCheck:
         cluster: CompiledCluster,
         pool_by_machine: Mapping[str, str],
         domains: Sequence[str],
+        never_lost: Collection[str] = (),
     ) -> None:
         self.topology = topology
         self.cluster = cluster
         self._demand = demand
-        self._losses = FailureDomains(topology, pool_by_machine, domains)
+        self._losses = FailureDomains(topology, pool_by_machine, domains, never_lost)
         rules = ExceptionRules.from_cluster(topology, cluster, demand.rules.stuck)
         self.pods = PodCheck(topology, cluster, self._losses, rules, self._count_needed_pods)
         self._projections: dict[tuple[str, float], SizeProjection] = {}
@@ -163,7 +200,8 @@ class CapacityCheck:
             growth = self._demand.get_growth(quantile)
             demands = (*growth.requests, *(growth.pod_use if basis == MEASURED_USE else ()))
             self._projections[basis, quantile] = SizeProjection(self.topology, demands)
-        return self._projections[basis, quantile].get_sizes(days * self._demand.growth_factor)
+        sizes = self._projections[basis, quantile].get_sizes(days * self._demand.growth_factor)
+        return self._demand.dated.apply(self.topology, sizes, days)
 
     def iter_shortfalls(
         self, basis: str, quantile: float, days: float, pool: str = ""
@@ -211,6 +249,6 @@ class CapacityCheck:
             ]
         growth_days = days * self._demand.growth_factor
         for check in self._use_checks[quantile]:
-            yield from check.iter_shortfalls(growth_days, pool)
+            yield from check.iter_shortfalls(growth_days, pool, self._demand.dated.get_cluster_scale(days))
         for check in self._use_checks[quantile]:
             yield from check.iter_exhausted_nodes(growth_days, pool, rebalanced=rebalanced)

@@ -13,6 +13,7 @@ import numpy as np
 from meshlab.model import Topology, Workload
 from meshlab.model.scheduling import place
 from meshlab.planning import tables
+from meshlab.planning.capacity.dated_demand import scales_by_replicas
 from meshlab.planning.capacity.requirements import RequirementCalculator
 from meshlab.planning.capacity.trials import WorkloadSizes
 from meshlab.planning.clients import build_row_selector
@@ -61,7 +62,7 @@ class DemandSources:
             main = topology.workload(workload.part_of) if workload.part_of in topology else workload
             self._families[main.name].append(workload.name)
             selector = build_row_selector(main, topology)
-            is_scalable = workload.controller in ("deployment", "statefulset") and not workload.is_managed
+            is_scalable = scales_by_replicas(workload)
             for resource in (*RESOURCES, *(("replicas",) if is_scalable and main is workload else ())):
                 rows = [
                     row for _, row in selector.select_rows(tables_by_resource[resource], f"{resource}-growth")
@@ -114,7 +115,8 @@ class DemandSources:
                 level = max(used, 0.0) / pod_count
                 for name in names:
                     if measurement.trend.fitted:
-                        yield Demand(name, resource, level, daily_growth / pod_count, "measured")
+                        basis = "synthetic" if measurement.is_synthetic else "measured"
+                        yield Demand(name, resource, level, daily_growth / pod_count, basis)
                     else:
                         yield self._grow_by_rows(name, resource, level, quantile)
 

@@ -17,6 +17,7 @@ from meshlab.planning.progress import StepCounter
 
 _FAST_GROWTH = 0.95
 _SLOW_GROWTH = 0.05
+_RESOURCE_NOUNS = {"cores": "CPU", "pods": "pod slots"}
 
 
 @dataclass(frozen=True)
@@ -53,12 +54,12 @@ class EndDateSearch:
         by_basis = {}
         for basis in self._bases:
             self._steps.begin(f"N+1 of {pool}, {basis}")
-            by_basis[basis] = self._find_first_day(pool, [basis], MEDIAN, 0, self._last_day)
+            by_basis[basis] = self.find_first_day(pool, [basis], MEDIAN, 0, self._last_day)
         ends = {basis: days for basis, days in by_basis.items() if days is not None}
         self._steps.begin(f"N+1 of {pool}, fast growth")
         if not ends:
             return EndDays(
-                by_basis, earliest=self._find_first_day(pool, self._bases, _FAST_GROWTH, 0, self._last_day)
+                by_basis, earliest=self.find_first_day(pool, self._bases, _FAST_GROWTH, 0, self._last_day)
             )
         basis = min(ends, key=ends.__getitem__)
         median = ends[basis]
@@ -67,12 +68,12 @@ class EndDateSearch:
             return EndDays(by_basis, 0, 0, 0, basis, shortfall)
         # The basis that fails first is the quickest to test.
         bases = sorted(self._bases, key=lambda other: other != basis)
-        earliest = self._find_first_day(pool, bases, _FAST_GROWTH, 0, median - 1)
+        earliest = self.find_first_day(pool, bases, _FAST_GROWTH, 0, median - 1)
         self._steps.begin(f"N+1 of {pool}, slow growth")
-        latest = self._find_first_day(pool, bases, _SLOW_GROWTH, median, self._last_day)
+        latest = self.find_first_day(pool, bases, _SLOW_GROWTH, median, self._last_day)
         return EndDays(by_basis, median, median if earliest is None else earliest, latest, basis, shortfall)
 
-    def _find_first_day(
+    def find_first_day(
         self, pool: str, bases: Sequence[str], quantile: float, first: int, last: int
     ) -> int | None:
         """Return the first day from `first` to `last` without capacity, or None.
@@ -108,14 +109,13 @@ def describe_shortfall(shortfall: Shortfall, topology: Topology) -> str:
     condition = (
         f"if {shortfall.domain} {shortfall.name} is lost" if shortfall.domain else describe_no_loss(topology)
     )
-    resources = " and ".join(shortfall.resources)
+    noun = " and ".join(_RESOURCE_NOUNS.get(resource, resource) for resource in shortfall.resources)
     if shortfall.pods:
-        reason = f"insufficient {resources}" if resources else "no eligible node"
-        return f"pods of {first_few(list(shortfall.pods))} stay Pending {condition} ({reason})"
-    noun = "CPU" if resources == "cores" else resources
+        names = first_few(list(shortfall.pods))
+        return f"{condition}, pods of {names} stay Pending for lack of {noun or 'an eligible node'}"
     if shortfall.exhausted_machine:
         return f"{shortfall.exhausted_machine} runs out of {noun} {condition}"
-    return f"the other nodes have too little {noun} {condition}"
+    return f"{condition}, the other nodes have too little {noun}"
 
 
 def format_amount(resource: str, amount: float) -> str:

@@ -11,6 +11,7 @@ from meshlab.model import Estimate, Topology
 from meshlab.model.units import humanize_bytes
 from meshlab.planning.capacity.consumption import DAY_S, ResourceConsumption, sample_consumption
 from meshlab.planning.capacity.fits import format_users_need
+from meshlab.planning.sample_usage import SAMPLE_USAGE_FILE
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT, GrowthSampler
 from meshlab.planning.tables import classify_sources, load_growth_table
 
@@ -108,6 +109,7 @@ class SampledForecast:
     def summarise(self, horizon: float) -> Resource:
         """Return the forecast for a horizon in seconds."""
         consumption = self.consumption
+        usage_basis = "synthetic" if SAMPLE_USAGE_FILE in consumption.source else "measured"
         return Resource(
             consumption.subject,
             consumption.resource,
@@ -120,7 +122,7 @@ class SampledForecast:
             consumption.users,
             consumption.source,
             "; ".join(consumption.growth_sources),
-            "measured" if consumption.measured else classify_sources(consumption.growth_sources),
+            usage_basis if consumption.measured else classify_sources(consumption.growth_sources),
         )
 
 

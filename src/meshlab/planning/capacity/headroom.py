@@ -12,7 +12,8 @@ from meshlab.model.scope import Scope
 from meshlab.planning.capacity.autoscaling import AutoscalerMaxima
 
 _EXCEPTION_LABELS = {
-    "pinned": "Pinned, so down while their node or zone is lost",
+    "pinned": "Replicas that cannot move off a lost node or zone",
+    "irreplaceable": "Running, but no node would accept a replacement",
     "already-pending": "Already Pending, but not because the cluster is full",
     "expendable": "Expendable (negative priority), so their capacity counts as free",
 }
@@ -20,7 +21,10 @@ _EXCEPTION_LABELS = {
 
 @dataclass(frozen=True)
 class ExceptedPods:
-    """Pods that N+1 does not have to reschedule. `kind` is ``pinned``, ``already-pending`` or ``expendable``."""
+    """Pods that N+1 does not have to reschedule.
+
+    `kind` is ``pinned``, ``irreplaceable``, ``already-pending`` or ``expendable``.
+    """
 
     kind: str
     workload: str
@@ -34,6 +38,7 @@ class PoolHeadroom:
 
     `status` may also be ``single-node``: the pool has one node, and its pods that can run nowhere else are exceptions.
     `requests_date` and `usage_date` are the first days without N+1 by each measure, and `date` is the earlier one.
+    A pool with an `autoscaler` is judged with the nodes that its limits allow.
     """
 
     name: str
@@ -49,6 +54,7 @@ class PoolHeadroom:
     limited_by: str = ""
     requests_date: Date | None = None
     usage_date: Date | None = None
+    autoscaler: str = ""
 
     def to_dict(self) -> dict[str, Any]:
         """Return JSON data, with ISO dates."""
@@ -57,7 +63,7 @@ class PoolHeadroom:
 
 @dataclass(frozen=True)
 class Headroom:
-    """Until when the pods of any one lost node, host or zone fit on the remaining nodes.
+    """Until when the pods of any one lost node, host, zone or site fit on the remaining nodes.
 
     The status, the dates and their cause are those of the pool that loses N+1 capacity first.
 
@@ -92,6 +98,14 @@ class Headroom:
         The part of the cluster that the answer covers.
     maxima, autoscaling
         The capacity with every autoscaler at its maximum, and a warning if only that loses N+1 capacity today.
+    missing_input
+        Why the spec cannot prove spare capacity on today's nodes; empty if it can.
+    only_site
+        The site of all workers, if they share one. Its loss is then not part of the answer.
+    disconnected
+        The workers that cannot reach the control plane. With any, the status is ``lost``.
+    unmeasured_nodes
+        The nodes that lack a usage series although other workers have one. With any, `date` is an upper bound.
     """
 
     status: str
@@ -117,6 +131,24 @@ class Headroom:
     exceptions: tuple[ExceptedPods, ...] = ()
     unexplained: tuple[tuple[str, float], ...] = ()
     maxima: AutoscalerMaxima | None = None
+    missing_input: str = ""
+    only_site: str = ""
+    disconnected: tuple[str, ...] = ()
+    unmeasured_nodes: tuple[str, ...] = ()
+
+    @property
+    def caveats(self) -> list[str]:
+        """The limits of the answer and the exceptions to it, one sentence each."""
+        lines = []
+        if self.unmeasured_nodes:
+            names = join_truncated(self.unmeasured_nodes, 4)
+            lines.append(f"No usage series for {names}, so any N+1 date is an upper bound")
+        lines += [
+            f"Pool {pool.name} is autoscaled by {pool.autoscaler}" for pool in self.pools if pool.autoscaler
+        ]
+        if self.only_site:
+            lines.append(f"All workers are in site {self.only_site}, so N+1 does not cover its loss")
+        return [*lines, *self.exception_lines]
 
     @property
     def exception_lines(self) -> list[str]:

@@ -227,11 +227,10 @@ def _can_move(template: PodTemplate, placement: Placement) -> bool:
     """Return whether a pod would be replaced on another node that had room."""
     if template.mobility == "none" or not template.workload.evictable:
         return False
-    excludes_itself = any(
-        domains.per_node and group in template.groups
-        for (_, group, _), domains in template.exclusions.items()
+    return (
+        not template.is_one_per_node
+        or placement.running(template.workload.name) < template.eligible_node_count
     )
-    return not excludes_itself or placement.running(template.workload.name) < template.eligible_node_count
 
 
 def _fit_to_total(

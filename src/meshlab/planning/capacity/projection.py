@@ -1,6 +1,6 @@
 """Find the date on which each node pool, and so the cluster, loses N+1 capacity.
 
-A pool has N+1 capacity if its pods still fit after the loss of any one failure domain (node, host or zone).
+A pool has N+1 capacity if its pods still fit after the loss of any one failure domain (node, host, zone or site).
 """
 
 from __future__ import annotations
@@ -12,9 +12,16 @@ from datetime import timedelta
 
 from meshlab.model import Topology
 from meshlab.model.scheduling import Loss
-from meshlab.model.scheduling.excepted_pods import ALREADY_PENDING, EXPENDABLE, PINNED, selects_by_hostname
+from meshlab.model.scheduling.excepted_pods import (
+    ALREADY_PENDING,
+    EXPENDABLE,
+    IRREPLACEABLE,
+    PINNED,
+    list_irreplaceable_workloads,
+    selects_by_hostname,
+)
 from meshlab.model.scheduling.pools import NodePool
-from meshlab.model.scheduling.redundancy import DOMAINS, first_few
+from meshlab.model.scheduling.redundancy import DOMAINS, first_few, list_worker_sites
 from meshlab.model.scope import NODES, compute_scope
 from meshlab.planning.capacity.autoscaling import check_autoscaler_maxima
 from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
@@ -28,6 +35,7 @@ MAX_DAYS = 36_525
 """The longest period searched: 100 years."""
 MEASURED_ON_NODES = "measured on nodes"
 SINGLE_NODE = "single-node"
+NETWORK = "network"
 
 
 def project_topology(
@@ -102,7 +110,9 @@ class _HeadroomBuilder:
         self._end = demand.day + timedelta(last_day)
         domains = tuple(dict.fromkeys(loss.domain for loss in losses))
         self._holds_text = f"N+1 capacity for the loss of any one {' or '.join(domains)} holds"
-        self._check = demand.get_check(domains)
+        self._check = demand.check_with_autoscalers(domains)
+        self._disconnected = losses[0].disconnected if losses and losses[0].all_nodes_known else ()
+        self._unmeasured_nodes = self._list_unmeasured_nodes()
         self._search = EndDateSearch(self._check, growth.bases, last_day, steps)
         self._fitted_nodes = {
             name
@@ -113,7 +123,29 @@ class _HeadroomBuilder:
         self._growing_workloads = {
             entry.workload for entry in (*growth.requests, *growth.pod_use) if entry.basis
         } | {name for node in self._fitted_nodes for name in demand.placement.pods_on(node)}
-        self._unknown_reason = self._explain_unknown()
+        self._growing_workloads |= demand.dated.workloads
+        self._unknown_reason = self._explain_unknown() or self._explain_unknown_limit(domains, last_day)
+
+    def _list_unmeasured_nodes(self) -> tuple[str, ...]:
+        """Return the nodes that run ordinary pods and lack a series that another such node has."""
+        topology = self._topology
+        machines = topology.machines if topology.settings.allow_scheduling else topology.workers
+        uses = [use for use in self._growth.node_use if any(m.name in use.measured for m in machines)]
+        return tuple(
+            m.name
+            for m in machines
+            if any(m.name in use.fixed and m.name not in use.measured for use in uses)
+        )
+
+    def _explain_unknown_limit(self, domains: Sequence[str], last_day: int) -> str:
+        """Name a pool that relies on an autoscaler whose limits are unknown."""
+        check = self._demand.get_check(domains)
+        for pool, autoscaler in self._demand.autoscalers.items():
+            if not autoscaler.limits and any(
+                check.find_shortfall(basis, MEDIAN, last_day, pool) for basis in self._growth.bases
+            ):
+                return f"pool {pool} relies on {autoscaler.name} to add nodes; set `max-nodes` on its group"
+        return ""
 
     def _explain_unknown(self) -> str:
         """Return why spare capacity cannot be proven, or an empty string."""
@@ -143,8 +175,13 @@ class _HeadroomBuilder:
         listed_pools = [
             pool for pool in demand.pools if ends[pool].earliest is not None or self._runs_pods(pool)
         ]
-        pools = [self._describe_pool(pool, ends[pool], len(listed_pools) > 1) for pool in listed_pools]
-        pools.sort(key=lambda pool: pool.date or Date.max)
+        pools = [
+            replace(
+                self._describe_pool(pool, ends[pool]), autoscaler=str(demand.autoscalers.get(pool.name, ""))
+            )
+            for pool in listed_pools
+        ]
+        pools.sort(key=lambda pool: (pool.date or Date.max, pool.limited_by != NETWORK))
         headroom = self._combine(pools)
         maxima = check_autoscaler_maxima(
             demand, self._check, proves_capacity=not self._unknown_reason, proves_shortage=is_searchable
@@ -152,8 +189,14 @@ class _HeadroomBuilder:
         is_warning = maxima and maxima.n_plus_one is False and headroom.status != "lost"
         basis = {entry.basis for entry in (*self._growth.requests, *self._growth.pod_use)}
         basis.add(MEASURED_ON_NODES if self._fitted_nodes else "")
+        basis.add("dated demand" if demand.dated.workloads else "")
+        worker_sites = list_worker_sites(self._topology)
         headroom = replace(
             headroom,
+            missing_input=self._explain_unknown(),
+            only_site=worker_sites[0] if len(worker_sites) == 1 else "",
+            disconnected=self._disconnected,
+            unmeasured_nodes=self._unmeasured_nodes,
             answer=headroom.summary,
             pools=tuple(pools),
             exceptions=tuple(self._iter_exceptions()),
@@ -211,9 +254,13 @@ class _HeadroomBuilder:
     def _to_date(self, days: int | None) -> Date | None:
         return None if days is None else self._demand.day + timedelta(days)
 
-    def _describe_pool(self, pool: NodePool, end: EndDays, is_named: bool) -> PoolHeadroom:
+    def _describe_pool(self, pool: NodePool, end: EndDays) -> PoolHeadroom:
+        if names := [name for name in self._disconnected if name in pool.machines]:
+            summary = f"No N+1 capacity today: {first_few(names)} cannot reach the control plane"
+            day = self._demand.day
+            return PoolHeadroom(pool.name, pool.machines, "lost", summary, day, day, day, limited_by=NETWORK)
         if end.shortfall and (end.median == 0 or not self._has_unknown_size(pool)):
-            return self._describe_end(pool, end, is_named)
+            return self._describe_end(pool, end)
         if stranded := self._list_stranded(pool):
             summary = (
                 f"Pool {pool.name} has one node; while it is lost, no other can run {first_few(stranded)}"
@@ -226,30 +273,32 @@ class _HeadroomBuilder:
         result = self._describe_no_end(has_growth, self._to_date(end.earliest))
         return PoolHeadroom(pool.name, pool.machines, result.status, result.summary, earliest=result.earliest)
 
-    def _describe_end(self, pool: NodePool, end: EndDays, is_named: bool) -> PoolHeadroom:
+    def _describe_end(self, pool: NodePool, end: EndDays) -> PoolHeadroom:
         assert end.shortfall is not None
         date, earliest, latest = map(self._to_date, (end.median, end.earliest, end.latest))
-        qualifiers = f" in pool {pool.name}" if is_named else ""
-        if self._demand.has_measurements:
-            qualifiers += " at measured use" if end.basis == MEASURED_USE else " for the requests"
+        worker_pools = {self._demand.pool_by_machine[machine.name] for machine in self._topology.workers}
+        place = f" in pool {pool.name}" if worker_pools - {pool.name} else ""
+        basis = self._demand.usage_label if end.basis == MEASURED_USE else end.basis
+        cause = describe_shortfall(end.shortfall, self._topology)
+        cause += f" (at {basis})" if end.basis == MEASURED_USE else ""
         if end.median:
             spread = "" if earliest == latest else f" ({earliest} to {latest or f'after {self._end}'})"
-            bound = " at the latest" if self._scope.missing else ""
-            claim = f"N+1 capacity ends on {date}{spread}{bound}{',' if qualifiers else ''}{qualifiers}"
+            bound = " at the latest" if self._scope.missing or self._unmeasured_nodes else ""
+            claim = f"N+1 capacity{place} ends on {date}{spread}{bound}"
         else:
-            claim = f"No N+1 capacity today{qualifiers}"
+            claim = f"No N+1 capacity today{place}"
         return PoolHeadroom(
             pool.name,
             pool.machines,
             "ends" if end.median else "lost",
-            f"{claim}: {describe_shortfall(end.shortfall, self._topology)}",
+            f"{claim}: {cause}",
             date,
             earliest,
             latest,
             domain=end.shortfall.name,
             pending=tuple(end.shortfall.pods),
             resource=" and ".join(end.shortfall.resources),
-            limited_by=end.basis,
+            limited_by=basis,
             requests_date=self._to_date(end.by_basis[REQUESTS]),
             usage_date=self._to_date(end.by_basis.get(MEASURED_USE)),
         )
@@ -294,6 +343,9 @@ class _HeadroomBuilder:
         for name, reason in pinned_reasons.items():
             if name not in expendable:
                 yield ExceptedPods(PINNED, name, len(nodes[name]), reason)
+        for name in list_irreplaceable_workloads(self._demand.placement):
+            reason = "no node matches its node selector, affinity, devices and tolerations"
+            yield ExceptedPods(IRREPLACEABLE, name, len(nodes[name]), reason)
         for pods in self._losses[0].already_pending if self._losses else ():
             yield ExceptedPods(ALREADY_PENDING, pods.workload, pods.pods, pods.reason)
         for workload in self._topology.all_workloads:
@@ -320,10 +372,8 @@ class _HeadroomBuilder:
             yield headroom.answer
         if names := [name for name in headroom.unavailable if name not in self._demand.rules.tied_nodes]:
             yield f"Regardless of capacity, a single loss takes down {first_few(names)}"
-        if unmentioned := list(
-            dict.fromkeys(p.workload for p in headroom.exceptions if p.workload not in names)
-        ):
-            yield f"Listed as exceptions: {first_few(unmentioned)}"
+        if names := [pods.workload for pods in headroom.exceptions if pods.kind == IRREPLACEABLE]:
+            yield f"Lost pods of {first_few(names)} would stay Pending, because no node accepts them any more"
         if headroom.autoscaling:
             yield headroom.autoscaling
         yield from (note.removesuffix(".") for note in self._scope.not_ready_notes())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import compress
@@ -13,7 +13,7 @@ import numpy as np
 
 from meshlab.model import Topology, Workload
 from meshlab.model.scheduling.compiled import Array, CompiledCluster
-from meshlab.model.scheduling.excepted_pods import ExceptionRules, find_equipped_nodes
+from meshlab.model.scheduling.excepted_pods import ExceptionRules, find_usable_nodes
 from meshlab.model.scheduling.placement import UnscheduledPod
 from meshlab.model.scheduling.redundancy import group_by_domain
 from meshlab.model.scheduling.scheduler import UNBOUND
@@ -39,11 +39,10 @@ class Shortfall:
     resources
         The resources that are lacking; none if only placement rules keep pods Pending.
     pods, homes
-        The number of Pending pods by workload, and the machines that they ran on. Empty for the use of nodes.
+        The number of Pending pods by workload, and the machine that one of them ran on.
+        Empty for the use of nodes.
     missing
         How many cores and bytes of memory cannot be placed.
-    pod_size
-        The cores and bytes of memory of one pod of the first Pending workload.
     usable_machines
         The machines that measured use may move to.
     exhausted_machine
@@ -56,8 +55,7 @@ class Shortfall:
     resources: tuple[str, ...]
     missing: Mapping[str, float]
     pods: Mapping[str, int] = field(default_factory=dict)
-    homes: frozenset[str] = frozenset()
-    pod_size: Mapping[str, float] = field(default_factory=dict)
+    homes: Mapping[str, str] = field(default_factory=dict)
     usable_machines: tuple[str, ...] = ()
     exhausted_machine: str = ""
 
@@ -66,9 +64,17 @@ class FailureDomains:
     """The single losses of a topology, numbered in the order of the N+1 table, and the pools that each affects."""
 
     def __init__(
-        self, topology: Topology, pool_by_machine: Mapping[str, str], domains: Sequence[str]
+        self,
+        topology: Topology,
+        pool_by_machine: Mapping[str, str],
+        domains: Sequence[str],
+        never_lost: Collection[str] = (),
     ) -> None:
-        members = group_by_domain(topology, domains)
+        members = {
+            key: lost_names
+            for key, names in group_by_domain(topology, domains).items()
+            if (lost_names := [name for name in names if name not in never_lost])
+        }
         node_index = {machine.name: n for n, machine in enumerate(topology.machines)}
         self.keys = list(members)
         self.machines = list(members.values())
@@ -131,7 +137,7 @@ class PodCheck:
         """Yield the shortfalls of one pool or of all: without a loss, then after each of `losses` (default: all)."""
         losses = self._losses.list_losses(pool) if losses is None else losses
         for outcome in self._trials.iter_outcomes(sizes, losses):
-            for name, pods in self._group_by_pool(outcome).items():
+            for name, pods in self._group_by_pool(outcome, sizes).items():
                 if pool in ("", name):
                     if outcome.loss != BEFORE_ANY_LOSS:
                         self._last_failed_loss[pool] = outcome.loss
@@ -144,7 +150,15 @@ class PodCheck:
             losses.insert(0, losses.pop(losses.index(self._last_failed_loss[pool])))
         return next(self.iter_shortfalls(sizes, pool, losses), None)
 
-    def _group_by_pool(self, outcome: LossOutcome) -> dict[str, list[UnscheduledPod]]:
+    def count_pending(self, sizes: WorkloadSizes, workload_index: int) -> int:
+        """Return how many pods stay Pending without a loss. Expendable ones count only for the given workload."""
+        pods = (pod for outcome in self._trials.iter_outcomes(sizes, ()) for pod in outcome.unscheduled)
+        return sum(
+            pod.workload == workload_index or not self._cluster.workloads[pod.workload].is_expendable
+            for pod in pods
+        )
+
+    def _group_by_pool(self, outcome: LossOutcome, sizes: WorkloadSizes) -> dict[str, list[UnscheduledPod]]:
         """Return the pods that lack capacity, by the pool of their last node."""
         lost_nodes = [] if outcome.loss == BEFORE_ANY_LOSS else self._losses.nodes[outcome.loss]
         failed_machines = {*self._topology.not_ready, *(self._cluster.names[n] for n in lost_nodes)}
@@ -153,7 +167,11 @@ class PodCheck:
         for w, running in outcome.running.items():
             workload = self._cluster.workloads[w]
             if not self._rules.get_kind(workload.name, failed_machines):
-                is_down[w] = running < self._count_needed_pods(workload)
+                # New replicas that each need a node of their own are demand, not surplus.
+                needs_more_nodes = sizes.added_replicas[w] and self._cluster.templates[w].is_one_per_node
+                is_down[w] = running < self._count_needed_pods(workload) or (
+                    needs_more_nodes and not lost_nodes
+                )
         pods_by_pool: dict[str, list[UnscheduledPod]] = {}
         for pod in outcome.unscheduled:
             if pod.workload not in is_down or not (pod.insufficient or is_down[pod.workload]):
@@ -172,7 +190,7 @@ class PodCheck:
         """Return the pool with the most nodes that a workload may use."""
         if workload_index not in self._main_pools:
             template = self._cluster.templates[workload_index]
-            usable_nodes = find_equipped_nodes(self._cluster, template) & template.tolerated_nodes
+            usable_nodes = find_usable_nodes(self._cluster, template)
             pools = [self._losses.node_pools[n] for n in np.flatnonzero(usable_nodes)]
             self._main_pools[workload_index] = Counter(pools or self._losses.node_pools).most_common(1)[0][0]
         return self._main_pools[workload_index]
@@ -191,8 +209,11 @@ class PodCheck:
                 "memory": float(sizes.memory[indices].sum()),
             },
             pods=Counter(self._cluster.workloads[w].name for w in indices),
-            pod_size={"cores": float(sizes.cores[indices[0]]), "memory": float(sizes.memory[indices[0]])},
-            homes=frozenset(self._cluster.names[pod.home] for pod in pods if pod.home != UNBOUND),
+            homes={
+                self._cluster.workloads[pod.workload].name: self._cluster.names[pod.home]
+                for pod in pods
+                if pod.home != UNBOUND
+            },
         )
 
 
@@ -247,13 +268,13 @@ class UseCheck:
         )
         return Load(get_system_use(self._cluster, name, self._use.resource) + sum(daemons))
 
-    def iter_shortfalls(self, days: float, pool: str = "") -> Iterator[Shortfall]:
+    def iter_shortfalls(self, days: float, pool: str = "", scale: float = 1.0) -> Iterator[Shortfall]:
         """Yield the losses after which the use of one pool, or of any, does not fit after some days of growth."""
         resource = self._use.resource
         fixed = self._fixed[:, 0] + self._fixed[:, 1].clip(min=0.0) * days
         # The cap keeps the sums finite on nodes of unknown size.
         spare = self._masks * (self._allocatable - fixed).clip(0.0, _UNLIMITED)
-        loads = np.array([load.after(days) for load in self._loads])
+        loads = scale * np.array([load.after(days) for load in self._loads])
         needed = self._contains @ (loads[:, None] * self._has_nodes_left)
         missing = needed - (spare.sum(axis=1, keepdims=True) - self._losses.sum_lost(spare))
         is_short = self._has_nodes_left & (missing > 1e-9 * needed) & (needed > 0)
@@ -302,7 +323,7 @@ def _find_destination_nodes(topology: Topology, cluster: CompiledCluster, destin
         )
         return np.fromiter(accepts_pods, bool)
     template = cluster.templates[cluster.workload_index[destination.workload]]
-    mask = find_equipped_nodes(cluster, template) & template.tolerated_nodes
+    mask = find_usable_nodes(cluster, template)
     if destination.zone:
         mask &= np.array([machine.place == destination.zone for machine in topology.machines])
     return mask

@@ -17,7 +17,9 @@ from meshlab.planning.cost.line import (
     find_list_priced_machines,
     get_billing_category,
     get_price_region,
+    is_spot,
     make_hourly_line,
+    make_instance_line,
     make_unpriced_line,
 )
 from meshlab.planning.cost.traffic import Flow, list_billable_flows
@@ -66,28 +68,20 @@ def price_aws(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
 def _price_instances(
     machines: Sequence[Machine], topology: Topology, sampler: PriceSampler
 ) -> Iterator[BillLine]:
-    counts = Counter(
-        (
-            machine.instance_type if is_specified(machine, "instance-type") else "",
-            get_price_region(machine, topology),
-        )
-        for machine in machines
-    )
-    is_multi_region = len({region for _, region in counts}) > 1
-    for (instance_type, region), count in sorted(counts.items()):
+    groups: dict[tuple[str, str, bool], list[Machine]] = {}
+    for machine in machines:
+        instance_type = machine.instance_type if is_specified(machine, "instance-type") else ""
+        key = (instance_type, get_price_region(machine, topology), bool(instance_type) and is_spot(machine))
+        groups.setdefault(key, []).append(machine)
+    is_multi_region = len({region for _, region, _ in groups}) > 1
+    for (instance_type, region, _), group in sorted(groups.items()):
         suffix = f", {region}" if is_multi_region else ""
-        if not instance_type:
-            hint = "set the machines' `instance-type` in the spec"
-            yield make_unpriced_line(f"EC2 instances without a type{suffix}", count, "piece", hint, sampler)
-        elif sampler.has_price(instance_type, region):
-            yield make_hourly_line(f"EC2 {instance_type}{suffix}", instance_type, count, sampler, region)
+        if instance_type:
+            yield make_instance_line(f"EC2 {instance_type}{suffix}", group, region, sampler)
         else:
+            hint = "set the machines' `instance-type` in the spec"
             yield make_unpriced_line(
-                f"EC2 {instance_type}{suffix}",
-                count,
-                "piece",
-                f"add {instance_type} to {USER_PRICES_LABEL}",
-                sampler,
+                f"EC2 instances without a type{suffix}", len(group), "piece", hint, sampler
             )
 
 

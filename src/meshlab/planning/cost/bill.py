@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any
@@ -11,6 +12,7 @@ from meshlab.model.components import Host
 from meshlab.planning.cost.aws import price_aws
 from meshlab.planning.cost.clouds import price_other_clouds
 from meshlab.planning.cost.line import (
+    EBS_TYPES,
     GIB,
     USER_PRICES_LABEL,
     BillLine,
@@ -73,7 +75,7 @@ def monthly_cost(
     """
     sampler = PriceSampler(samples, seed, live_prices, topology=topology)
     method = f"{samples} samples, seed {seed}"
-    lines = list(_iter_bill_lines(topology, sampler))
+    lines = list(iter_bill_lines(topology, sampler))
     items = [
         CostItem(
             line.item,
@@ -90,7 +92,7 @@ def monthly_cost(
 
 def compute_monthly_total(topology: Topology, sampler: PriceSampler) -> CostItem:
     """Return only the bill's total, using an existing sampler."""
-    return _build_total_item(list(_iter_bill_lines(topology, sampler)), sampler)
+    return _build_total_item(list(iter_bill_lines(topology, sampler)), sampler)
 
 
 def sample_monthly_total(
@@ -100,7 +102,7 @@ def sample_monthly_total(
 
     Use one sampler to compare two designs. Their cost difference is complete if their unpriced items are equal.
     """
-    lines = list(_iter_bill_lines(topology, sampler))
+    lines = list(iter_bill_lines(topology, sampler))
     return _sum_lines(lines, sampler), {line.missing: line.count for line in lines if line.missing}
 
 
@@ -122,7 +124,8 @@ def _price_explicit_costs(topology: Topology, sampler: PriceSampler) -> Iterator
     components: tuple[Host | Machine, ...] = (*topology.hosts, *topology.machines)
     for component in components:
         if sampler.has_user_price(component.name):
-            yield make_hourly_line(f"{component.kind} {component.name}", component.name, 1, sampler)
+            line = make_hourly_line(f"{component.kind} {component.name}", component.name, 1, sampler)
+            yield line.charge_to(topology.machines_in(component.name))
         elif component.monthly_cost is not None:
             names_by_price.setdefault((component.kind, component.monthly_cost), []).append(component.name)
         elif isinstance(component, Host):
@@ -134,36 +137,42 @@ def _price_explicit_costs(topology: Topology, sampler: PriceSampler) -> Iterator
     for (kind, price), members in names_by_price.items():
         member_names = join_names(members if len(members) < 5 else [*members[:3], f"{len(members) - 3} more"])
         label = f"{kind}{'s' if len(members) > 1 else ''} {member_names}"
-        yield BillLine(label, len(members), "piece", sampler.zeros() + price * len(members), "the spec")
+        line = BillLine(label, len(members), "piece", sampler.zeros() + price * len(members), "the spec")
+        yield line.charge_to(machine for name in members for machine in topology.machines_in(name))
 
 
 def _price_persistent_volumes(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
     """Yield the persistent volumes that are not on the machines' disks."""
-    for kind, types in (("zonal", ("zonal",)), ("network", ("network", "attached"))):
-        sizes = (
-            volume.size * (1 if volume.shared else len(workload.bound))
-            for workload in topology.all_workloads
-            for volume in workload.claims
-            if volume.type in types and topology.platform.find_storage(volume) is None
-        )
-        name = f"{kind} persistent volumes"
-        item = f"{kind}-volume"
-        size_gib = sum(sizes) / GIB
-        if size_gib and sampler.has_price(item):
+    sizes_gib: dict[str, dict[str, float]] = defaultdict(lambda: defaultdict(float))  # By item and workload
+    for workload in topology.all_workloads:
+        for volume in workload.claims:
+            size = volume.size * (1 if volume.shared else len(workload.bound))
+            if size and volume.type != "local" and topology.platform.find_storage(volume) is None:
+                item = "zonal-volume" if volume.type == "zonal" else "network-volume"
+                if volume.medium in EBS_TYPES and not sampler.has_user_price(item):
+                    item = volume.medium
+                sizes_gib[item][workload.name] += size / GIB
+    region = topology.aws_region
+    for item, shares in sorted(sizes_gib.items(), reverse=True):
+        name = f"{f'EBS {item}' if item in EBS_TYPES else item.removesuffix('-volume')} persistent volumes"
+        size_gib = sum(shares.values())
+        if sampler.has_price(item, region):
+            monthly_usd = sampler.sample_price(item, region) * size_gib
             yield BillLine(
-                name,
-                size_gib,
-                "GiB",
-                sampler.sample_price(item) * size_gib,
-                sampler.format_price_source(item),
+                name, size_gib, "GiB", monthly_usd, sampler.format_price_source(item, region), shares=shares
             )
-        elif size_gib:
+        else:
             yield make_unpriced_line(
                 name, size_gib, "GiB", f"add {item} to {USER_PRICES_LABEL}, in USD/GB-month", sampler
             )
+        if item in ("io1", "io2"):
+            yield make_unpriced_line(
+                f"{name}, IOPS", size_gib, "GiB", "the provisioned IOPS of claims are unknown", sampler
+            )
 
 
-def _iter_bill_lines(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
+def iter_bill_lines(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
+    """Yield every line of the bill."""
     yield from _price_explicit_costs(topology, sampler)
     yield from _price_persistent_volumes(topology, sampler)
     yield from price_aws(topology, sampler)

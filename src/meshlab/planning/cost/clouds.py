@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from meshlab.model import Topology
+from meshlab.model import Machine, Topology
 from meshlab.planning.cost.line import (
     USER_PRICES_LABEL,
     BillLine,
     find_list_priced_machines,
     get_price_region,
-    make_hourly_line,
+    is_spot,
+    make_instance_line,
     make_unpriced_line,
 )
 
@@ -26,29 +26,26 @@ def price_other_clouds(topology: Topology, sampler: PriceSampler) -> Iterator[Bi
     The price item ``<provider>-other`` covers volumes, addresses and traffic.
     """
     providers = {site.name: site.provider or site.name for site in topology.sites if site.place == "cloud"}
-    machines = find_list_priced_machines(topology, "cloud", sampler)
-    counts = Counter((providers[m.site], m.instance_type, get_price_region(m, topology)) for m in machines)
-    is_multi_region = len({region for _, _, region in counts}) > 1
-    for (provider, instance_type, region), count in sorted(counts.items()):
+    groups: dict[tuple[str, str, str, bool], list[Machine]] = {}
+    for m in find_list_priced_machines(topology, "cloud", sampler):
+        key = (
+            providers[m.site],
+            m.instance_type,
+            get_price_region(m, topology),
+            bool(m.instance_type) and is_spot(m),
+        )
+        groups.setdefault(key, []).append(m)
+    is_multi_region = len({region for _, _, region, _ in groups}) > 1
+    for (provider, instance_type, region, _), group in sorted(groups.items()):
         suffix = f", {region}" if is_multi_region and region else ""
-        if not instance_type:
+        if instance_type:
+            yield make_instance_line(f"{provider} {instance_type}{suffix}", group, region, sampler)
+        else:
             hint = "set the machines' `monthly-cost` in the spec"
             yield make_unpriced_line(
-                f"{provider}, machines without a type{suffix}", count, "piece", hint, sampler
+                f"{provider}, machines without a type{suffix}", len(group), "piece", hint, sampler
             )
-        elif sampler.has_price(instance_type, region):
-            yield make_hourly_line(
-                f"{provider} {instance_type}{suffix}", instance_type, count, sampler, region
-            )
-        else:
-            yield make_unpriced_line(
-                f"{provider} {instance_type}{suffix}",
-                count,
-                "piece",
-                f"add {instance_type} to {USER_PRICES_LABEL}",
-                sampler,
-            )
-    for provider in sorted({provider for provider, _, _ in counts}):
+    for provider in sorted({provider for provider, *_ in groups}):
         item = f"{provider.lower().replace(' ', '-')}-other"
         name = f"{provider}, volumes, addresses and traffic"
         if sampler.has_price(item):

@@ -6,7 +6,7 @@ import re
 
 from meshlab.model import Machine, Topology
 from meshlab.model.instances import InstanceType, instance_type, instance_types
-from meshlab.planning.cost.line import HOURS_PER_MONTH, get_price_region
+from meshlab.planning.cost.line import get_price_region, make_instance_line
 from meshlab.planning.cost.price_sampling import PriceSampler
 
 _ARM_PATTERNS = {
@@ -70,10 +70,11 @@ def list_priced_types(machine: Machine, topology: Topology, sampler: PriceSample
 
 
 def estimate_instance_price(machine: Machine, topology: Topology, sampler: PriceSampler) -> float | None:
-    """Return the mean USD per month of a machine without its disks and addresses; None if it has no price."""
+    """Return the median USD per month of a machine without its disks and addresses; None if it has no price."""
+    import numpy as np
+
     region = get_price_region(machine, topology)
     if machine.monthly_cost is not None:
         return machine.monthly_cost
-    if machine.host or not sampler.has_price(machine.instance_type, region):
-        return None
-    return float(sampler.sample_price(machine.instance_type, region).mean()) * HOURS_PER_MONTH
+    line = make_instance_line("", [machine], region, sampler)
+    return None if machine.host or line.missing else float(np.median(line.monthly))

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Literal
 
 from meshlab.model import Machine, Topology
@@ -21,6 +22,14 @@ GIB = 2**30
 USER_PRICES_LABEL = "your prices"
 """How hints refer to the user's price table."""
 EBS_TYPES = ("gp2", "gp3", "io1", "io2", "st1", "sc1", "standard")
+_SPOT_LABELS = {
+    ("karpenter.sh/capacity-type", "spot"),
+    ("eks.amazonaws.com/capacityType", "spot"),
+    ("node.kubernetes.io/lifecycle", "spot"),
+    ("cloud.google.com/gke-spot", "true"),
+    ("cloud.google.com/gke-preemptible", "true"),
+    ("kubernetes.azure.com/scalesetpriority", "spot"),
+}
 
 
 @dataclass(frozen=True)
@@ -37,6 +46,12 @@ class BillLine:
     monthly: NDArray[np.float64]
     source: str
     missing: str = ""
+    shares: Mapping[str, float] = field(default_factory=dict)
+    """The machines or workloads that cause the cost, with their weights; empty if the whole cluster shares it."""
+
+    def charge_to(self, machines: Iterable[Machine]) -> BillLine:
+        """Return the line, divided evenly among some machines."""
+        return replace(self, shares={machine.name: 1.0 for machine in machines})
 
 
 def make_unpriced_line(item: str, count: float, unit: str, hint: str, sampler: PriceSampler) -> BillLine:
@@ -47,6 +62,31 @@ def make_hourly_line(name: str, item: str, count: float, sampler: PriceSampler, 
     """Return the monthly line for an item that is billed by the hour."""
     monthly = sampler.sample_price(item, region) * count * HOURS_PER_MONTH
     return BillLine(name, count, "piece", monthly, sampler.format_price_source(item, region))
+
+
+def is_spot(machine: Machine) -> bool:
+    """Return whether the spec or a node label marks a machine as a spot instance."""
+    return machine.spot or any((key, value.lower()) in _SPOT_LABELS for key, value in machine.labels)
+
+
+def make_instance_line(
+    name: str, machines: Sequence[Machine], region: str, sampler: PriceSampler
+) -> BillLine:
+    """Return the line for instances of one type that are all spot or all on demand.
+
+    A spot instance costs the price ``TYPE-spot``, else the user's price of its type, else a share of the list price.
+    """
+    item = machines[0].instance_type
+    if is_spot(machines[0]):
+        name += ", spot"
+        item += "-spot" if sampler.has_price(f"{item}-spot", region) else ""
+    if not sampler.has_price(item, region):
+        return make_unpriced_line(name, len(machines), "piece", f"add {item} to {USER_PRICES_LABEL}", sampler)
+    line = make_hourly_line(name, item, len(machines), sampler, region).charge_to(machines)
+    if not is_spot(machines[0]) or sampler.has_user_price(item, region):
+        return line
+    source = f"{line.source}; {sampler.format_price_source('spot-share')}"
+    return replace(line, monthly=line.monthly * sampler.sample_price("spot-share") / 100, source=source)
 
 
 def get_billing_category(machine: Machine, topology: Topology) -> Literal["aws", "cloud", "rack"]:

@@ -7,7 +7,14 @@ from collections.abc import Iterable
 from meshlab.model import Topology
 from meshlab.planning.assumptions import describe_assumed_fields
 from meshlab.planning.cost.bill import compute_monthly_total
-from meshlab.planning.cost.line import EBS_TYPES, get_billing_category, get_price_region, has_explicit_price
+from meshlab.planning.cost.line import (
+    EBS_TYPES,
+    find_list_priced_machines,
+    get_billing_category,
+    get_price_region,
+    has_explicit_price,
+    is_spot,
+)
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.cost.rack import find_colocated_machines
 from meshlab.planning.inputs import describe_unused_entries
@@ -28,10 +35,27 @@ def list_bill_notes(topology: Topology, live_price_keys: Iterable[str] = ()) -> 
     # The bill is computed only to record which price rows it uses, so two samples suffice.
     sampler = PriceSampler(2, 0, topology=topology)
     compute_monthly_total(topology, sampler)
+    for item in sampler.list_items():
+        if item.startswith("lead-time-"):  # the purchase schedule uses these rows
+            sampler.sample_price(item)
     notes = [
         *describe_unused_entries(topology, "prices", sampler.get_used_origins()),
         *describe_price_fallbacks(topology, live_price_keys),
     ]
+    list_priced_spot = [
+        machine.instance_type
+        for machine in find_list_priced_machines(topology, "aws", sampler)
+        if is_spot(machine)
+        and not any(
+            sampler.has_user_price(machine.instance_type + suffix, topology.aws_region)
+            for suffix in ("", "-spot")
+        )
+    ]
+    if list_priced_spot:
+        notes.append(
+            f"spot nodes ({len(list_priced_spot)}) are estimated as a share of the on-demand price, "
+            f"which is their upper bound; add {list_priced_spot[0]}-spot to your prices"
+        )
     if servers := find_colocated_machines(topology, sampler):
         notes.append(
             f"on-premises servers ({len(servers)}) are estimated at colocation prices; set their `monthly-cost`"

@@ -53,21 +53,20 @@ def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[Bil
     """Yield the lines for on-premises machines without an explicit price, switches, uplinks and transit."""
     colocated_machines = find_colocated_machines(topology, sampler)
     colocated_names = {machine.name for machine in colocated_machines}
-    other_counts_by_type = Counter(
-        m.instance_type
-        for m in find_list_priced_machines(topology, "rack", sampler)
-        if m.name not in colocated_names
-    )
-    for instance_type, count in sorted(other_counts_by_type.items()):
+    others = [
+        m for m in find_list_priced_machines(topology, "rack", sampler) if m.name not in colocated_names
+    ]
+    for instance_type, count in sorted(Counter(m.instance_type for m in others).items()):
         name = f"on-premises {instance_type or 'machines'}"
         if sampler.has_price(instance_type):
-            yield make_hourly_line(name, instance_type, count, sampler)
+            line = make_hourly_line(name, instance_type, count, sampler)
+            yield line.charge_to(m for m in others if m.instance_type == instance_type)
         else:
             yield make_unpriced_line(
                 name, count, "piece", "set the machines' `monthly-cost` in the spec", sampler
             )
     for size, machines in _group_by_size(colocated_machines).items():
-        yield from _price_servers(size, machines, sampler)
+        yield from (line.charge_to(machines) for line in _price_servers(size, machines, sampler))
     if colocated_machines:
         monthly_usd = len(colocated_machines) * sampler.sample_price("remote-hands")
         yield BillLine(

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 from datetime import date
+from itertools import accumulate
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -17,9 +18,10 @@ import numpy as np
 from meshlab.model import Machine
 from meshlab.model.scheduling import Loss, allocatable
 from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
+from meshlab.planning.capacity.dated_demand import count_days_until
 from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.headroom import PoolHeadroom
-from meshlab.planning.explore.sizing import PoolSizing, Sizing
+from meshlab.planning.explore.sizing import Sizing, WorkerChange
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
@@ -47,14 +49,21 @@ class PoolTotals:
     fixed_capacity: float | None
     history_days: NDArray[np.float64]
     history: NDArray[np.float64]
+    capacity_steps: tuple[float, ...] = ()
+    """The capacity after each order of the purchase schedule."""
 
 
-def compute_pool_totals(sizing: Sizing) -> PoolTotals | None:
+def compute_pool_totals(sizing: Sizing, orders: Sequence[WorkerChange] = ()) -> PoolTotals | None:
     """Return the totals of the pool and resource that run out first; None if sizes or requests are unknown."""
     if not sizing.pools or sizing.headroom.status == "unknown":
         return None
     pool = sizing.pools[0]
     demand = sizing.demand
+    if sizing.stages and pool.headroom.name in (
+        names := sizing.stages[0][0].pools
+    ):  # these pools share their pods
+        machines = tuple(machine for machine, name in demand.pool_by_machine.items() if name in names)
+        pool = replace(pool, headroom=replace(pool.headroom, name=" and ".join(names), machines=machines))
     members = set(pool.headroom.machines) - set(demand.topology.not_ready)
     losses = [loss for loss in sizing.losses if set() < members & set(loss.machines) < members]
     resources = [pool.headroom.resource] if pool.headroom.resource in RESOURCES else RESOURCES
@@ -75,7 +84,9 @@ def compute_pool_totals(sizing: Sizing) -> PoolTotals | None:
     if not compute_load(resource, loss):
         return None
     pods = _count_pods(demand, pool.headroom, loss)
-    days = np.linspace(0, last_day, _POINTS)
+    dates = [*(step.at for step in demand.design.demand), *(w.starts for w in demand.design.all_workloads)]
+    jumps = [count_days_until(text, sizing.day) - offset for text in dates if text for offset in (0, 1)]
+    days = np.union1d(np.linspace(0, last_day, _POINTS), np.clip(jumps, 0, last_day))
     curves = {
         basis: np.array(
             [
@@ -93,8 +104,14 @@ def compute_pool_totals(sizing: Sizing) -> PoolTotals | None:
         days,
         curves,
         _sum_capacity(demand.topology.machines, members, loss, resource),
-        _sum_fixed_capacity(demand, pool, members, loss, resource),
+        _sum_changed_capacity(demand, pool.fix, members, loss, resource)
+        if pool.fix and not pool.is_optional
+        else None,
         *_sum_history(demand, pods, resource),
+        tuple(
+            _sum_changed_capacity(demand, change, members, loss, resource)
+            for change in accumulate(orders, WorkerChange.followed_by)
+        ),
     )
 
 
@@ -104,19 +121,17 @@ def _sum_capacity(machines: Iterable[Machine], members: set[str], loss: Loss | N
     return math.fsum(
         allocatable(machine)[resource]
         for machine in remaining
-        if loss is None or loss.name not in (machine.name, machine.host, machine.zone)
+        if loss is None or loss.name not in (machine.name, machine.host, machine.zone, machine.site)
     )
 
 
-def _sum_fixed_capacity(
-    demand: ClusterDemand, pool: PoolSizing, members: set[str], loss: Loss | None, resource: str
-) -> float | None:
-    if pool.fix is None or pool.is_optional:
-        return None
-    machines = pool.fix.apply_to_machines(demand.topology).machines
+def _sum_changed_capacity(
+    demand: ClusterDemand, change: WorkerChange, members: set[str], loss: Loss | None, resource: str
+) -> float:
+    change = replace(change, added=tuple(m for m in change.added if m.name in members), dedicated=())
+    machines = change.apply_to_machines(demand.topology).machines
     added_names = {machine.name for machine in machines if machine.name not in demand.topology}
-    capacity = _sum_capacity(machines, members | added_names, loss, resource)
-    return capacity if math.isfinite(capacity) else None
+    return _sum_capacity(machines, members | added_names, loss, resource)
 
 
 def _count_pods(demand: ClusterDemand, pool: PoolHeadroom, loss: Loss | None) -> Counter[str]:
@@ -140,8 +155,11 @@ def _sum_demand(
     sizes = demand.get_check().get_sizes(basis, quantile, days)
     workloads = demand.topology.all_workloads
     counts = np.array([pods[workload.name] for workload in workloads], float)
-    replicas = np.array([max(workload.replicas, 1) for workload in workloads])
-    return float(getattr(sizes, resource) @ (counts * (1 + sizes.added_replicas / replicas)))
+    # New replicas are shared out like today's. Those of a workload that starts later count in every pool.
+    replicas = np.array([workload.replicas for workload in workloads])
+    is_shared = np.array([not workload.is_blockchain for workload in workloads])
+    shares = np.where(replicas > 0, counts / replicas.clip(min=1), is_shared)
+    return float(getattr(sizes, resource) @ (counts + shares * sizes.added_replicas))
 
 
 def _sum_history(

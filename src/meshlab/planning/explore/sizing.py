@@ -1,25 +1,28 @@
 """Find, for each node pool, the cheapest change of worker count and size that keeps N+1 capacity until the horizon.
 
-A pool has N+1 capacity if its pods still fit after the loss of any one failure domain (node, host or zone).
+A pool has N+1 capacity if its pods still fit after the loss of any one failure domain (node, host, zone or site).
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, field
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from datetime import date, timedelta
 from typing import Any
 
 from meshlab.model import Topology
-from meshlab.model.scheduling.redundancy import DOMAINS, Loss, first_few
+from meshlab.model.scheduling.redundancy import DOMAINS, Loss, first_few, group_by_domain
 from meshlab.model.scope import NODES, compute_scope
+from meshlab.planning.capacity.chain_machines import list_unplaced_chains, size_chain_machine
 from meshlab.planning.capacity.checks import ClusterDemand
+from meshlab.planning.capacity.dated_demand import count_days_until, without_workloads
 from meshlab.planning.capacity.end_dates import describe_shortfall
 from meshlab.planning.capacity.headroom import Headroom, PoolHeadroom
-from meshlab.planning.capacity.projection import SINGLE_NODE, count_horizon_days, find_headroom
+from meshlab.planning.capacity.projection import NETWORK, SINGLE_NODE, count_horizon_days, find_headroom
 from meshlab.planning.capacity.shortfalls import Shortfall
 from meshlab.planning.cost.price_sampling import PriceSampler
-from meshlab.planning.explore.fix_search import FixSearch, find_future_shortfall
+from meshlab.planning.explore.fix_search import FixSearch, Goal, find_future_shortfall
 from meshlab.planning.explore.limits import CONFIDENCE, ConstraintViolation
 from meshlab.planning.explore.worker_change import WorkerChange, count_unbilled_capacity, price_changes
 from meshlab.planning.progress import Progress
@@ -27,7 +30,7 @@ from meshlab.planning.reference_date import today
 
 __all__ = ["PoolSizing", "Sizing", "WorkerChange", "count_unbilled_capacity", "size_pools", "size_workers"]
 
-_PRICE_SAMPLES = 4_000
+PRICE_SAMPLES = 4_000
 
 
 @dataclass(frozen=True)
@@ -83,6 +86,8 @@ class Sizing:
     """The kinds of loss, such as ``zone``, that no change of the workers covers."""
     pools: tuple[PoolSizing, ...] = ()
     demand: ClusterDemand = field(kw_only=True, repr=False, compare=False)
+    stages: tuple[tuple[Goal, WorkerChange], ...] = field(default=(), kw_only=True, repr=False)
+    """The parts of the fix, other than dedicated workers, each with the goal that it meets."""
 
     @property
     def losses(self) -> tuple[Loss, ...]:
@@ -93,6 +98,11 @@ class Sizing:
     def fix(self) -> WorkerChange | None:
         """The cheapest change, or the smallest if none has a price. None if no change is needed or none helps."""
         return next(iter(self.options), None)
+
+    @property
+    def is_automatic(self) -> bool:
+        """Whether autoscalers make the whole fix within their limits."""
+        return self.fix is not None and is_left_to_autoscalers(self.demand, self.fix)
 
     @property
     def goal(self) -> str:
@@ -129,7 +139,8 @@ class Sizing:
                 rank = "Cheapest priced"
             else:
                 rank = "Smallest"
-            lines.append(f"{rank} fix: {fix.description} ({fix.price}). This gives {self.goal}")
+            label = "Expect the autoscaler to" if self.is_automatic else f"{rank} fix:"
+            lines.append(f"{label} {fix.description} ({fix.price}). This gives {self.goal}")
             if fix.unpriced:
                 lines.append(
                     f"The price excludes {first_few([item.partition(':')[0] for item in fix.unpriced])}"
@@ -138,13 +149,9 @@ class Sizing:
                 lines.append(
                     "Workers do not protect etcd: it also needs three voters in separate failure domains"
                 )
-        elif self.headroom.date and not self.uncovered and self.pools[0].advice:
+        elif self.headroom.date and (not self.uncovered or not self.domains) and self.pools[0].advice:
             lines.append(f"Fix: {self.pools[0].advice}")
-        if not self.domains:
-            lines.append(
-                "No number or size of workers fixes this; check the pods' requests and placement rules"
-            )
-        elif self.uncovered:
+        if self.uncovered and self.domains:
             kinds = " or ".join(self.uncovered)
             lines.append(
                 f"More workers cannot cover the loss of a {kinds}; the pods need another {kinds} to move to"
@@ -202,6 +209,23 @@ class Sizing:
         }
 
 
+def is_left_to_autoscalers(demand: ClusterDemand, change: WorkerChange) -> bool:
+    """Return whether a change only adds nodes to autoscaled pools, within their limits."""
+    counts = Counter(demand.pool_by_machine[template.name] for template in change.added)
+    return not (change.resizes or change.uncordoned or change.dedicated) and all(
+        pool in demand.autoscalers and count <= len(demand.autoscalers[pool].standby)
+        for pool, count in counts.items()
+    )
+
+
+def get_shared_demand(demand: ClusterDemand) -> ClusterDemand:
+    """Return the demand without the blockchain nodes that get a worker of their own."""
+    names = [workload.name for workload in list_unplaced_chains(demand.design)]
+    if not names:
+        return demand
+    return ClusterDemand(without_workloads(demand.design, names), demand.day, demand.growth_factor)
+
+
 def size_workers(
     topology: Topology,
     *,
@@ -211,7 +235,7 @@ def size_workers(
     seed: int = 0,
     progress: Progress | None = None,
 ) -> Sizing:
-    """Find the cheapest change that keeps N+1 capacity for `horizon` seconds. See `FixSearch` for the method."""
+    """Find the cheapest change that keeps N+1 capacity for `horizon` seconds. See `fix_search` for the method."""
     demand = ClusterDemand(topology, day or today(), growth)
     headroom = find_headroom(demand, horizon, progress=progress)
     return size_pools(demand, headroom, horizon, seed=seed, progress=progress)
@@ -229,25 +253,38 @@ def size_pools(
     topology = demand.topology
     last_day = count_horizon_days(horizon, demand.day)
     end = demand.day + timedelta(last_day)
-    all_domains = tuple(d for d in DOMAINS if d == "node" or any(getattr(m, d) for m in topology.machines))
+    all_domains = tuple(dict.fromkeys(domain for domain, _ in group_by_domain(topology, DOMAINS)))
     if compute_scope(topology).reasons(NODES):  # unread nodes may have room
         unsized_pools = tuple(PoolSizing(pool, all_domains) for pool in headroom.pools)
         return Sizing(headroom, demand.day, end, all_domains, pools=unsized_pools, demand=demand)
-    sampler = PriceSampler(_PRICE_SAMPLES, seed, topology=topology)
-    search = FixSearch(demand, last_day, sampler, progress)
+    sampler = PriceSampler(PRICE_SAMPLES, seed, topology=topology)
+    search = FixSearch(get_shared_demand(demand), last_day, sampler, progress)
     pools: dict[str, PoolSizing] = {}
-    fixed_pools: list[str] = []
+    stages: list[tuple[Goal, WorkerChange]] = []
+    options: tuple[WorkerChange, ...] = ()
     # Optional fixes come last, so that no other fix relies on them.
     for pool in sorted(headroom.pools, key=lambda pool: pool.status == SINGLE_NODE):
-        domains, options = _search_pool(search, pool, all_domains)
-        advice = _advise(pool, options, all_domains[len(domains) :], fixed_pools)
-        pools[pool.name] = PoolSizing(pool, domains, options, advice)
-        if options and pool.status != SINGLE_NODE:
-            search.accept(options[0], pool.name)
-            fixed_pools.append(pool.name)
-    options = pools[fixed_pools[0]].options if fixed_pools else ()
-    if len(fixed_pools) > 1:
-        options = tuple(price_changes(topology, [search.accepted_change], sampler))
+        goal, pool_options = _search_pool(search, pool, all_domains)
+        fixed_pools = [stage.pools[0] for stage, _ in stages]
+        advice = _advise(
+            pool, pool_options, all_domains[len(goal.domains) :], fixed_pools, search.needed_sizes
+        )
+        pools[pool.name] = PoolSizing(pool, goal.domains, pool_options, advice)
+        if pool_options and pool.status != SINGLE_NODE:
+            options = pool_options
+            search.accept(options[0])
+            stages.append((goal, options[0]))
+    if len(stages) > 1:
+        stages += _repair_earlier_pools(search, pools)
+    dedicated = tuple(
+        size_chain_machine(demand, workload, end, CONFIDENCE)
+        for workload in list_unplaced_chains(demand.design)
+        if not count_days_until(workload.starts, end)
+        for _ in range(workload.replicas)
+    )
+    if len(stages) > 1 or dedicated:
+        change = search.accepted_change.followed_by(WorkerChange(dedicated=dedicated))
+        options = tuple(price_changes(topology, [change], sampler))
     # A pool that nothing helps does not hide the fix for the others.
     covered = (
         pool.domains for pool in pools.values() if not pool.is_optional and (pool.domains or not options)
@@ -255,37 +292,67 @@ def size_pools(
     domains = min(covered, key=len, default=all_domains)
     ordered_pools = tuple(pools[pool.name] for pool in headroom.pools)
     uncovered = all_domains[len(domains) :]
-    return Sizing(headroom, demand.day, end, domains, options, uncovered, ordered_pools, demand=demand)
+    return Sizing(
+        headroom,
+        demand.day,
+        end,
+        domains,
+        options,
+        uncovered,
+        ordered_pools,
+        demand=demand,
+        stages=tuple(stages),
+    )
 
 
 def _search_pool(
     search: FixSearch, pool: PoolHeadroom, all_domains: Sequence[str]
-) -> tuple[tuple[str, ...], tuple[WorkerChange, ...]]:
-    """Try to cover every kind of loss. If nothing helps, drop the largest kind and retry."""
-    for count in range(len(all_domains), 0, -1):
-        domains = tuple(all_domains[:count])
+) -> tuple[Goal, tuple[WorkerChange, ...]]:
+    """Try to cover every kind of loss, together with the pools that share its pods. If nothing helps, ask for less."""
+    for count in range(len(all_domains), 0, -1) if pool.limited_by != NETWORK else ():
+        goal = Goal((pool.name,), tuple(all_domains[:count]))
         if pool.status == SINGLE_NODE:
-            options = search.find_second_node(pool.name, pool.machines[0], domains)
-        elif (shortfall := search.find_shortfall(pool.name, domains)) is None:
-            return domains, ()
-        else:
-            options = search.find_options(shortfall, domains)
-        if options:
-            return domains, options
-    return (), ()
+            if options := search.find_second_node(goal):
+                return goal, options
+            continue
+        if (shortfall := search.find_shortfall(pool.name, goal.domains)) is None:
+            return goal, ()
+        for attempt in dict.fromkeys((goal._replace(pools=search.list_peers(shortfall)), goal)):
+            if options := search.find_options(shortfall, attempt):
+                return attempt, options
+    return Goal((pool.name,), ()), ()
+
+
+def _repair_earlier_pools(
+    search: FixSearch, pools: dict[str, PoolSizing]
+) -> Iterator[tuple[Goal, WorkerChange]]:
+    """Check each pool again with all fixes, because the new nodes of one can change where the pods of another run."""
+    for name, pool in pools.items():
+        if not pool.is_optional:
+            goal, options = _search_pool(search, pool.headroom, pool.domains)
+            pools[name] = replace(pool, domains=goal.domains)
+            if options:
+                search.accept(options[0])
+                yield goal, options[0]
 
 
 def _advise(
-    pool: PoolHeadroom, options: Sequence[WorkerChange], uncovered: Sequence[str], fixed_pools: Sequence[str]
+    pool: PoolHeadroom,
+    options: Sequence[WorkerChange],
+    uncovered: Sequence[str],
+    fixed_pools: Sequence[str],
+    needed_sizes: Mapping[str, str],
 ) -> str:
     if options:
         return f"{options[0].description} ({options[0].price})"
     if not pool.date:
         return ""
+    if pool.limited_by == NETWORK:
+        return "connect the workers to the control plane; `meshlab review` shows what blocks them"
     if "node" in uncovered:
-        return "no number or size of workers helps"
+        return needed_sizes.get(pool.name, "none was found; check the pods' requests and placement rules")
     if uncovered:
         return f"the pods need another {' or '.join(uncovered)} to move to"
     if not pool.domain and not pool.pending:  # one node runs out by itself
         return "spread the pods more evenly, or raise their requests to their use; the other nodes have room"
-    return f"the fix for {first_few(fixed_pools)} covers it" if fixed_pools else ""
+    return f"the same as for {first_few(fixed_pools)}" if fixed_pools else ""

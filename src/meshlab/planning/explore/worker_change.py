@@ -6,24 +6,27 @@ import math
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, cast
 
-from meshlab.model import Machine, Topology
-from meshlab.model.scheduling.redundancy import first_few
+from meshlab.model import Machine, MachineGroup, Topology, Workload
+from meshlab.model.scheduling.redundancy import first_few, list_worker_sites
+from meshlab.planning.capacity.node_autoscalers import describe_limits
 from meshlab.planning.cost.bill import sample_monthly_total
 from meshlab.planning.cost.instance_choices import is_burstable
-from meshlab.planning.cost.line import get_price_region
+from meshlab.planning.cost.line import get_price_region, is_spot
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore import workers
 
 _ON_UNSIZED_HOST = "capacity on hosts of unknown size: set the hosts' `memory` in the spec"
 _ACCESSORY_ITEMS = ("EBS ",)
 """The beginnings of bill items without which a machine's price is still a useful lower bound."""
+_SITE_ITEMS = ("uplink ", "IP transit ", "top-of-rack ")
+"""Those of items that get an estimated price with the first colocated server."""
 
 
 @dataclass(frozen=True)
 class WorkerChange:
-    """Resize some machines, then add workers.
+    """Uncordon and resize some machines, then add and remove workers.
 
     `added` holds the machine that each new worker copies, at the new worker's size and location. `monthly` is the
     median extra cost in USD, or None if a machine has no price. It is a lower bound if `unpriced` names parts that it
@@ -41,6 +44,10 @@ class WorkerChange:
     unpriced: tuple[str, ...] = ()
     other_sizes: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """Further pairs of a size and its machines, if several pools are resized."""
+    uncordoned: tuple[str, ...] = ()
+    removed: tuple[str, ...] = ()
+    dedicated: tuple[tuple[Workload, Machine], ...] = ()
+    """Further new workers, each with the workload of which it runs one pod and nothing else."""
 
     @property
     def resizes(self) -> tuple[tuple[str, tuple[str, ...]], ...]:
@@ -53,20 +60,46 @@ class WorkerChange:
 
     def apply_to_machines(self, topology: Topology) -> Topology:
         """Return the topology with this change, and with every pod on its stated machine."""
+        for name in self.uncordoned:
+            topology = topology.with_component(workers.uncordon(topology.machine(name)))
         for size, names in self.resizes:
             topology = workers.with_worker_size(topology, size, names)
-        return workers.add_workers(topology, self.added)[0]
+        topology, _ = workers.add_workers(topology, self.added)
+        for workload in dict.fromkeys(workload for workload, _ in self.dedicated):
+            topology, new_names = workers.add_workers(
+                topology, [m for w, m in self.dedicated if w == workload]
+            )
+            topology = topology.with_component(replace(workload, machines=tuple(new_names)))
+        return workers.remove_workers(topology, self.removed) if self.removed else topology
 
-    def followed_by(self, other: WorkerChange) -> WorkerChange:
-        """Return both changes as one, without a price or a description."""
-        (size, resized), *other_sizes = (*self.resizes, *other.resizes) or [("1x", ())]
-        return WorkerChange(size, resized, (*self.added, *other.added), other_sizes=tuple(other_sizes))
+    def followed_by(self, *others: WorkerChange) -> WorkerChange:
+        """Return the changes as one, without a price or a description."""
+        changes = (self, *others)
+        (size, resized), *other_sizes = [pair for change in changes for pair in change.resizes] or [
+            ("1x", ())
+        ]
+        return WorkerChange(
+            size,
+            resized,
+            tuple(machine for change in changes for machine in change.added),
+            other_sizes=tuple(other_sizes),
+            uncordoned=tuple(name for change in changes for name in change.uncordoned),
+            removed=tuple(name for change in changes for name in change.removed),
+            dedicated=tuple(pair for change in changes for pair in change.dedicated),
+        )
+
+    @property
+    def new_workers(self) -> tuple[Machine, ...]:
+        """The templates of the `added` and the `dedicated` workers."""
+        return (*self.added, *(machine for _, machine in self.dedicated))
 
     @property
     def price(self) -> str:
         """The extra cost as text."""
         if self.monthly is None:
             return "price unknown"
+        if self.unpriced and any(map(is_spot, self.added)):
+            return f"about {self.monthly:+,.0f} USD per month at estimated spot prices"
         return f"{'at least ' if self.unpriced else ''}{self.monthly:+,.0f} USD per month"
 
     def to_dict(self) -> dict[str, Any]:
@@ -83,8 +116,10 @@ class WorkerChange:
                     "host": machine.host,
                     "instance_type": machine.instance_type,
                 }
-                for machine in self.added
+                for machine in self.new_workers
             ],
+            "uncordoned": list(self.uncordoned),
+            "removed": list(self.removed),
             "added_cores": self.cores,
             "added_memory": self.memory,
             "costs_more_per_month": self.monthly,
@@ -129,10 +164,12 @@ def price_changes(
         differences = {
             item: new_unpriced.get(item, 0) - unpriced.get(item, 0) for item in new_unpriced | unpriced
         }
-        left_out = [item for item, difference in differences.items() if difference]
-        is_priced = not unbilled_capacity and all(
-            differences[item] > 0 and item.startswith(_ACCESSORY_ITEMS) for item in left_out
-        )
+        left_out = [
+            item
+            for item, difference in differences.items()
+            if difference and not (difference < 0 and item.startswith(_SITE_ITEMS))
+        ]
+        is_priced = not unbilled_capacity and all(item.startswith(_ACCESSORY_ITEMS) for item in left_out)
         description = _describe_change(change, topology, variant)
         if _ON_UNSIZED_HOST in unbilled_capacity:
             description += ", if the hosts have the memory for it"
@@ -206,27 +243,40 @@ def _describe_change(change: WorkerChange, before: Topology, after: Topology) ->
         return machine.instance_type or f"{machine.cores} cores and {machine.memory / 2**30:.4g} GiB"
 
     resized_machines = [after.machine(name) for _, names in change.resizes for name in names]
-    phrases = [
+    phrases = [f"uncordon {first_few(change.uncordoned)}"] if change.uncordoned else []
+    phrases += [f"remove {first_few(change.removed)}"] if change.removed else []
+    phrases += [
+        f"raise the limit of {group.name} to {describe_limits(group)}"
+        for group in after.get_components(MachineGroup)
+        if describe_limits(group) != describe_limits(cast("MachineGroup", before[group.name]))
+    ]
+    phrases += [
         f"resize {first_few([machine.name for machine in pool])} to {format_size(pool[0])}"
         for pool in workers.group_by_size(resized_machines)
     ]
-    new_machines = [machine for machine in after.machines if machine.name not in before]
+    new_machines = [machine for machine in after.machines if machine.name not in before][: len(change.added)]
     template_names = {
         machine.name: original.name for machine, original in zip(new_machines, change.added, strict=True)
     }
+    worker_sites = list_worker_sites(before)
     for pool in workers.group_by_size(new_machines):
         places = Counter(
-            f"on {machine.host}" if machine.host else f"in {machine.zone}"
+            f"on {machine.host}" if machine.host else f"in {machine.place}"
             for machine in pool
-            if machine.host or machine.zone
+            if machine.host or machine.zone or len(worker_sites) > 1
         )
         locations = [place if len(places) == 1 else f"{n} {place}" for place, n in sorted(places.items())]
-        count = f"{len(pool)} worker{'s' if len(pool) > 1 else ''}"
+        noun = f"{len(pool)} worker{'s' if len(pool) > 1 else ''}"
         phrases.append(
             ", ".join(
-                [f"add {count} like {template_names[pool[0].name]} with {format_size(pool[0])}", *locations]
+                [f"add {noun} like {template_names[pool[0].name]} with {format_size(pool[0])}", *locations]
             )
         )
+    phrases += [
+        f"add {count} worker{'s' if count > 1 else ''} for {workload.name} with {format_size(machine)}, "
+        f"and {machine.disks[-1].size / 1e12:g} TB for its data"
+        for (workload, machine), count in Counter(change.dedicated).items()
+    ]
     if hosts := [host.name for host in after.hosts if host.name not in before]:
         phrases.append(f"add the host{'s' if len(hosts) > 1 else ''} {first_few(hosts)}")
     return "; ".join(phrases)

@@ -14,18 +14,22 @@ from typing import Any
 
 from meshlab.model import Component, Firewall, InputError, Machine, MachineGroup, Topology
 from meshlab.model.components import is_specified
-from meshlab.model.constraints import TOPOLOGY_KEYS
+from meshlab.model.constraints import Labels
 from meshlab.model.instances import InstanceType, instance_type, instance_types
 from meshlab.model.scheduling import place
-from meshlab.model.scheduling.nodes import CONTROL_PLANE
+from meshlab.model.scheduling.nodes import copy_as_worker
 from meshlab.model.scheduling.placement import place_on_ready_nodes
 from meshlab.planning.cost.instance_choices import get_series
 
 MAX_WORKERS = 1_000
 _FACTOR_PATTERN = re.compile(r"(?P<factor>\d{1,2}(\.\d{1,3})?)x(-(?P<only>cpu|memory))?")
-_INSTANCE_TYPE_LABELS = ("node.kubernetes.io/instance-type", "beta.kubernetes.io/instance-type")
-_OWN_LABELS = (TOPOLOGY_KEYS["node"], CONTROL_PLANE, "node-role.kubernetes.io/master")
-"""The labels that a new worker does not take over from the machine that it copies."""
+_KARPENTER_TYPE_PREFIX = "karpenter.k8s.aws/instance-"
+_DEFAULT_MAX_PODS = 110
+_MAX_FIXED_OVERHEAD_BYTES = 512 * 2**20
+"""How much of the memory that a node does not report is assumed to be the same on a smaller type."""
+# The kubeReserved of the EKS AMI grows by these amounts (bootstrap.sh in awslabs/amazon-eks-ami).
+_EKS_RESERVED_BYTES_PER_POD = 11 * 2**20
+_EKS_RESERVED_CORES_PER_CORE = 0.0025
 
 
 def list_schedulable_machines(topology: Topology) -> tuple[Machine, ...]:
@@ -77,16 +81,8 @@ def add_workers(topology: Topology, templates: Sequence[Machine]) -> tuple[Topol
     copies: dict[str, list[str]] = {}
     for template in templates:
         stem = template.name.rstrip("0123456789") if template.role == "worker" else ""
-        worker = replace(
-            template,
-            name=allocator.take_name(stem or "worker-"),
-            role="worker",
-            address=allocator.take_address(template),
-            other_addresses=(),
-            unschedulable=False,
-            not_ready=False,
-            labels=_relabel(template, topology),
-        )
+        worker = copy_as_worker(template, allocator.take_name(stem or "worker-"), topology)
+        worker = replace(worker, address=allocator.take_address(template))
         if (host := hosts.get(template.host)) and host.memory:
             if host_memory[host.name] + worker.memory > host.memory:
                 new_hosts.append(replace(host, name=allocator.take_name(host.name.rstrip("0123456789"))))
@@ -103,17 +99,54 @@ def add_workers(topology: Topology, templates: Sequence[Machine]) -> tuple[Topol
             members = (name for member in component.machines for name in copies.get(member, ()))
             component = replace(component, machines=(*component.machines, *members))
         components += [component, *new_workers] if component is last_machine else [component]
-    return replace(topology, components=(*components, *new_hosts)), [worker.name for worker in new_workers]
+    variant = replace(topology, components=(*components, *new_hosts))
+    return raise_autoscaler_limits(variant), [worker.name for worker in new_workers]
 
 
-def _relabel(template: Machine, topology: Topology) -> tuple[tuple[str, str], ...]:
-    """Return the labels of a new worker. If it is in another zone than the machine it copies, so is its zone label."""
-    has_moved = template.name in topology and topology.machine(template.name).zone != template.zone
-    zone_label = TOPOLOGY_KEYS["zone"]
-    return tuple(
-        (key, template.zone if has_moved and key == zone_label else value)
-        for key, value in template.labels
-        if key not in _OWN_LABELS
+def raise_autoscaler_limits(topology: Topology) -> Topology:
+    """Return the topology with the limits of each autoscaled group raised to its size, where they are below it."""
+    for group in topology.get_components(MachineGroup):
+        if group.max_nodes or group.max_cores or group.max_memory:
+            machines = topology.machines_in(group.name)
+            raised_group = replace(
+                group,
+                max_nodes=group.max_nodes and max(group.max_nodes, len(machines)),
+                max_cores=group.max_cores and max(group.max_cores, sum(m.cores for m in machines)),
+                max_memory=group.max_memory and max(group.max_memory, sum(m.memory for m in machines)),
+            )
+            topology = topology if raised_group == group else topology.with_component(raised_group)
+    return topology
+
+
+def uncordon(machine: Machine) -> Machine:
+    """Return a machine that accepts pods again."""
+    taints = tuple(
+        taint for taint in machine.taints if not taint.startswith("node.kubernetes.io/unschedulable")
+    )
+    return replace(machine, unschedulable=False, taints=taints)
+
+
+def remove_workers(topology: Topology, names: Collection[str]) -> Topology:
+    """Remove workers and leave their pods to the scheduler. A pod with a zonal volume gets a node in the same zone."""
+    removed = set(names)
+    moved_workloads = {}
+    for workload in topology.applications:
+        if workload.mobility != "zone" or removed.isdisjoint(workload.machines):
+            continue
+        nodes = list(filter(None, workload.bound))
+        candidates = [
+            topology.machine(n) for n in place(topology).eligible(workload.name) if n not in removed
+        ]
+        for replica, node in enumerate(nodes):
+            if node in removed:
+                neighbours = [m.name for m in candidates if m.place == topology.machine(node).place]
+                if not neighbours:
+                    raise InputError.single(node, f"no other node can attach the volume of {workload.name}")
+                nodes[replica] = min(neighbours, key=nodes.count)
+        leader = "" if workload.leader in removed else workload.leader
+        moved_workloads[workload.name] = replace(workload, machines=tuple(nodes), leader=leader)
+    return replace(topology, components=tuple(moved_workloads.get(c.name, c) for c in topology)).without(
+        *names
     )
 
 
@@ -154,7 +187,7 @@ def _find_overcommitted_hosts(topology: Topology) -> list[str]:
 
 def rebalance(topology: Topology) -> Topology:
     """Move the application pods that overflow their stated machine to where the scheduler puts them."""
-    if not topology.applications or not place(topology).overcommitted:
+    if not any(w.machines for w in topology.applications) or not place(topology).overcommitted:
         return topology
     nodes = place_on_ready_nodes(topology, reschedule=True).nodes
     moved_workloads = {
@@ -240,14 +273,16 @@ def with_worker_size(topology: Topology, value: str, only: Collection[str] = ())
         for component in topology
     )
     variant = replace(topology, components=tuple(components))
-    affected_hosts = {m.host for m in variant.machines if m.memory > topology.machine(m.name).memory}
+    affected_hosts = {
+        m.host for m in variant.machines if m.host and m.memory > topology.machine(m.name).memory
+    }
     if overcommitted_hosts := [host for host in _find_overcommitted_hosts(variant) if host in affected_hosts]:
         raise InputError.single(
             f"worker-size={value}",
             f"host {overcommitted_hosts[0]} has too little memory",
             "use a smaller size",
         )
-    return variant
+    return raise_autoscaler_limits(variant)
 
 
 def resize_machine(machine: Machine, value: str) -> Machine:
@@ -269,13 +304,66 @@ def resize_machine(machine: Machine, value: str) -> Machine:
             raise InputError.single(f"worker-size={value}", message, "use another factor or instance type")
         if new_type == current_type:
             return machine
-        # A node reports less memory than its instance type has; keep that ratio.
-        memory = new_type.memory * min(1.0, machine.memory / current_type.memory)
-        labels = tuple(
-            (key, new_type.name if key in _INSTANCE_TYPE_LABELS else text) for key, text in machine.labels
-        )
-        fields = {"instance_type": new_type.name, "cores": new_type.cores, "memory": memory, "labels": labels}
+        fields = _derive_type_fields(machine, current_type, new_type)
     return replace(machine, monthly_cost=None, **fields)
+
+
+def _derive_type_fields(
+    machine: Machine, current_type: InstanceType, new_type: InstanceType
+) -> dict[str, Any]:
+    """Return the size, labels, pod limit and reservations that a machine has as another instance type."""
+    # A node reports less memory than its instance type has.
+    unreported = max(current_type.memory - machine.memory, 0.0)
+    overhead = max(
+        unreported * new_type.memory / current_type.memory,
+        min(unreported, _MAX_FIXED_OVERHEAD_BYTES, new_type.memory / 2),
+    )
+    fields: dict[str, Any] = {
+        "instance_type": new_type.name,
+        "cores": new_type.cores,
+        "memory": new_type.memory - overhead,
+        "labels": _relabel_type(machine.labels, new_type),
+    }
+    is_eks = any(key.startswith(("eks.amazonaws.com/", "karpenter.k8s.aws/")) for key, _ in machine.labels)
+    limit = current_type.vpc_cni_pods
+    if new_type.vpc_cni_pods and (machine.max_pods == limit or (is_eks and machine.max_pods < limit)):
+        # A limit below that of the network interfaces was configured, so it also applies to the new type.
+        ceiling = max(limit, _DEFAULT_MAX_PODS) if machine.max_pods == limit else machine.max_pods
+        fields["max_pods"] = min(new_type.vpc_cni_pods, ceiling)
+        if machine.reserved_memory:
+            added_pods = max(fields["max_pods"] - machine.max_pods, 0)
+            fields["reserved_memory"] = machine.reserved_memory + added_pods * _EKS_RESERVED_BYTES_PER_POD
+        if machine.reserved_cores:
+            added_cores = max(new_type.cores - machine.cores, 0)
+            fields["reserved_cores"] = round(
+                machine.reserved_cores + added_cores * _EKS_RESERVED_CORES_PER_CORE, 3
+            )
+    return fields
+
+
+def _relabel_type(labels: Labels, new_type: InstanceType) -> Labels:
+    """Update the labels that describe the instance type, and drop those whose new value is unknown."""
+    family, _, size = new_type.name.partition(".")
+    category, generation, *_ = re.split(r"(\d+|$)", family)
+    karpenter_values = {
+        "family": family,
+        "size": size,
+        "category": category,
+        "generation": generation,
+        "cpu": str(new_type.cores),
+        "memory": str(round(new_type.memory / 2**20)),
+    }
+    values = {
+        "node.kubernetes.io/instance-type": new_type.name,
+        "beta.kubernetes.io/instance-type": new_type.name,
+        "cloud.google.com/machine-family": new_type.name.partition("-")[0],
+        **{_KARPENTER_TYPE_PREFIX + key: value for key, value in karpenter_values.items()},
+    }
+    return tuple(
+        (key, values.get(key, value))
+        for key, value in labels
+        if key in values or not key.startswith(_KARPENTER_TYPE_PREFIX)
+    )
 
 
 @cache

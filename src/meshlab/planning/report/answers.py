@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from meshlab.planning.cost import CostItem
     from meshlab.planning.explore.sizing import Sizing
     from meshlab.planning.latency import CommitLatency, Latency
+    from meshlab.planning.purchasing.savings import Savings
+    from meshlab.planning.purchasing.schedule import Schedule
     from meshlab.planning.report.dates import Runout
     from meshlab.review import Finding
 
@@ -58,6 +60,8 @@ class Answers:
     changed: Mapping[str, Answers] = field(default_factory=dict)
     sizing: Sizing | None = None
     losses: tuple[Loss, ...] = ()
+    schedule: Schedule | None = None
+    savings: Savings | None = None
 
     @property
     def downtime_minutes(self) -> float:
@@ -96,6 +100,7 @@ def compute_answers(
     samples: int = DEFAULT_SAMPLE_COUNT,
     seed: int = 0,
     day: date | None = None,
+    budget: float | None = None,
     changed: Mapping[str, Topology] | None = None,
     progress: Progress | None = None,
     tick: Callable[[], None] | None = None,
@@ -114,6 +119,8 @@ def compute_answers(
         Monte Carlo sample count and seed.
     day
         The date to which data sizes are projected (default: today).
+    budget
+        USD per month, to compare the purchase schedule with.
     changed
         Other designs to compare with, by name.
     progress
@@ -122,6 +129,8 @@ def compute_answers(
         Called without arguments as the work advances, `STEPS` times for each design.
     """
     from meshlab.planning.latency import REQUESTS
+    from meshlab.planning.purchasing.savings import find_savings
+    from meshlab.planning.purchasing.schedule import build_schedule
 
     other_designs = changed or {}
     if tick is not None:
@@ -129,11 +138,15 @@ def compute_answers(
     steps = StepCounter((len(REQUESTS) + _ANALYSIS_COUNT) * (1 + len(other_designs)), progress)
     settings = _Settings(horizon, growth, load, samples, seed, day or today())
     results = _analyse(topology, settings, steps, "")
+    schedule = results.sizing and build_schedule(
+        results.sizing, budget, seed=seed, progress=steps.report_substep
+    )
+    savings = find_savings(topology, settings.day, growth=growth, seed=seed, progress=steps.report_substep)
     other_results = {
         name: _analyse(other, settings, steps, f"{name}: ") for name, other in other_designs.items()
     }
     steps.end()
-    return replace(results, changed=other_results)
+    return replace(results, changed=other_results, schedule=schedule, savings=savings)
 
 
 @dataclass(frozen=True)
@@ -146,16 +159,18 @@ class _Settings:
     day: date
 
 
-def _analyse(topology: Topology, settings: _Settings, steps: StepCounter, step_prefix: str) -> Answers:
+def _analyse(design: Topology, settings: _Settings, steps: StepCounter, step_prefix: str) -> Answers:
     from meshlab.availability import availability
     from meshlab.planning.advise import advise
     from meshlab.planning.capacity import fits, recoveries
+    from meshlab.planning.capacity.dated_demand import without_planned
     from meshlab.planning.cost import monthly_cost
     from meshlab.planning.explore.sizing import size_workers
     from meshlab.planning.latency import REQUESTS, NoSuchRequest, commit_latency, latency
     from meshlab.planning.report.dates import runouts
     from meshlab.review import review
 
+    topology = without_planned(design, settings.day)
     sampling: dict[str, Any] = {"samples": settings.samples, "seed": settings.seed}
     period: dict[str, Any] = {"horizon": settings.horizon, "day": settings.day, "growth": settings.growth}
     requests = []
@@ -164,7 +179,7 @@ def _analyse(topology: Topology, settings: _Settings, steps: StepCounter, step_p
         with suppress(NoSuchRequest):
             requests.append(latency(topology, kind, load=settings.load, **sampling))
     steps.begin(f"{step_prefix}N+1")
-    sizing = size_workers(topology, seed=settings.seed, progress=steps.report_substep, **period)
+    sizing = size_workers(design, seed=settings.seed, progress=steps.report_substep, **period)
     steps.begin(f"{step_prefix}review")
     findings = review(topology)
     steps.begin(f"{step_prefix}availability")

@@ -5,14 +5,16 @@ from __future__ import annotations
 from meshlab.planning.report.document import Summary, to_plain_text
 
 
-def format_summary(summary: Summary) -> list[str]:
-    """Return the lines of the answer, the main risks and the key results."""
+def format_summary(summary: Summary, *, brief: bool = False) -> list[str]:
+    """Return the lines of the answer, the main risks and, unless `brief`, the key results."""
     lines = [to_plain_text(line) for line in summary.headline]
     lines += [f"  {to_plain_text(line)}" for line in summary.details]
     if summary.risks:
         lines += ["", "Main risks"]
     for number, risk in enumerate(summary.risks, 1):
         lines.append(f"  {number}. {to_plain_text(risk.line)}. {to_plain_text(risk.action)}.")
+    if brief:
+        return lines
     lines += ["", "Key results"]
     for verdict in summary.verdicts:
         if verdict.topic:

@@ -11,6 +11,7 @@ import numpy as np
 from meshlab.model import Topology, Workload
 from meshlab.model.inputs import Measurement
 from meshlab.planning.progress import Progress, StepCounter
+from meshlab.planning.sample_usage import SAMPLE_USAGE_FILE
 from meshlab.planning.usage.limits import SHARED_FILE_SYSTEM, find_component, get_spec_limit
 from meshlab.planning.usage.matching import MeasurementTarget, SeriesMatch, SeriesMatcher, UnusableSeriesError
 from meshlab.planning.usage.series import METRICS_API, Series
@@ -153,27 +154,34 @@ def _build_measurement(
         for pod_times, pod_values in pod_totals
     )
     component = find_component(topology, target.subject)
+    pod_count = 1
     if isinstance(component, Workload) and target.resource != "storage" and "" in pods:
-        peak /= max(len(component.bound), 1)
+        pod_count = max(len(component.bound), 1)
+    pod_series = [pod_values / pod_count for _, pod_values in pod_totals if len(pod_values)]
     # A capacity over twice the claim is that of the underlying file system, as with NFS.
     if target.claim and capacity[1][-1] > 2 * spec_limit > 0:
         target = target._replace(part=SHARED_FILE_SYSTEM)
         spec_limit = 0.0
     file = usage_pairs[0][1].file
     is_server = "://" in file or ServiceAddress.parse(file)
+    is_synthetic = Path(file).name == SAMPLE_USAGE_FILE
     # The start index of each plotted bucket. `-(-a // b)` rounds up.
     starts = np.arange(0, len(times), -(-len(times) // PLOTTED_POINTS))
     return Measurement(
         *target,
         trend=fit_trend(times, values),
-        peak=peak,
+        peak=peak / pod_count,
         limit=float(capacity[1][-1]) if limits else 0.0,
         stated_limit=spec_limit,
         in_spec=component is not None,
-        # The source tag [M] means measured.
-        source=f"{file if is_server else Path(file).name} [M]",
+        # The source tag [M] means measured, and [T] stated.
+        source=f"{file if is_server else Path(file).name} {'(synthetic) [T]' if is_synthetic else '[M]'}",
         times=tuple(times[starts].tolist()),
         values=tuple(np.maximum.reduceat(values, starts).tolist()),
+        pod_maximum=max(float(pod_values.max()) for pod_values in pod_series),
+        pod_p95=max(float(np.quantile(pod_values, 0.95)) for pod_values in pod_series),
+        is_pod_mean=pod_count > 1,
+        is_synthetic=is_synthetic,
     )
 
 

@@ -53,8 +53,8 @@ class UsageRow:
             "growth_per_day": measurement.trend.slope if measurement.trend.fitted else None,
             **{key: trend[key] for key in ("history_days", "pattern", "steps")},
             "last_sample": str(get_last_sample_date(measurement.trend)),
-            # [M] is the source tag for measured values.
-            "source": measurement.source.removesuffix(" [M]"),
+            "source": measurement.source.partition(" [")[0],  # without its tag
+            "synthetic": measurement.is_synthetic,
         }
 
 
@@ -99,7 +99,7 @@ def usage_warnings(rows: Sequence[UsageRow]) -> Iterator[str]:
         if not row.limit and row.requested is not None and row.measurement.peak > row.requested
     ]
     if exceeded_requests:
-        yield f"measured use exceeds the request: {first_few(exceeded_requests)}"
+        yield f"use exceeds the request: {first_few(exceeded_requests)}"
 
 
 def usage_notes(rows: Sequence[UsageRow], day: date, horizon_days: float) -> Iterator[str]:

@@ -123,9 +123,10 @@ class WhatIfEvaluator:
     ) -> tuple[Mapping[str, ServiceAvailability], tuple[Fit, ...], CostItem]:
         from meshlab.availability import availability
         from meshlab.planning.capacity import fits
+        from meshlab.planning.capacity.dated_demand import without_planned
         from meshlab.planning.cost import compute_monthly_total
 
-        design = self.design(Change(workers=workers))
+        design = without_planned(self.design(Change(workers=workers)), self._growth_sampler.day)
         services = availability(design, top=1, seed=self.seed)
         return (
             services,

@@ -1,4 +1,4 @@
-"""Plot a node pool's demand against the capacity that its worst single loss leaves."""
+"""Plot a node pool's demand against the capacity that its worst single loss leaves, and the bill over time."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from meshlab.planning.explore.pool_totals import PoolTotals
+    from meshlab.planning.purchasing.schedule import Schedule
 
 _REQUESTS_COLOUR = "#0072b2"
 _LIMIT_COLOUR = "#b3261e"
@@ -19,12 +20,24 @@ _CAPTION = "Totals. The date comes from scheduling each pod, so it can precede t
 
 
 def plot_pool_capacity(
-    totals: PoolTotals | None, ax: Axes | None = None, *, is_sample: bool = False
+    totals: PoolTotals | None,
+    ax: Axes | None = None,
+    *,
+    is_sample: bool = False,
+    schedule: Schedule | None = None,
 ) -> Figure:
-    """Draw the totals, or state that there are none. `is_sample` labels the usage as synthetic."""
+    """Draw the totals, or state that there are none. `is_sample` labels the usage as synthetic.
+
+    On a new figure, the bill of the `schedule` is drawn below them.
+    """
     from matplotlib import dates
     from matplotlib.figure import Figure
 
+    if ax is None and totals and schedule and schedule.usd_today:
+        ax, cost_ax = Figure(figsize=(10, 5), layout="constrained").subplots(
+            2, sharex=True, height_ratios=(2, 1)
+        )
+        _draw_bill(cost_ax, schedule)
     if ax is None:
         ax = Figure(figsize=(10, 3.4), layout="constrained").add_subplot()
     if totals is None:
@@ -34,14 +47,9 @@ def plot_pool_capacity(
     noun, unit, scale = ("CPU", "cores", 1) if totals.resource == "cores" else ("Memory", "GiB", 2**30)
     _draw_demand(ax, totals, scale, "sample usage (synthetic)" if is_sample else "measured use")
     ax.axhline(totals.capacity / scale, color=_LIMIT_COLOUR, lw=1.6, label="allocatable")
-    if totals.fixed_capacity is not None:
-        ax.axhline(
-            totals.fixed_capacity / scale,
-            color=_FIX_COLOUR,
-            lw=1.6,
-            ls="-.",
-            label="allocatable with the fix",
-        )
+    if schedule and schedule.orders:
+        capacities = [capacity / scale for capacity in (totals.capacity, *totals.capacity_steps)]
+        _draw_steps(ax, schedule, capacities, "allocatable with the orders")
     if end := totals.pool.date:
         ax.axvline(cast("Any", end), color=style.TEXT_COLOUR, lw=1.2, ls=":", label=f"N+1 ends: {end}")
     condition = f"if {totals.loss} is lost" if totals.loss else "with every node up"
@@ -58,6 +66,24 @@ def plot_pool_capacity(
     ax.spines[["top", "right"]].set_visible(False)
     ax.legend(fontsize=9, frameon=False, loc="upper left", bbox_to_anchor=(1, 1))
     return cast("Figure", ax.figure)
+
+
+def _draw_steps(ax: Axes, schedule: Schedule, values: list[float], label: str) -> None:
+    """Draw today's value, and one for each order from the day on which it is needed."""
+    days: Any = [schedule.day, *(order.needed_by for order in schedule.orders), schedule.end]
+    ax.step(days, [*values, values[-1]], where="post", color=_FIX_COLOUR, lw=1.6, ls="-.", label=label)
+
+
+def _draw_bill(ax: Axes, schedule: Schedule) -> None:
+    bills = [schedule.usd_today, *(order.usd_per_month or float("nan") for order in schedule.orders)]
+    _draw_steps(ax, schedule, bills, "bill, priced items" if schedule.has_unpriced_items else "bill")
+    if schedule.budget is not None:
+        ax.axhline(schedule.budget, color=_LIMIT_COLOUR, lw=1.6, label="budget")
+    ax.set_ylabel("USD per month")
+    ax.set_ylim(0, 1.1 * ax.get_ylim()[1])
+    ax.margins(x=0)
+    ax.spines[["top", "right"]].set_visible(False)
+    ax.legend(fontsize=9, frameon=False, loc="upper left", bbox_to_anchor=(1, 1))
 
 
 def _draw_demand(ax: Axes, totals: PoolTotals, scale: float, usage_label: str) -> None:

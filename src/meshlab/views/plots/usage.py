@@ -38,9 +38,7 @@ def plot_usage(
         figure = Figure(figsize=(10, 0.8 + 2.7 * grid_rows), layout="constrained")
         axes = [figure.add_subplot(grid_rows, columns, index + 1) for index in range(len(shown_rows))]
         if len(rows) > len(shown_rows):
-            figure.suptitle(
-                f"The {len(shown_rows)} most urgent of {len(rows)} measured resources", fontsize=11
-            )
+            figure.suptitle(f"The {len(shown_rows)} most urgent of {len(rows)} resources", fontsize=11)
     for row, panel in zip(shown_rows, axes, strict=True):
         _draw_resource(panel, row, horizon / 86_400, growth)
     axes[0].legend(fontsize=8, frameon=False, loc="lower right", ncols=2)
@@ -81,7 +79,7 @@ def _draw_resource(ax: Axes, row: UsageRow, horizon_days: float, growth: float) 
         color=style.TEXT_COLOUR,
         lw=0.9,
         marker=marker,
-        label="measured",
+        label="synthetic sample" if row.measurement.is_synthetic else "measured",
     )
     subtitle = "too little history to forecast"
     if trend.fitted:

@@ -38,11 +38,12 @@ METHODS = {
     ),
     "n-plus-one": Method(
         "N+1 capacity",
-        "Each node, host and zone is removed in turn, and its pods are rescheduled by the rules of kube-scheduler. "
-        "Requests and measured use grow linearly. A node pool's date is the first day on which either no longer fits. "
+        "Each node, host, zone and site is lost in turn, and its pods are rescheduled by kube-scheduler's rules. "
+        "Requests and use grow linearly. A node pool's date is the first day on which either no longer fits. "
         "Pinned, already Pending and expendable pods are exceptions. The fix is the cheapest combination of more or "
         "larger workers that the search finds; each option is checked against every loss at the horizon. Disk space "
-        "is forecast separately.",
+        "is forecast separately. Each order is due one lead time before the cluster would lack N+1 capacity without "
+        "it. Savings come from requests that match the use, and from the workers that N+1 then no longer needs.",
     ),
     "forecast": Method(
         "Growth forecast",

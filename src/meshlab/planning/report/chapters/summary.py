@@ -10,6 +10,7 @@ from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters import capacity, redundancy, verdict
 from meshlab.planning.report.chapters.sources import Sources
+from meshlab.planning.report.chapters.tables import build_row
 from meshlab.planning.report.document import (
     Block,
     Heading,
@@ -23,6 +24,7 @@ from meshlab.planning.report.document import (
     Verdict,
     numbered,
 )
+from meshlab.planning.sample_usage import SAMPLE_USAGE_NOTE
 
 if TYPE_CHECKING:
     from meshlab.planning.explore.sizing import Sizing
@@ -45,7 +47,10 @@ def summarise(
         fix_mark, fix_text = _describe_fix(sizing)
         fix = numbered(formatting.to_sentence(fix_text), basis)
         headline = [answer, fix] if fix_mark == verdict.NEEDED else [answer]
-        details = [numbered(formatting.to_sentence(line), basis) for line in _list_details(sizing)]
+        details = [
+            numbered(formatting.to_sentence(line), basis)
+            for line in (*_list_purchase_lines(results), *_list_details(sizing))
+        ]
         verdicts = [
             Verdict(
                 "Is there N+1 capacity?", "", (verdict.assess_n_plus_one(sizing.headroom.status),), answer
@@ -60,9 +65,39 @@ def summarise(
     return Summary(tuple(headline), tuple(details), tuple(risks[:MAX_MAIN_RISKS]), tuple(verdicts))
 
 
-def build_section(summary: Summary) -> Section:
+def _list_purchase_lines(results: Answers) -> Iterator[str]:
+    """Yield the first deadline, how long the budget lasts, and the savings."""
+    if schedule := results.schedule:
+        if deadlines := [order.order_by for order in schedule.orders if not order.is_automatic]:
+            yield schedule.next_order if len(schedule.orders) > 1 else f"Order by {deadlines[0]}"
+        yield from schedule.notes
+    if savings := results.savings:
+        yield savings.summary + (
+            f". This keeps N+1 capacity through {savings.end}; the schedule does not assume it"
+            if savings.change
+            else ""
+        )
+    if SAMPLE_USAGE_NOTE in results.topology.inputs.notes:
+        yield SAMPLE_USAGE_NOTE
+
+
+def build_schedule_tables(results: Answers, sources: Sources) -> list[Table]:
+    """Return the table of orders, if there are any."""
+    if not results.schedule or not results.schedule.orders:
+        return []
+    basis = redundancy.get_basis(results, sources)
+    rows = []
+    for order in results.schedule.orders:
+        bill = "unknown" if order.usd_per_month is None else f"{order.usd_per_month:,.0f}"
+        rows.append(build_row((str(order.order_by), str(order.needed_by), order.description, bill), basis))
+    headings = ("order by", "needed by", "change", "bill afterwards (USD per month)")
+    return [Table(("Purchase schedule, dated for fast growth",), headings, tuple(rows))]
+
+
+def build_section(summary: Summary, schedule: Sequence[Table] = ()) -> Section:
     """Return the first section of a plan."""
     blocks: list[Block] = [Sentence(line, lead=True) for line in summary.headline]
+    blocks += schedule
     if summary.details:
         blocks.append(ItemList(summary.details))
     if summary.risks:
@@ -78,6 +113,8 @@ def build_section(summary: Summary) -> Section:
 def _describe_fix(sizing: Sizing) -> tuple[str, str]:
     """Return a verdict, and the fix with its price or the reason that there is none."""
     status = sizing.headroom.status
+    if sizing.is_automatic:
+        return "● none needed", sizing.fix_lines[0]
     if fix := sizing.fix:
         label = "Fix in case of fast growth" if status == "holds" else "Fix"
         return verdict.NEEDED, f"{label}: {fix.description} ({fix.price})"
@@ -99,7 +136,7 @@ def _list_details(sizing: Sizing) -> Iterator[str]:
     yield from sizing.pool_lines[:_MAX_POOLS]
     if len(sizing.pool_lines) > _MAX_POOLS:
         yield f"The full plan lists {formatting.counted(len(sizing.pool_lines) - _MAX_POOLS, 'more node pool')}"
-    yield from headroom.exception_lines
+    yield from headroom.caveats
     if headroom.maxima and not headroom.autoscaling and headroom.maxima.fits is not False:
         yield headroom.maxima.summary
     if headroom.coverage:

@@ -1,0 +1,189 @@
+"""The results about spare capacity: `Cluster.rightsize` gives it up, and `Cluster.headroom` counts it in replicas."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from datetime import date
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from meshlab.api import arguments
+from meshlab.api.result import Table, build_frame, format_name_list
+from meshlab.model import InputError, Topology
+from meshlab.model.scope import compute_scope
+from meshlab.planning.capacity.checks import ClusterDemand
+from meshlab.planning.capacity.dated_demand import scales_by_replicas
+from meshlab.planning.capacity.spare_replicas import count_spare_replicas
+from meshlab.planning.cost.line import GIB
+from meshlab.planning.inputs import describe_unused_inputs
+from meshlab.planning.progress import Progress
+from meshlab.planning.purchasing.requests import MEMORY_MARGIN, RequestAdvice, build_patch
+from meshlab.planning.purchasing.savings import find_savings
+from meshlab.planning.usage.trend import MIN_DAYS
+from meshlab.views.progress_bar import NotebookProgressBar
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+_ADVICE_COLUMNS = (
+    *("cores", "recommended_cores", "p95_cores", "cpu_history_days"),
+    *("memory_gib", "recommended_memory_gib", "peak_memory_gib", "memory_history_days"),
+)
+
+
+class Rightsizing(Table):
+    """The recommended requests per pod, and the saving on nodes. Returned by `Cluster.rightsize`.
+
+    Attributes
+    ----------
+    fixed
+        The cluster with the new requests, and with fewer or smaller workers if N+1 capacity allows it.
+    saving_usd_per_month
+        The saving on nodes; None if they have no price.
+    """
+
+    def __init__(
+        self, cluster: Topology, horizon: float, day: date, progress: Progress | None = None
+    ) -> None:
+        with NotebookProgressBar("Looking for savings") as bar:
+            self._savings = savings = find_savings(cluster, day, horizon, progress=progress or bar.update)
+        self.fixed = savings.fixed
+        self.saving_usd_per_month = savings.usd_per_month
+        self._changed = [advice for advice in savings.advice if advice.changed_resources]
+        self._changed.sort(key=lambda a: -abs(a.current.memory - a.recommended.memory) * a.current.replicas)
+        columns = {"workload": str, **dict.fromkeys(_ADVICE_COLUMNS, float), "unchanged_because": str}
+        notes = (*self._iter_notes(), *describe_unused_inputs(cluster))
+        super().__init__(savings.summary, build_frame(map(_build_row, savings.advice), columns), notes)
+
+    def _iter_notes(self) -> Iterator[str]:
+        savings = self._savings
+        if savings.change:
+            yield f"The changed pools keep N+1 capacity through {savings.end}; later growth may need the nodes again."
+        if self._changed:
+            yield f"CPU is the 95th percentile of the busiest pod, and memory its peak plus {MEMORY_MARGIN:.0%}."
+        names_by_note: dict[str, list[str]] = {}
+        for advice in savings.advice:
+            for note in _iter_caveats(advice):
+                names_by_note.setdefault(note, []).append(advice.current.name)
+        yield from (f"{note}: {format_name_list(names, 4)}." for note, names in names_by_note.items())
+
+    def _display_frame(self) -> pd.DataFrame:
+        frame = self.to_frame().loc[[advice.current.name for advice in self._changed]]
+        history = frame[["cpu_history_days", "memory_history_days"]].min(axis=1)
+        return frame[["cores", "recommended_cores", "memory_gib", "recommended_memory_gib"]].assign(
+            history_days=history
+        )
+
+    def patches(self) -> list[dict[str, Any]]:
+        """Return a strategic merge patch for each Deployment, StatefulSet and DaemonSet whose requests change."""
+        return list(filter(None, map(build_patch, self._changed)))
+
+    def export(self, folder: str | Path) -> list[Path]:
+        """Write each of the `patches` to a file in `folder`, for Kustomize or ``kubectl patch --patch-file``."""
+        import yaml
+
+        folder = arguments.check_path("folder", folder)
+        paths = []
+        try:
+            folder.mkdir(parents=True, exist_ok=True)
+            for patch in self.patches():
+                stem = "_".join(
+                    (patch["metadata"]["namespace"], patch["kind"].lower(), patch["metadata"]["name"])
+                )
+                paths.append(folder / (re.sub(r"[^\w.-]", "-", stem) + ".yaml"))
+                paths[-1].write_text(yaml.safe_dump(patch, sort_keys=False), encoding="utf-8")
+        except OSError as error:
+            raise InputError.single(folder, f"cannot be written: {error.strerror}") from None
+        return paths
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the JSON document of ``meshlab rightsize``."""
+        return _to_document(self) | {
+            "saving_usd_per_month": self.saving_usd_per_month,
+            "change": self._savings.change and self._savings.change.to_dict(),
+            "patches": self.patches(),
+        }
+
+
+def _build_row(advice: RequestAdvice) -> list[object]:
+    row: list[object] = [advice.current.name]
+    for resource, statistic, unit in (("cores", "pod_p95", 1), ("memory", "pod_maximum", GIB)):
+        row += [getattr(workload, resource) / unit for workload in (advice.current, advice.recommended)]
+        series = advice.measurements.get(resource)
+        row += [getattr(series, statistic) / unit, series.trend.history_days] if series else [None, None]
+    return [*row, "; ".join(advice.reasons)]
+
+
+def _iter_caveats(advice: RequestAdvice) -> Iterator[str]:
+    yield from (f"Left alone ({reason})" for reason in advice.reasons)
+    if not (advice.measurements or advice.current.cores or advice.current.memory):
+        yield "Counted as using nothing, for lack of both requests and usage"
+    measurements = [advice.measurements[resource] for resource in advice.changed_resources]
+    if not measurements:
+        return
+    if any(measurement.trend.history_days < MIN_DAYS for measurement in measurements):
+        yield f"Under {MIN_DAYS} days of history, so a weekly peak may be missing"
+    if any(measurement.is_pod_mean for measurement in measurements):
+        yield "Only the total over all pods is known, so a busier pod may need more"
+    if any(getattr(advice.recommended, r) > getattr(advice.current, r) for r in advice.changed_resources):
+        yield "A request rises, so check that the limit allows it"
+    if build_patch(advice) is None:
+        yield "No patch; set the requests where the workload is defined"
+    elif not advice.current.containers:
+        yield "The patch assumes one container with the workload's name"
+
+
+def _to_document(result: Table) -> dict[str, Any]:
+    workloads = json.loads(result.to_frame().reset_index().to_json(orient="records"))
+    return {"answer": result.title, "workloads": workloads, "notes": list(result.notes)}
+
+
+class ReplicaHeadroom(Table):
+    """How many more replicas of each workload fit, in all and with N+1 capacity. Returned by `Cluster.headroom`."""
+
+    def __init__(
+        self, topology: Topology, names: Sequence[str], day: date, progress: Progress | None = None
+    ) -> None:
+        for workload in map(topology.workload, names):
+            if workload.controller in ("daemonset", "static"):
+                raise InputError.single(
+                    workload.name, "has no replica count", "name a Deployment or a StatefulSet"
+                )
+        names = names or [
+            workload.name for workload in topology.all_workloads if scales_by_replicas(workload)
+        ]
+        demand = ClusterDemand(topology, day)
+        counts: dict[str, tuple[int, int] | None] = {}
+        with NotebookProgressBar("Adding replicas") as bar:
+            for name in names:
+                (progress or bar.update)(len(counts), len(names), name)
+                counts[name] = count_spare_replicas(demand, name)
+        scope = compute_scope(topology)
+        title = "The headroom is unknown: the spec lacks " + (
+            "the sizes of the nodes" if names else "workloads"
+        )
+        if known := [(pair[1], pair[0], name) for name, pair in counts.items() if pair]:
+            with_n_plus_one, total, name = min(known)
+            verb = "has the least room:" if len(known) > 1 else "has room for"
+            replicas = f"{'at most ' if scope.missing else ''}{total} more replica{'' if total == 1 else 's'}"
+            title = f"{name} {verb} {replicas}, or {with_n_plus_one} with N+1 capacity"
+        notes = [
+            "Each count assumes that no other workload grows. Disk space and quotas are not checked.",
+            *scope.notes,
+        ]
+        if demand.autoscalers:
+            notes.append(
+                f"Nodes that an autoscaler would add to {format_name_list(demand.autoscalers)} are not counted."
+            )
+        rows = ((name, *(pair or (None, None))) for name, pair in counts.items())
+        super().__init__(
+            title,
+            build_frame(rows, {"workload": str, "replicas": "Int64", "replicas_n_plus_one": "Int64"}),
+            notes,
+        )
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the JSON document of ``meshlab headroom``."""
+        return _to_document(self)

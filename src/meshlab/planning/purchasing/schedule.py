@@ -1,0 +1,249 @@
+"""Split the N+1 fix into orders, each placed as late as its lead time allows."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import date, timedelta
+from typing import Any
+
+import numpy as np
+
+from meshlab.model import Machine, Topology
+from meshlab.planning.capacity.checks import ClusterDemand
+from meshlab.planning.capacity.dated_demand import count_days_until, without_planned
+from meshlab.planning.capacity.end_dates import EndDateSearch
+from meshlab.planning.cost.bill import compute_monthly_total
+from meshlab.planning.cost.line import get_billing_category
+from meshlab.planning.cost.price_sampling import PriceSampler
+from meshlab.planning.explore.fix_search import Goal, check_change
+from meshlab.planning.explore.limits import CONFIDENCE
+from meshlab.planning.explore.sizing import Sizing, get_shared_demand, is_left_to_autoscalers
+from meshlab.planning.explore.worker_change import WorkerChange, price_changes
+from meshlab.planning.progress import Progress, StepCounter
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
+
+_MIN_DAYS_BETWEEN_ORDERS = 14
+_MIN_ORDERS, _MAX_ORDERS = 4, 24
+_DATED_PODS = 5_000
+"""Dating an order schedules every pod several times. This limits the orders of a pool, times the cluster's pods."""
+
+
+@dataclass(frozen=True)
+class Order:
+    """One change and the monthly bill after it, which is None from the first change without a price on.
+
+    An order `is_late` if its lead time is longer than the time left; `order_by` is then the first day of the plan.
+    """
+
+    order_by: date
+    needed_by: date
+    change: WorkerChange
+    usd_per_month: float | None
+    is_late: bool = False
+    is_automatic: bool = False
+
+    @property
+    def description(self) -> str:
+        """The change, and whether an autoscaler makes it."""
+        return self.change.description + (" (by the autoscaler)" if self.is_automatic else "")
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return JSON data."""
+        dates = {"order_by": str(self.order_by), "needed_by": str(self.needed_by)}
+        return vars(self) | dates | {"change": self.description}
+
+
+@dataclass(frozen=True)
+class Schedule:
+    """The orders from `day` to `end`, in the order in which they are needed. Amounts are USD per month."""
+
+    day: date
+    end: date
+    orders: tuple[Order, ...]
+    usd_today: float
+    has_unpriced_items: bool
+    budget: float | None = None
+
+    @property
+    def budget_date(self) -> date | None:
+        """The first day on which the priced part of the bill exceeds the budget."""
+        if self.budget is None:
+            return None
+        bills = [
+            (self.day, self.usd_today),
+            *((order.needed_by, order.usd_per_month) for order in self.orders),
+        ]
+        return next((day for day, usd in bills if usd is not None and usd > self.budget), None)
+
+    @property
+    def next_order(self) -> str:
+        """The first thing to do, as a sentence; empty if there is nothing."""
+        manual_orders = (order for order in self.orders if not order.is_automatic)
+        if (order := min(manual_orders, key=lambda order: order.order_by, default=None)) is None:
+            return ""
+        when = "now" if order.order_by == self.day else f"by {order.order_by}"
+        return f"Next step, {when}: {order.description} ({order.change.price})"
+
+    @property
+    def notes(self) -> list[str]:
+        """How long the budget lasts, and the orders that arrive too late."""
+        notes = [] if self.budget is None else [self._describe_budget()]
+        if late := [order for order in self.orders if order.is_late and order.needed_by > self.day]:
+            notes.append(f"The lead time is too long for the change that is needed by {late[0].needed_by}")
+        return notes
+
+    def _describe_budget(self) -> str:
+        budget = f"The budget of {self.budget:,.0f} USD per month"
+        if day := self.budget_date:
+            bound = " at the latest" if self.has_unpriced_items else ""
+            return (
+                f"{budget} is not enough today" if day == self.day else f"{budget} runs out on {day}{bound}"
+            )
+        if unpriced := next((order for order in self.orders if order.usd_per_month is None), None):
+            return (
+                f"{budget} cannot be checked from {unpriced.needed_by} on, because that change has no price"
+            )
+        return f"{budget} covers {'the priced items' if self.has_unpriced_items else 'the bill'} through {self.end}"
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return JSON data."""
+        return {
+            "orders": [order.to_dict() for order in self.orders],
+            "next_order": self.next_order,
+            "usd_per_month_today": self.usd_today,
+            "has_unpriced_items": self.has_unpriced_items,
+            "budget": self.budget,
+            "budget_date": self.budget_date and str(self.budget_date),
+            "notes": self.notes,
+        }
+
+
+def build_schedule(
+    sizing: Sizing, budget: float | None = None, *, seed: int = 0, progress: Progress | None = None
+) -> Schedule:
+    """Date each part of the fix by the day on which the cluster would lack N+1 capacity without it, at fast growth."""
+    day = sizing.day
+    topology = sizing.demand.design
+    sampler = PriceSampler(DEFAULT_SAMPLE_COUNT, seed, topology=topology)
+    bill_today = compute_monthly_total(without_planned(topology, day), sampler)
+    orders: list[Order] = []
+    ordered = WorkerChange()
+    is_priced = True
+    for days, change in sorted(
+        _iter_dated_changes(sizing, StepCounter(0, progress)), key=lambda pair: pair[0]
+    ):
+        needed_by = day + timedelta(days)
+        [change] = price_changes(topology, [change], sampler)
+        before, topology = topology, change.apply_to_machines(topology)
+        ordered = ordered.followed_by(change)
+        pools = {sizing.demand.pool_by_machine[template.name] for template in change.added}
+        added_so_far = tuple(m for m in ordered.added if sizing.demand.pool_by_machine[m.name] in pools)
+        is_automatic = is_left_to_autoscalers(sizing.demand, replace(change, added=added_so_far))
+        lead_days = 0 if is_automatic else _get_lead_days(change, before, topology, sampler)
+        is_priced = is_priced and change.monthly is not None
+        bill = compute_monthly_total(without_planned(topology, needed_by), sampler)
+        order_by = needed_by - timedelta(min(lead_days, days))
+        orders.append(
+            Order(
+                order_by,
+                needed_by,
+                change,
+                bill.monthly.mid if is_priced else None,
+                lead_days > days,
+                is_automatic,
+            )
+        )
+    return Schedule(day, sizing.end, tuple(orders), bill_today.monthly.mid, bool(bill_today.missing), budget)
+
+
+def summarize_purchases(sizing: Sizing, schedule: Schedule) -> tuple[list[str], list[str]]:
+    """Return the sentences of the answer, which are the N+1 result and the next step, and those that qualify it."""
+    summary, *details = sizing.lines
+    answer = [summary]
+    if schedule.next_order:
+        answer.append(schedule.next_order)
+        details[0] = f"The schedule gives {sizing.goal}"
+    elif sizing.fix_lines:
+        answer.append(details.pop(0))
+    repeated_lines = [
+        line
+        for line in sizing.pool_lines
+        if any(p.fix and not p.is_optional and line.endswith(p.advice) for p in sizing.pools)
+    ]
+    return answer, [*schedule.notes, *(line for line in details if line not in repeated_lines)]
+
+
+def _iter_dated_changes(sizing: Sizing, steps: StepCounter) -> Iterator[tuple[int, WorkerChange]]:
+    """Yield the parts of the fix, each with the days until it is needed."""
+    if sizing.fix is None:
+        return
+    demand = get_shared_demand(sizing.demand)
+    for goal, change in sizing.stages:
+        yield from _date_parts(demand, goal, change, (sizing.end - sizing.day).days, steps)
+    for (workload, machine), count in Counter(sizing.fix.dedicated).items():
+        yield (
+            count_days_until(workload.starts, sizing.day),
+            WorkerChange(dedicated=((workload, machine),) * count),
+        )
+
+
+def _date_parts(
+    demand: ClusterDemand, goal: Goal, change: WorkerChange, last_day: int, steps: StepCounter
+) -> list[tuple[int, WorkerChange]]:
+    pod_count = max(sum(map(len, demand.placement.nodes.values())), 1)
+    parts = _split(change, min(max(_DATED_PODS // pod_count, _MIN_ORDERS), _MAX_ORDERS))
+    bases = demand.get_growth(CONFIDENCE).bases
+    dated_parts: list[tuple[int, WorkerChange]] = []
+    first_day = 0
+    for number, part in enumerate(parts):
+        steps.begin(f"order {number + 1} of {len(parts)} for pool {goal.pools[0]}")
+        check = check_change(demand, WorkerChange().followed_by(*parts[:number]), goal.domains)
+        search = EndDateSearch(check, bases, last_day, steps)
+        days = last_day
+        for pool in goal.pools:
+            if (end := search.find_first_day(pool, bases, CONFIDENCE, first_day, days)) is not None:
+                days = end
+        first_day = days
+        if dated_parts and days - dated_parts[-1][0] < _MIN_DAYS_BETWEEN_ORDERS:
+            days, earlier_part = dated_parts.pop()
+            part = earlier_part.followed_by(part)
+        dated_parts.append((days, part))
+    return dated_parts
+
+
+def _split(change: WorkerChange, max_batches: int) -> list[WorkerChange]:
+    """Return the uncordons, each resize, and then the new workers in batches."""
+    parts = [WorkerChange(uncordoned=change.uncordoned)] if change.uncordoned else []
+    parts += [WorkerChange(size, names) for size, names in change.resizes]
+    added = _interleave_locations(change.added)
+    batches = np.array_split(np.arange(len(added)), max_batches)
+    return parts + [WorkerChange(added=tuple(added[n] for n in batch)) for batch in batches if len(batch)]
+
+
+def _interleave_locations(machines: Sequence[Machine]) -> list[Machine]:
+    """Order new workers so that every zone and host gets its share at the same pace."""
+    totals = Counter((machine.place, machine.host) for machine in machines)
+    counts: Counter[tuple[str, str]] = Counter()
+    ranked = []
+    for machine in machines:
+        location = (machine.place, machine.host)
+        ranked.append(((counts[location] + 0.5) / totals[location], machine))
+        counts[location] += 1
+    return [machine for _, machine in sorted(ranked, key=lambda pair: pair[0])]
+
+
+def _get_lead_days(change: WorkerChange, before: Topology, after: Topology, sampler: PriceSampler) -> int:
+    """Return the longest lead time of what a change needs, from the ``lead-time-*`` rows of the price table."""
+    machines = (*change.new_workers, *(before.machine(name) for _, names in change.resizes for name in names))
+    kinds = {
+        "vm" if m.host else "server" if get_billing_category(m, before) == "rack" else "cloud"
+        for m in machines
+    }
+    if len(after.hosts) > len(before.hosts):
+        kinds.add("server")
+    return max(
+        (round(float(np.quantile(sampler.sample_price(f"lead-time-{kind}"), CONFIDENCE))) for kind in kinds),
+        default=0,
+    )
