@@ -10,7 +10,9 @@ import yaml
 import meshlab
 from meshlab.availability.exact.structure import structure
 from meshlab.availability.trees.formula import holds
+from meshlab.model import State
 from meshlab.model.spec import parse
+from meshlab.review import review
 from meshlab.simulate import compute_steady_state, simulate
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 
@@ -183,6 +185,23 @@ def test_rescheduled_pods_have_the_paths_of_their_new_node(seed):
         unplugged = [(worker, other) for other in ("cp", *WORKERS) if other != worker]
         assert simulate_to_end(topology, [], unplugged) == settle(topology, [], unplugged)
         assert set(settle(topology, [], unplugged)) == set(settle(topology, [worker]))
+
+
+@pytest.mark.parametrize("seed", range(15))
+def test_latency_and_review_agree_with_a_graph_search(seed, tmp_path):
+    rng = random.Random(seed)
+    design = draw_design(rng)
+    (tmp_path / "cluster.yaml").write_text(yaml.safe_dump(design))
+    cluster = meshlab.load(tmp_path / "cluster.yaml")
+    states = settle(cluster)
+    all_pods_serve = [states.get(name) for name in APPS] == [State.UP] * len(APPS)
+    assert any(finding.rule == "dependency-unreachable" for finding in review(cluster)) != all_pods_serve
+    for down in ([], [rng.choice(list_failures(cluster))]):
+        failed = {
+            name: cluster.latency(request=name, fail=down, samples=200).to_frame()["failed_fraction"].min()
+            for name in APPS
+        }
+        assert {name for name in APPS if failed[name] < 1} == search_serving(design, down), down
 
 
 def test_pods_behind_another_nat_cannot_use_the_primary():

@@ -203,7 +203,8 @@ def test_the_storage_class_decides_where_a_volume_is(
     ]
 
     driver = "" if expected == "local" else provisioner
-    assert web.claims == (Volume("data", 5 * GIB, expected, shared=True, driver=driver),)
+    medium = "gp3" if provisioner == "ebs.csi.aws.com" else ""
+    assert web.claims == (Volume("data", 5 * GIB, expected, shared=True, driver=driver, medium=medium),)
     assert ("volume" in gaps(web)) == assumed
 
 

@@ -68,11 +68,11 @@ class InitialClusterState:
 def without_recovered_pods(topology: Topology, snapshot: Snapshot) -> Topology:
     """Forget the unready pods of the workloads that are fully Ready in a newer snapshot."""
     assessment = Assessment(topology, snapshot)
-    recovered = [
-        workload.name
-        for workload in topology.all_workloads
-        if workload.unready_replicas and assessment.readings[workload.group or workload.name].state == "up"
-    ]
+    recovered = []
+    for workload in topology.all_workloads:
+        pods = assessment.inventory.get_pods(workload) if workload.unready_replicas else ()
+        if sum(snapshot.health(pod).state == "up" for pod in pods) >= len(workload.bound):
+            recovered.append(workload.name)
     return with_ready_pods(topology, recovered)
 
 
