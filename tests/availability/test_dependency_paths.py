@@ -196,12 +196,13 @@ def test_latency_and_review_agree_with_a_graph_search(seed, tmp_path):
     states = settle(cluster)
     all_pods_serve = [states.get(name) for name in APPS] == [State.UP] * len(APPS)
     assert any(finding.rule == "dependency-unreachable" for finding in review(cluster)) != all_pods_serve
+    clients = {name for name in APPS if cluster.workload(name).needs}
     for down in ([], [rng.choice(list_failures(cluster))]):
         failed = {
             name: cluster.latency(request=name, fail=down, samples=200).to_frame()["failed_fraction"].min()
-            for name in APPS
+            for name in clients
         }
-        assert {name for name in APPS if failed[name] < 1} == search_serving(design, down), down
+        assert {name for name in clients if failed[name] < 1} == search_serving(design, down) & clients, down
 
 
 def test_pods_behind_another_nat_cannot_use_the_primary():

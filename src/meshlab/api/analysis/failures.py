@@ -9,13 +9,13 @@ from meshlab.api import arguments
 from meshlab.api.arguments import Names
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, State, Topology
+from meshlab.model.dependencies.edges import list_dependency_notes
 from meshlab.model.failover import failover_assumptions
 from meshlab.model.omissions import list_omissions
 from meshlab.model.scope import compute_scope
 from meshlab.model.serving import NO_SERVICES
 from meshlab.simulate.run.steady_state import (
-    compute_state_with_stopped,
-    compute_workload_states,
+    compute_service_and_workload_states,
     describe_worker_outage,
     find_unknown_services,
 )
@@ -81,9 +81,8 @@ class SteadyState(Result):
         self._observed = observed
         self.down = tuple(dict.fromkeys((*down, *topology.not_ready, *(observed.down if observed else ()))))
         self.stopped = _find_stopped_members(topology, observed.members_down if observed else ())
-        states = compute_state_with_stopped(topology, self.down, self.stopped)
+        states, self._workloads = compute_service_and_workload_states(topology, self.down, self.stopped)
         self.states = {name: states[name] for name in topology.service_names}
-        self._workloads = compute_workload_states(topology, self.down, self.stopped)
         self.worker_outage = describe_worker_outage(topology, self.down)
         self.coverage = compute_scope(topology)
         self.unknown = find_unknown_services(topology, self.states, self._workloads)
@@ -108,12 +107,17 @@ class SteadyState(Result):
 
     @property
     def notes(self) -> Sequence[str]:
-        return (
-            *(self._observed.notes if self._observed else ()),
+        observed = self._observed.notes if self._observed else ()
+        notes = (
+            *observed[:1],
+            # Only the first notes are printed, and an observation has many.
+            *(list_dependency_notes(self._topology) if observed else ()),
+            *observed[1:],
             *self.coverage.not_ready_notes(),
             *(failover_assumptions(self._topology) if self.states else (NO_SERVICES,)),
             *list_omissions(self._topology, "fail"),
         )
+        return tuple(dict.fromkeys(notes))
 
     def workloads(self) -> pd.DataFrame:
         """Return each workload's ready and rescheduled pods, and why the others are not replaced.

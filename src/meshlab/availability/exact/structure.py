@@ -110,7 +110,7 @@ class _FormulaBuilder(Conditions[Formula]):
         services = list_involved_services(topology, service)
         if not services or self.network_is_intact:
             return AllOf(())
-        nodes = {pod.node for name in services for pod in self.healthy.pod_paths.get_instances(name)}
+        nodes = {pod.node for name in services for pod in self._network_only.pod_paths.get_instances(name)}
         # Links between sites fail far more often than those within one.
         spans_sites = len({topology.machine(node).site for node in nodes}) > 1
         is_small = len(nodes if spans_sites else topology.machines) <= _MAX_COMBINED_NODES

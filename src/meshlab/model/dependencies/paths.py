@@ -9,7 +9,7 @@ The rule takes for granted that each service has enough ready pods. `model.servi
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Container, Hashable, Iterable, Sequence
 from typing import Generic, NamedTuple, Protocol, TypeVar
 
 from meshlab.model.components import Component, Workload
@@ -79,9 +79,12 @@ class PodPaths(Generic[T]):
         if not isinstance(self._topology[name], Workload):
             return self._true
         group = self._topology.platform.get_group(name)
+        requirements = [(group.min_ready, self.get_instances(name))]
+        if group.has_primary:
+            requirements.append((1, self._get_targets(name)))
         return self._all_of(
             self._at_least(count, pods, [self.needs_met(name, pod.node) for pod in pods])
-            for count, pods in ((group.min_ready, self.get_instances(name)), (1, self._get_targets(name)))
+            for count, pods in requirements
         )
 
     def needs_met(self, name: str, machine: str) -> T:
@@ -118,7 +121,7 @@ class PodPaths(Generic[T]):
 
     def explain(self, name: str) -> str:
         """Return the nearest missing path that keeps pods of a workload from serving; empty if there is none."""
-        for client in filter(self.has_cut_off_replicas, reversed(self._list_servers_first(name, set()))):
+        for client in filter(self.has_cut_off_replicas, reversed(self._list_servers_first(name, ()))):
             for pod in self.get_instances(client):
                 if pod.ready and self._conditions.is_isolated(pod.node):
                     return f"{client} runs on {pod.node}, which is cut off from every other machine"
@@ -146,13 +149,14 @@ class PodPaths(Generic[T]):
         component = self._topology[name]
         return list_required_services(self._topology, component) if isinstance(component, Workload) else []
 
-    def _list_servers_first(self, name: str, skipped: set[str]) -> list[str]:
+    def _list_servers_first(self, name: str, skipped: Container[str]) -> list[str]:
         """Return a service and everything that it needs, in depth-first postorder."""
         order = []
-        seen = {name} | skipped
+        seen = {name}
         stack = [(name, iter(self._list_needs(name)))]
         while stack:
-            if service := next((service for service in stack[-1][1] if service not in seen), ""):
+            unseen = (service for service in stack[-1][1] if service not in seen and service not in skipped)
+            if service := next(unseen, ""):
                 seen.add(service)
                 stack.append((service, iter(self._list_needs(service))))
             else:
@@ -161,7 +165,7 @@ class PodPaths(Generic[T]):
 
     def _solve(self, name: str) -> None:
         """Assume that every pod serves, then withdraw those that lack a path."""
-        order = self._list_servers_first(name, set(self._needs_met))
+        order = self._list_servers_first(name, self._needs_met)
         position = {client: i for i, client in enumerate(order)}
         has_cycle = any(
             position.get(service, -1) >= position[client]
@@ -254,8 +258,11 @@ class PodPaths(Generic[T]):
         return self._any_of([all_usable, enough])
 
     def _all_of(self, parts: Iterable[T]) -> T:
-        parts = list(parts)
-        return self._false if self._false in parts else self._conditions.all_of(parts)
+        distinct = dict.fromkeys(parts)
+        distinct.pop(self._true, None)
+        if len(distinct) <= 1:
+            return next(iter(distinct), self._true)
+        return self._false if self._false in distinct else self._conditions.all_of(distinct)
 
     def _any_of(self, parts: Iterable[T]) -> T:
         parts = list(parts)

@@ -146,6 +146,7 @@ class Platform:
         self.groups = _build_groups(workloads, self.registry)
         self._group_by_workload = {member.name: group for group in self.groups for member in group.members}
         self._storage: dict[tuple[str, int], ReplicatedStorage | None] = {}
+        self._implied_dependencies: dict[str, list[str]] = {}
         self._running_groups: dict[str, list[ServingGroup]] = {}
         for group in self.groups:
             if group.profile and (group.replicas or group.members[0].controller == "daemonset"):
@@ -164,6 +165,11 @@ class Platform:
 
     def list_implied_dependencies(self, workload: Workload) -> list[str]:
         """Return the workloads that one needs without stating it: the daemons behind its volumes, and cluster DNS."""
+        if workload.name not in self._implied_dependencies:
+            self._implied_dependencies[workload.name] = self._find_implied_dependencies(workload)
+        return self._implied_dependencies[workload.name]
+
+    def _find_implied_dependencies(self, workload: Workload) -> list[str]:
         groups: list[ServingGroup] = []
         for volume in workload.claims:
             if profile := self.registry.find_driver(volume.driver):
