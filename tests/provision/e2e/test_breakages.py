@@ -303,7 +303,7 @@ def test_control_plane_disk_nearly_full(harness: ClusterHarness) -> None:
         sparse_file.truncate(int(node.disks[0].size * 0.8))
     wipe_request = PlanRequest(make_room="master-2")
     if harness.target.mode == "omni":
-        with pytest.raises(CannotPlan, match="--retire master-2"):
+        with pytest.raises(CannotPlan, match="only Omni can wipe master-2"):
             wipe_request.plan(harness.spec, harness.target)
         filler.unlink()
         return

@@ -90,7 +90,7 @@ def test_sealed_voter_affects_only_vault(cluster: Topology, target: Target) -> N
         return replace(RaftMembers.from_spec(group), idle=idle)
 
     (refusal,) = Guard(cluster, read_members=read_members).refusals(
-        plan_reboot(cluster, target, ["master-2"])
+        plan_reboot(cluster, target, ["master-2"], drain=False)
     )
     assert refusal.group == "vault"
     assert "master-1 is up but not participating in vault" in refusal.reason

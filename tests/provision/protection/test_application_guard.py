@@ -316,7 +316,7 @@ def test_the_first_step_that_takes_each_node_down_is_guarded(cluster, target):
 
 
 def test_a_reboot_with_drain_uncordons_before_the_next_node(target):
-    request = PlanRequest(reboot=("w0", "w1"), drain=True)
+    request = PlanRequest(reboot=("w0", "w1"))
     plan = request.plan(RACK, target, compare_live=False)
     assert "kubernetes/drain-w0" in plan.ancestors("talos/reboot-w0")
     assert "kubernetes/uncordon-w0" in plan.ancestors("kubernetes/drain-w1")
@@ -350,7 +350,7 @@ def test_time_without_samples_is_unobserved(fake, monkeypatch):
     fake.deploy("w1", "ReplicaSet/web")
     fake.deploy("w2", "ReplicaSet/client")
     topology = make_rack(make_app("client", "w2", needs=("db",)), make_app("db", "w0"))
-    plan = plan_reboot(topology, fake.target, ["w0"])
+    plan = plan_reboot(topology, fake.target, ["w0"], drain=False)
     clock = SimpleNamespace(time=lambda: 0.0)
     monkeypatch.setattr(observation, "time", clock)
     monkeypatch.setattr(Observer, "_sample_until_stopped", lambda self: None)

@@ -152,7 +152,8 @@ def test_unreadable_kind_fails_baseline_and_recovery(fake, resource, status):
             fake.perform(step)
 
 
-def test_one_machine_can_be_rebooted_to_repair_the_api(cluster, target):
+def test_one_machine_can_be_rebooted_to_repair_the_api(cluster, target, monkeypatch):
+    monkeypatch.setattr(Connections, "kubernetes", SimpleNamespace(ready=lambda: False))
     fake = FakeCluster(plan_reboot(cluster, target, ["worker-1"]), target)
     fake.errors["nodes"] = 403
     with pytest.raises(StepFailed):
@@ -162,6 +163,29 @@ def test_one_machine_can_be_rebooted_to_repair_the_api(cluster, target):
     assert isinstance(fake.probe(RECOVERY_STEP), Unreachable)
     fake.errors.clear()
     assert isinstance(fake.probe(RECOVERY_STEP), Absent)
+
+
+@pytest.mark.parametrize(
+    ("ready", "only_talos", "full", "drains"),
+    [
+        (True, False, False, True),
+        (False, False, False, False),
+        (True, True, False, False),
+        (True, False, True, False),
+    ],
+)
+def test_a_reboot_drains_or_says_that_it_does_not(
+    ready, only_talos, full, drains, fake, cluster, target, monkeypatch
+):
+    monkeypatch.setattr(Connections, "kubernetes", fake)
+    monkeypatch.setattr(Connections, "talos", fake.talos)
+    monkeypatch.setattr(ObservedState, "etcd", SimpleNamespace(source_address=""))
+    monkeypatch.setattr(ObservedState, "only_talos_is_bound", only_talos)
+    fake.objects["nodes"] = [make_node("old", ready)]
+    fake.alarms = [SimpleNamespace(alarm=1)] * full
+    plan = plan_reboot(cluster, target, ["worker-1"])
+    assert ("kubernetes/drain-worker-1" in plan.ancestors("talos/reboot-worker-1")) == drains
+    assert bool(plan["talos/reboot-worker-1"].caution) != drains
 
 
 def test_a_chain_node_that_was_already_failing_is_not_awaited(fake):
@@ -181,7 +205,7 @@ def test_drain_preview_uses_live_pods_if_readable(fake, cluster, target, monkeyp
         ],
         "pods": [debug],
     }
-    request = PlanRequest(reboot=("worker-1",))
+    request = PlanRequest(reboot=("worker-1",), drain=False)
     live = request.plan(cluster, target)
     (drain,) = preview_drains(live, cluster)
     assert "debug" in drain.interrupted
