@@ -35,6 +35,8 @@ machines:
   - {name: cp-2, role: control-plane, site: dc, address: NET.0.12, disks: *disks}
   - {name: cp-3, role: control-plane, site: dc, address: NET.0.13, disks: *disks}
   - {name: worker, role: worker, site: dc, address: NET.0.21, disks: *disks}
+links: [{between: [dc, dc], latency: 0.1ms, bandwidth: 10Gbps}]
+raft-groups: [{name: etcd, engine: etcd, voters: [cp-1, cp-2, cp-3]}]
 """
 
 

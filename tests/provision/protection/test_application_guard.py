@@ -321,7 +321,7 @@ def test_a_reboot_with_drain_uncordons_before_the_next_node(target):
     assert "kubernetes/drain-w0" in plan.ancestors("talos/reboot-w0")
     assert "kubernetes/uncordon-w0" in plan.ancestors("kubernetes/drain-w1")
     assert PlanRequest.from_plan(plan, RACK) == request
-    with pytest.raises(InputError, match="--reboot"):
+    with pytest.raises(InputError, match="--drain"):
         PlanRequest(upgrade="talos", drain=True)
 
 

@@ -165,7 +165,8 @@ class PodsRunning(PodWatchingOperation, WaitOperation):
                 "; ".join(
                     f"{name} is {get_pod_phase(pods.get(name))}{describe_scheduling_failure(pods.get(name))}"
                     for name in unready
-                )
+                ),
+                f"`kubectl -n {self.namespace} describe pods` shows why, such as a missing folder for a local volume",
             )
         actual_nodes = {name: str(pods[name]["spec"].get("nodeName", "")) for name in expected_nodes}
         if self.settings.get("anywhere"):

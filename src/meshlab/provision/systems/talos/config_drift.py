@@ -12,7 +12,7 @@ from typing import Any
 from meshlab.live.secret import Secret
 from meshlab.live.talos.apply_modes import affects_network
 from meshlab.live.talos.config_secrets import mask_secrets
-from meshlab.live.talos.patch import STRING_MAPS, get_document_name, parse_documents
+from meshlab.live.talos.patch import STRING_MAPS, get_document_name, is_deletion, parse_documents
 from meshlab.live.talos.setting_effects import SettingEffect, get_setting_effect
 from meshlab.model.parsing import PlainScalar
 from meshlab.provision.plan.field_diff import FieldDiff
@@ -53,10 +53,11 @@ def diff_patch(desired: str, live: str) -> tuple[FieldDiff, ...]:
     """Return the differences between two config patches. Either may be empty."""
     if not all(isinstance(item, Mapping) for item in parse_documents(live)):
         return (FieldDiff("RFC 6902 patch", effect=SettingEffect.UNKNOWN),)
-    # Report settings, and not the document that only one patch has.
-    desired_documents, live_documents = (
-        {"v1alpha1": {}} | _parse_documents(Secret(text)) for text in (desired, live)
-    )
+    desired_documents, live_documents = (_parse_documents(Secret(text)) for text in (desired, live))
+    for documents in (desired_documents, live_documents):  # Every config has these, whatever a patch says.
+        documents["v1alpha1"] = {"version": "v1alpha1", "machine": {}, "cluster": {}} | documents.get(
+            "v1alpha1", {}
+        )
     return _diff_documents(desired_documents, live_documents, "")
 
 
@@ -94,7 +95,11 @@ def _build_diff(path: str, field: str, live: Any, desired: Any, version: str) ->
 def _find_effect(field: str, live: Any, desired: Any, version: str) -> SettingEffect:
     """Return the effect of a changed value, or the most severe one among the settings of a whole document."""
     if field in _DATA_VOLUME_KINDS:  # A new volume is created at once, and a removed one is unmounted.
-        return SettingEffect.IMMEDIATE if live is None else SettingEffect.DISRUPTIVE
+        return (
+            SettingEffect.IMMEDIATE if live is None and not is_deletion(desired) else SettingEffect.DISRUPTIVE
+        )
+    if get_setting_effect(field, version) is SettingEffect.DISRUPTIVE:
+        return SettingEffect.DISRUPTIVE
     value = live if desired is None else desired
     keys = value.keys() - {"apiVersion", "kind", "name"} if isinstance(value, Mapping) else set()
     effects = [get_setting_effect(path, version) for path in [_join(field, key) for key in keys] or [field]]
