@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
 
@@ -17,7 +18,8 @@ class _PandasBlocker:
 
 
 def _prepare_triage() -> None:
-    """Skip two start-up costs that triage has no use for: BLAS threads, and PyArrow's import of pandas."""
+    """Skip three start-up costs: garbage collection, BLAS threads, and PyArrow's import of pandas."""
+    gc.set_threshold(500_000)
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     import pyarrow as pa
 

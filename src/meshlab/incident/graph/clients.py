@@ -13,6 +13,7 @@ from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.graph.interface import Line
 from meshlab.incident.graph.logs import ERROR_LEVELS, LogIndex, Message, ProgramLog
 from meshlab.incident.graph.objects import ObjectIndex, guess_workload_name
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.model.dependencies.services import (
     ServiceAddress,
     ServiceReference,
@@ -29,19 +30,19 @@ MIN_ONGOING_LINES, MIN_ONGOING_S = 5, 20.0
 QUOTED_LINES = 4
 """The lines of a message that are searched for addresses. One message can name several."""
 
-LOOKUP_ERROR_PATTERN = re.compile(
+LOOKUP_ERROR_PATTERN = lazy_regex(
     r"no such host|UnknownHost|ENOTFOUND|EAI_AGAIN|(?:not|n't|to) (?:resolve|translate host)|resolution failed"
     r"|name ?resolution|host not found|bad address '|Name or service not known|getaddrinfo|gaierror"
     r"|\blookup \S+(?: on|:) |Unknown \w* ?server host|dns error",
     re.IGNORECASE,
 )
-_CONNECTION_ERROR_PATTERN = re.compile(
+_CONNECTION_ERROR_PATTERN = lazy_regex(
     r"connection ?(?:refused|reset|timed? ?out)|(?:unable|failed) ?to ?connect|(?:not|n't) connect|no route to host"
     r"|i/o timeout|connect timed out|ECONNREFUSED|ETIMEDOUT|EHOSTUNREACH|no endpoints available|dial tcp|"
     + LOOKUP_ERROR_PATTERN.pattern,
     re.IGNORECASE,
 )
-REMOTE_ERROR_PATTERN = re.compile(
+REMOTE_ERROR_PATTERN = lazy_regex(
     r"(?<![a-z_])connect(?:ions?|ing)?(?![a-z_])|Connect(?:ion)?(?:Error|Exception)|timed out"
     r"|timeout (?:expired|exceeded)"
     r"|deadline exceeded|unavailable|unreachable|not (?:reach|respond)|no response|upstream|link failure|broken pipe"
@@ -50,17 +51,17 @@ REMOTE_ERROR_PATTERN = re.compile(
     re.IGNORECASE,
 )
 """Words which suggest that an error comes from another program, or from the network path to it."""
-_UNRESOLVED_PATTERN = re.compile(
+_UNRESOLVED_PATTERN = lazy_regex(
     r"lookup ([\w.-]+)(?: on \S+)?: no such host"
     r"|(?:UnknownHostException:|ENOTFOUND|resolve host:?|translate host name|resolution failed for"
     r"|host not found in upstream|bad address|EAI_AGAIN) \W{0,3}([\w.-]+)",
     re.IGNORECASE,
 )
-_HOST_PATTERN = re.compile(
+_HOST_PATTERN = lazy_regex(
     r"(?P<prefix>//|@|\bhost[=:] ?\W{0,2})?(?<![\w.-])(?P<host>[a-z0-9][a-z0-9.-]{0,252}+)(?!\w)"
     r"(?:(?::|\W{1,4}port[ =])(?P<port>\d{1,5})\b)?"
 )
-_EXTERNAL_HOST_PATTERN = re.compile(
+_EXTERNAL_HOST_PATTERN = lazy_regex(
     r"(?!127\.|0\.)\d+(?:\.\d+){3}|(?:[a-z\d-]+\.)+(?!(?:go|py|js|ts|rs|rb|cc|cpp|cs|php|java|ya?ml|conf)$)[a-z]{2,}"
 )
 """A routable address or a domain name, but not a source file, whose line number looks like a port."""

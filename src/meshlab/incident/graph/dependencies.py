@@ -15,6 +15,7 @@ from meshlab.incident.graph.clients import LOOKUP_ERROR_PATTERN, REMOTE_ERROR_PA
 from meshlab.incident.graph.interface import Failure
 from meshlab.incident.graph.objects import ObjectIndex
 from meshlab.incident.graph.workloads import is_ignored_by_scheduler, list_claims
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.model.dependencies.services import ServiceAddress
 from meshlab.model.parsing.coercion import as_mapping, as_strings
 
@@ -26,19 +27,19 @@ _SERVICE_DEPENDENCIES = {
 }
 """The Talos services that each service runs on (talos, internal/app/machined/pkg/system/services)."""
 _NODE_SERVICES = ("kubelet", "cri", "containerd")
-_CNI_POD_PATTERN = re.compile(
+_CNI_POD_PATTERN = lazy_regex(
     r"cilium|calico-node|flannel|weave-net|kube-router|aws-node|antrea-agent|canal|kube-ovn"
 )
-_ETCD_PATTERN = re.compile(r"etcd|:2379\b|storage backend|creating leases|deadline exceeded", re.IGNORECASE)
-_API_PATTERN = re.compile(
+_ETCD_PATTERN = lazy_regex(r"etcd|:2379\b|storage backend|creating leases|deadline exceeded", re.IGNORECASE)
+_API_PATTERN = lazy_regex(
     r":(?:6443|7445)\b|leader ?election|kubernetes\.default|renew lease|(?:lease|leadership) lost|lost (?:lease|leader)"
     r"|etcdserver: |https://\S+/apis/\S+k8s\.io/|:443/api/v1/namespaces/",
     re.IGNORECASE,
 )
 _APPLICATION_FAULTS = ("container-exits", "ends-again", "job-failed", "pod-not-ready", "service-unreachable")
 _PROBE_FAULTS = ("probes-fail", "liveness-fails")
-_OWN_LIMIT_PATTERN = re.compile(r"exceeds the (?:total )?limit|exceeded its local")
-_NODE_TAINT_PATTERN = re.compile(
+_OWN_LIMIT_PATTERN = lazy_regex(r"exceeds the (?:total )?limit|exceeded its local")
+_NODE_TAINT_PATTERN = lazy_regex(
     r"node\.kubernetes\.io/(?:not-ready|unreachable|[a-z]+-pressure)|untolerated taint\(s\)"
 )
 

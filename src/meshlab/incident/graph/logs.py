@@ -19,6 +19,7 @@ from meshlab.incident.graph.interface import Line
 from meshlab.incident.graph.objects import DEPLOYMENT_POD_PATTERN, ObjectIndex, iter_container_statuses
 from meshlab.incident.parse.located import SECTION
 from meshlab.incident.parse.parsers.fallback import strip_timestamp
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.store.lines import read_original_lines
 from meshlab.incident.store.store import ENTRIES_FILE, is_in, iter_values, read_batches
 from meshlab.incident.store.templates import LogTemplate
@@ -31,14 +32,14 @@ MAX_ERRORS = 3
 MAX_NAME_WORDS = 12
 ERROR_LEVELS = ("error", "critical")
 
-_SECTION_START = re.compile(r"START logs for (?:container (\S+) of pod )?([^\s/]+)/(\S+) ====")
-_EXITED_PATTERN = re.compile(r"[-_./](?:exited|previous|prev)(?:\.\w+)?$")
-_FATAL_PATTERN = re.compile(r"\b(?:fatal|panic)\b|^Caused by:|^[\w.$]*(?:Error|Exception): ", re.IGNORECASE)
-_NO_LOG_PATTERN = re.compile(
+_SECTION_START = lazy_regex(r"START logs for (?:container (\S+) of pod )?([^\s/]+)/(\S+) ====")
+_EXITED_PATTERN = lazy_regex(r"[-_./](?:exited|previous|prev)(?:\.\w+)?$")
+_FATAL_PATTERN = lazy_regex(r"\b(?:fatal|panic)\b|^Caused by:|^[\w.$]*(?:Error|Exception): ", re.IGNORECASE)
+_NO_LOG_PATTERN = lazy_regex(
     r"Request log error: |Error from server|unable to retrieve container logs|failed to try resolving symlinks"
 )
 """What kubectl prints instead of a log that it cannot read."""
-_STACK_FRAME_PATTERN = re.compile(
+_STACK_FRAME_PATTERN = lazy_regex(
     r'\s*(?:at |File "|\.\.\. |--- |/\S+:\d|raise |goroutine \d|created by |\S+\(.*\)$)'
 )
 

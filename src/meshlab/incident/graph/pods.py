@@ -15,6 +15,7 @@ from meshlab.incident.graph.interface import EVENT, LOG, STATUS, Explanation, Li
 from meshlab.incident.graph.logs import LogIndex, ProgramLog, quote_messages
 from meshlab.incident.graph.naming import refine
 from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses, quote_event
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.model.parsing.coercion import as_mapping, as_number, as_string, dig
 from meshlab.model.snapshot import Record
 
@@ -24,14 +25,14 @@ _IMAGE_REASONS = ("ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrIm
 _SIGNAL_EXIT_CODES = (0, 137, 143)
 """The exit codes of a container that the kubelet stopped."""
 _UNINFORMATIVE_REASONS = ("BackOff", "Unhealthy", "FailedScheduling", "ProbeWarning", "DNSConfigForming")
-_SCHEDULER_REASONS_PATTERN = re.compile(
+_SCHEDULER_REASONS_PATTERN = lazy_regex(
     r"nodes are available: (.+?)(?:\. +(?:preemption:|no new claims).*|\.?)$"
 )
-_CONTROL_PLANE_REASON_PATTERN = re.compile(r"node-role\.kubernetes\.io/(?:control-plane|master)")
-_CONTAINER_PATTERN = re.compile(r"(?:ontainers\{|Killing: Container )([\w-]+)")
+_CONTROL_PLANE_REASON_PATTERN = lazy_regex(r"node-role\.kubernetes\.io/(?:control-plane|master)")
+_CONTAINER_PATTERN = lazy_regex(r"(?:ontainers\{|Killing: Container )([\w-]+)")
 _SEAL_LABELS = ("vault-sealed", "openbao-sealed")
 """The labels that Vault and OpenBao maintain with ``service_registration "kubernetes"``."""
-_BAD_PROBE_PATTERN = re.compile(
+_BAD_PROBE_PATTERN = lazy_regex(
     r"malformed HTTP|HTTP response to HTTPS|statuscode: 40[45]|not found in \$PATH"
 )
 

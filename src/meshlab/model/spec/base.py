@@ -13,6 +13,7 @@ class SpecModel(BaseModel):
     """Base class for spec models. Keys are hyphenated, and unknown keys are rejected."""
 
     model_config = ConfigDict(
+        defer_build=True,  # Most models are validated only as part of the whole spec.
         extra="forbid",
         frozen=True,
         populate_by_name=False,

@@ -15,10 +15,11 @@ import orjson
 
 from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER
 from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping, as_object_list
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_iso_timestamp
 
-_INSTANCE_ID_PATTERN = re.compile(r"i-[0-9a-f]{8}(?:[0-9a-f]{9})?(?![\w-])")
-_IPV4_PATTERN = re.compile(r"(?:\d{1,3}\.){3}\d{1,3}$")
+_INSTANCE_ID_PATTERN = lazy_regex(r"i-[0-9a-f]{8}(?:[0-9a-f]{9})?(?![\w-])")
+_IPV4_PATTERN = lazy_regex(r"(?:\d{1,3}\.){3}\d{1,3}$")
 _INITIATOR_BY_REASON = {
     "Client.UserInitiatedShutdown": "request",
     "User initiated": "request",
@@ -39,15 +40,15 @@ _ACTIVITY_STATUSES = (
     "PreInService",
     "WaitingForInstanceId",
 )
-_LIFECYCLE_EVENT = re.compile(
+_LIFECYCLE_EVENT = lazy_regex(
     r"(?:Run|Start|Stop|Reboot|Terminate)Instances?|BidEvicted|SpotInstance|CreateFleet"
 )
-_READ_ONLY_EVENT = re.compile(
+_READ_ONLY_EVENT = lazy_regex(
     r"Describe|Get|List|Head|Lookup|Search|Select|Query|Scan|BatchGet|AssumeRole|Decrypt|Generate"
 )
-_CAPACITY_ERROR_PATTERN = re.compile(r"(?i:capacity|limit ?exceeded|throttl|too many requests|quota)")
-_TIMED_DECISION = re.compile(r"At (\d{4}-\d\d-\d\dT[\d:.]+Z),? (.*?)(?=\s+At \d{4}-\d\d-\d\dT|\s*$)", re.S)
-_CAUSE_LINE_PATTERN = re.compile(r"\W*Cause\b|\s*At \d{4}-")
+_CAPACITY_ERROR_PATTERN = lazy_regex(r"(?i:capacity|limit ?exceeded|throttl|too many requests|quota)")
+_TIMED_DECISION = lazy_regex(r"At (\d{4}-\d\d-\d\dT[\d:.]+Z),? (.*?)(?=\s+At \d{4}-\d\d-\d\dT|\s*$)", re.S)
+_CAUSE_LINE_PATTERN = lazy_regex(r"\W*Cause\b|\s*At \d{4}-")
 _SCALING_REASONS = (
     ("rebalance", re.compile(r"to balance instances|to aid in balancing")),
     ("refresh", re.compile(r"instance refresh")),
@@ -76,13 +77,13 @@ _TRANSITIONS = {
 
 It is stored in the ``became`` field. ``ended`` means terminated.
 """
-_TRANSITION_REASON_PATTERN = re.compile(r"(.*?) \((\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) (?:GMT|UTC)\)")
-_FLOW_LOG_PATTERN = re.compile(
+_TRANSITION_REASON_PATTERN = lazy_regex(r"(.*?) \((\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) (?:GMT|UTC)\)")
+_FLOW_LOG_PATTERN = lazy_regex(
     r"[2-9] (?:\d{12}|unknown) (eni-\w+) (\S+) (\S+) (\S+) (\S+) (\S+) (\S+) (\S+) (\d{9,11}) (\d{9,11}) "
     r"(ACCEPT|REJECT|-) (OK|NODATA|SKIPDATA)(?: |$)"
 )
-_TEXT_OUTPUT = re.compile(r"(RESERVATIONS|INSTANCES|ACTIVITIES|EVENTS|INSTANCESTATUSES)\t")
-_TEXT_OUTPUT_CONTINUATION = re.compile(
+_TEXT_OUTPUT = lazy_regex(r"(RESERVATIONS|INSTANCES|ACTIVITIES|EVENTS|INSTANCESTATUSES)\t")
+_TEXT_OUTPUT_CONTINUATION = lazy_regex(
     r"(?!INSTANCES\t|ACTIVITIES\t|EVENTS\t|INSTANCESTATUSES\t|RESERVATIONS\t)[A-Z]{3,}(?:\t|$)"
 )
 """``--output text`` prints one line per object, then its nested objects, without column names."""

@@ -27,6 +27,7 @@ from meshlab.incident.parse.parsers.interface import (
     parse_json_object,
 )
 from meshlab.incident.parse.parsers.shapes import LineShape
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import (
     ParsedTimestamp,
     make_dateless_timestamp,
@@ -47,40 +48,40 @@ _LOG_LINE_START = (
     r"(?:time|ts|level|t)=|(?:TRACE|DEBUG|INFO|WARN|ERROR|ERRO)\b)"
 )
 """A prefix that could be ordinary text counts as a wrapper only if a log line follows it."""
-_TIMESTAMP_PREFIX = re.compile(
+_TIMESTAMP_PREFIX = lazy_regex(
     r"(?P<stamp>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.(?P<fraction>\d{1,9}))?(?:Z|[+-]\d\d:\d\d))"
     r"(?: (?P<stream>stdout|stderr) (?P<part>[PF])\S*)?(?:[ \t](?P<text>.*)|$)",
     re.S,
 )
-_VIEWER_PREFIX = re.compile(
+_VIEWER_PREFIX = lazy_regex(
     r"(?:(?P<month>\d{1,2})/(?P<day>\d{1,2})/(?P<year>[12]\d{3}),? )?"
     r"(?P<hour>\d{1,2}):(?P<minute>\d\d):(?P<second>\d\d)(?:\.(?P<fraction>\d{1,9}))?"
     r"[ \u202f](?P<half>[AaPp])\.?[Mm]\.?:?\s*(?P<text>.*)",
     re.S,
 )
-_POD_PREFIX_PATTERN = re.compile(r"\[(?P<of>pod/[\w.-]+)/(?P<container>[\w.-]+)\] ?(?P<text>.*)", re.S)
-_COMPOSE_PREFIX_PATTERN = re.compile(
+_POD_PREFIX_PATTERN = lazy_regex(r"\[(?P<of>pod/[\w.-]+)/(?P<container>[\w.-]+)\] ?(?P<text>.*)", re.S)
+_COMPOSE_PREFIX_PATTERN = lazy_regex(
     r"(?:\[(?P<podman>[\w.-]+)\] *\||(?P<name>[A-Za-z0-9][\w.-]*)"
     rf"(?: {{2,}}\|(?: |$)|(?<=[_-]\d) \| | \| {_LOG_LINE_START}))(?P<text>.*)",
     re.S,
 )
-_COMPOSE_EXIT = re.compile(
+_COMPOSE_EXIT = lazy_regex(
     r"(?P<name>[a-z0-9][\w.-]*) exited with code (?P<code>\d{1,9})(?: \(restarting\))?$"
 )
-_STERN_LINE_PATTERN = re.compile(
+_STERN_LINE_PATTERN = lazy_regex(
     r"(?:(?P<namespace>[a-z0-9][a-z0-9-]*) )?(?P<pod>[a-z0-9.]+-[a-z0-9.-]+) (?P<container>[a-z0-9][a-z0-9-]*) "
     rf"{_LOG_LINE_START}(?P<text>.*)|(?P<sign>[+-]) (?:[\w.-]+ )?(?P<seen>[\w.-]+) › (?P<within>[\w.-]+)$",
     re.S,
 )
-_LOGFMT_START_PATTERN = re.compile(r"(?:time|ts|t|level|lvl)=\S")
-_TIME_FIELD_PATTERN = re.compile(
+_LOGFMT_START_PATTERN = lazy_regex(r"(?:time|ts|t|level|lvl)=\S")
+_TIME_FIELD_PATTERN = lazy_regex(
     r'(?:(?:level=\w+ )?(?:time|ts)="?|\{.*"time":")([\d-]{10}T[\d:.]+(?:Z|[+-][\d:]{5}))'
 )
 _OTHER_PARSER_KEYS = frozenset(
     ("ts", "lvl", "prefix", "component", "caller", "type", "log", "talos-time", "step")
 )
 """Keys by which other parsers claim a JSON line."""
-_KEY_VALUE_PATTERN = re.compile(
+_KEY_VALUE_PATTERN = lazy_regex(
     r"(?<![\w./-])([A-Za-z_][\w./-]*+)=(\"(?:[^\"\\]++|\\.|\"(?! +[\w./-]+=|\s*$|\n))*\"?|[^\s\"]*)"
 )
 """A quote ends a value only before the next key: copied lines often lose their backslashes."""

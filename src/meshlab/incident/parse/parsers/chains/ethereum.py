@@ -32,6 +32,7 @@ from meshlab.incident.parse.parsers.interface import (
     LogRecord,
     dispatch_by_first_character,
 )
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import (
     ParsedTimestamp,
     make_dateless_timestamp,
@@ -63,7 +64,7 @@ _MISSING_DEPENDENCIES = (
 )
 
 
-UNKNOWN_FORK_ERROR = re.compile(
+UNKNOWN_FORK_ERROR = lazy_regex(
     r"UnknownFork|nsupported fork|called post-[a-z]+\b|withdrawals before shanghai"
     r"|missing (?:withdrawalsHash|withdrawals root|excessBlobGas|blobGasUsed|(?:parent)?[bB]eaconRoot|requestsHash)"
     r"|does not appear to support the required engine api methods|received an undefined execution engine error"
@@ -85,54 +86,54 @@ _FIELD_NAMES = {
 _EXITS_ON_CRITICAL = ("geth", "prysm", "nimbus")
 """Clients that exit after logging at the highest level (log.Crit, log.Fatal, quit after fatal)."""
 
-_REQUEST_TARGET = re.compile(r"host: Some\(\w+\(\"?([\w.:-]{1,253}?)\"?\)\), port: Some\((\d+)\)")
+_REQUEST_TARGET = lazy_regex(r"host: Some\(\w+\(\"?([\w.:-]{1,253}?)\"?\)\), port: Some\((\d+)\)")
 """The host and port in Lighthouse's reqwest errors."""
 _PLACEHOLDER_TEXT = "what stands below"
 """Used when the message starts on the next line."""
-_PADDING = re.compile("  +")
-_GETH_LINE_PATTERN = re.compile(
+_PADDING = lazy_regex("  +")
+_GETH_LINE_PATTERN = lazy_regex(
     r"\[?(TRACE|DEBUG|INFO|WARN|ERROR|CRIT|EROR|DBUG|TRCE)\]? *"
     r"\[(\d\d)-(\d\d)\|(\d\d):(\d\d):(\d\d)(?:\.(\d{1,9}))?\] ?(.*)",
     re.S,
 )
-_GETH_CONTINUATION = re.compile(r"(?!\[?[A-Z]{4,5}\]? *\[\d\d-\d\d\||\$ |\{|\d)")
-_GETH_LOGFMT = re.compile(r"t=(\S+) lvl=(\w+) msg=(\"(?:[^\"\\]|\\.)*\"|\S*) ?(.*)", re.S)
-_LIGHTHOUSE_LINE_PATTERN = re.compile(
+_GETH_CONTINUATION = lazy_regex(r"(?!\[?[A-Z]{4,5}\]? *\[\d\d-\d\d\||\$ |\{|\d)")
+_GETH_LOGFMT = lazy_regex(r"t=(\S+) lvl=(\w+) msg=(\"(?:[^\"\\]|\\.)*\"|\S*) ?(.*)", re.S)
+_LIGHTHOUSE_LINE_PATTERN = lazy_regex(
     r"([A-Z][a-z]{2}) ([ \d]\d) (\d\d):(\d\d):(\d\d)\.(\d{1,9}) "
     r"(TRCE|DEBG|INFO|WARN|ERRO|CRIT|TRACE|DEBUG|ERROR) +(.*)",
     re.S,
 )
-_RUST_TRACING_LINE_PATTERN = re.compile(
+_RUST_TRACING_LINE_PATTERN = lazy_regex(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z) ( INFO| WARN|ERROR|DEBUG|TRACE) (?:([a-z_]\w*(?:::\w+)*): )?(.*)",
     re.S,
 )
-_TRACING_SPANS_PATTERN = re.compile(r"(?:[^{}=]{1,80}\{[^}]{0,2000}\}:? ?){1,9}(?:([a-z_]\w*(?:::\w+)*): )?")
+_TRACING_SPANS_PATTERN = lazy_regex(r"(?:[^{}=]{1,80}\{[^}]{0,2000}\}:? ?){1,9}(?:([a-z_]\w*(?:::\w+)*): )?")
 """Tracing spans before a message: ``make_canonical{block_hash=0x31…}: blockchain_tree: …``."""
-_RETH_TARGET_PATTERN = re.compile(
+_RETH_TARGET_PATTERN = lazy_regex(
     r"(?:op_)?reth|(?:engine|sync|net|rpc|consensus|providers|storage|trie|blockchain_tree|pruner|payload_builder|txpool)(?:::|$)"
 )
 """Prefixes of Reth's tracing targets. Other programs use the same format with other targets."""
-_NETHERMIND_LINE_PATTERN = re.compile(
+_NETHERMIND_LINE_PATTERN = lazy_regex(
     r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{4})\|(?:(TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\|\d*\|)?(.*)", re.S
 )
-_NETHERMIND_CONSOLE = re.compile(r"(\d\d) ([A-Z][a-z]{2}) (\d\d):(\d\d):(\d\d) \| (.*)", re.S)
-_BESU_LINE_PATTERN = re.compile(
+_NETHERMIND_CONSOLE = lazy_regex(r"(\d\d) ([A-Z][a-z]{2}) (\d\d):(\d\d):(\d\d) \| (.*)", re.S)
+_BESU_LINE_PATTERN = lazy_regex(
     r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}[+-]\d\d:?\d\d) \| ([^|]*) \| (TRACE|DEBUG|INFO|WARN|ERROR|FATAL) *\| "
     r"([\w$.-]+) *\| ?(.*)",
     re.S,
 )
-_BESU_CONTINUATION = re.compile("#")
-_TEKU_LINE_PATTERN = re.compile(
+_BESU_CONTINUATION = lazy_regex("#")
+_TEKU_LINE_PATTERN = lazy_regex(
     r"(?:(\d{4}-\d\d-\d\d) )?(\d\d):(\d\d):(\d\d)\.(\d{3}) (TRACE|DEBUG|INFO|WARN|ERROR|FATAL) *- (.*)", re.S
 )
-_PRYSM_LINE_PATTERN = re.compile(
+_PRYSM_LINE_PATTERN = lazy_regex(
     r"\[(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)?)\] +(TRACE|DEBUG|INFO|WARN|ERROR|FATAL|PANIC) (?:([\w./-]+): )?(.*)",
     re.S,
 )
-_PRYSM_LOGFMT = re.compile(
+_PRYSM_LOGFMT = lazy_regex(
     r'time="(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)?)" level=(\w+) msg=("(?:[^"\\]|\\.)*"|\S*) ?(.*)', re.S
 )
-_NIMBUS_LINE_PATTERN = re.compile(
+_NIMBUS_LINE_PATTERN = lazy_regex(
     r"(TRC|DBG|INF|NTC|NOT|WRN|ERR|FAT) (\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)) (.*)",
     re.S,
 )

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import re
 
+from meshlab.incident.parse.patterns import lazy_regex
+
 FieldValue = str | int | float | bool
 
-_EQUALS_PAIR_PATTERN = re.compile(
+_EQUALS_PAIR_PATTERN = lazy_regex(
     r'(?:^|[\s,])([A-Za-z_][\w.%/-]*)=("(?:[^"\\]|\\.)*"|\S*(?:[ \t]+(?![A-Za-z_][\w.%/-]*=)\S+)*)'
 )
-_DELIMITER_PATTERN = re.compile(r'"(?:[^"\\]|\\.)*"|[(\[{]|[)\]}]|, *(?=[\w.]+: )')
-_COLON_PAIR_PATTERN = re.compile(r" *([\w.]+): (.*)", re.S)
-_INTEGER_PATTERN = re.compile(r"-?\d{1,18}i?$|-?\d{1,3}(?:,\d{3})+$", re.ASCII)
-_DECIMAL_PATTERN = re.compile(r"-?\d{1,18}\.\d{1,18}$", re.ASCII)
-_ESCAPE_PATTERN = re.compile(r'\\(["\\])')
+_DELIMITER_PATTERN = lazy_regex(r'"(?:[^"\\]|\\.)*"|[(\[{]|[)\]}]|, *(?=[\w.]+: )')
+_COLON_PAIR_PATTERN = lazy_regex(r" *([\w.]+): (.*)", re.S)
+_INTEGER_PATTERN = lazy_regex(r"-?\d{1,18}i?$|-?\d{1,3}(?:,\d{3})+$", re.ASCII)
+_DECIMAL_PATTERN = lazy_regex(r"-?\d{1,18}\.\d{1,18}$", re.ASCII)
+_ESCAPE_PATTERN = lazy_regex(r'\\(["\\])')
 
 
 def parse_field_value(text: str) -> FieldValue:

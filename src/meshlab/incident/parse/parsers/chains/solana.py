@@ -15,25 +15,26 @@ from meshlab.incident.parse.parsers.chains.limits import find_exceeded_limit
 from meshlab.incident.parse.parsers.chains.pairs import parse_equals_pairs, parse_field_value
 from meshlab.incident.parse.parsers.classifier import MessageClassifier, normalize_level
 from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_object_list
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import parse_iso_timestamp, parse_spelled_duration
 
 _CLASSIFIER = MessageClassifier("solana.validator", parse_field_value)
 _DATAPOINT_CLASSIFIER = MessageClassifier("solana.datapoints", parse_field_value)
 """Classifies metrics (``datapoint: name[,tag=…] key=value …``), which make up most of a validator's log."""
-_LOG_LINE_PATTERN = re.compile(
+_LOG_LINE_PATTERN = lazy_regex(
     r"\[(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?Z) (INFO|WARN|ERROR|DEBUG|TRACE) +([\w:-]+)\] ?(.*)",
     re.S,
 )
 # The group "message" holds the panic's location and message.
-_PANIC_PATTERN = re.compile(
+_PANIC_PATTERN = lazy_regex(
     r"(?:\n?thread '(?P<thread>[^'\n]*)'(?: \(\d+\))? (?:panicked at |(?=has overflowed its stack)))"
     r"(?P<message>.*)",
     re.S,
 )
-_BACKTRACE_PATTERN = re.compile(r"stack backtrace:|note: .*RUST_BACKTRACE")
+_BACKTRACE_PATTERN = lazy_regex(r"stack backtrace:|note: .*RUST_BACKTRACE")
 """Parts of a panic that other threads' output can separate from it."""
-_SOURCE_LOCATION = re.compile(r"(?P<place>[\w./-]+\.rs:\d+:\d+):?\n?")
-_VALIDATOR_CRATE_PATTERN = re.compile(
+_SOURCE_LOCATION = lazy_regex(r"(?P<place>[\w./-]+\.rs:\d+:\d+):?\n?")
+_VALIDATOR_CRATE_PATTERN = lazy_regex(
     r"(?:accounts-db|core|gossip|ledger|local-cluster|poh|rpc|runtime|svm|turbine|validator)/src/"
 )
 """Source directories that identify a validator panic if the thread name does not."""
@@ -47,12 +48,12 @@ _PANIC_SUBSTRINGS = (
     ("Snapshot bank ", "corrupt"),
 )
 """The first match wins. Some omit their first letter to match either case."""
-_CONTINUATION = re.compile(r"(?!\[?\d{4}-\d\d-\d\d|\{|\$ |thread ')")
+_CONTINUATION = lazy_regex(r"(?!\[?\d{4}-\d\d-\d\d|\{|\$ |thread ')")
 """A panic or multi-line value continues up to the next timestamped line."""
-_CATCHUP = re.compile(
+_CATCHUP = lazy_regex(
     r"(?:\S+ )?(?P<behind>\d+) slot\(s\) (?P<where>behind|ahead) \(us:(?P<slot>\d+) them:(?P<head>\d+)\)(?P<rest>.*)"
 )
-_CAUGHT_UP = re.compile(r"\w{32,44} has caught up \(us:(?P<slot>\d+) them:(?P<head>\d+)\)")
+_CAUGHT_UP = lazy_regex(r"\w{32,44} has caught up \(us:(?P<slot>\d+) them:(?P<head>\d+)\)")
 
 
 class SolanaParser(LogParser):

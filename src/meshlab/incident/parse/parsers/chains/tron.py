@@ -16,6 +16,7 @@ from meshlab.incident.parse.parsers.chains.limits import find_exceeded_limit
 from meshlab.incident.parse.parsers.chains.pairs import parse_api_integer, parse_field_value
 from meshlab.incident.parse.parsers.classifier import MessageClassifier, normalize_level
 from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_object_list
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import ParsedTimestamp, make_dateless_timestamp, parse_time_of_day
 
 _CLASSIFIER = MessageClassifier("tron.node", parse_field_value)
@@ -27,18 +28,18 @@ _ERROR_SUBSTRINGS = (
     ("orrupt", "corrupt", "error"),
 )
 """Substrings of a stack trace that classify an error regardless of its message."""
-_UNKNOWN_RULE_ERROR = re.compile(r"Bad chain parameter id|[Nn]ot support code|not yet hard forked")
+_UNKNOWN_RULE_ERROR = lazy_regex(r"Bad chain parameter id|[Nn]ot support code|not yet hard forked")
 """Errors of a release that predates an approved network proposal (ProposalUtil.java)."""
-_LOG_LINE_PATTERN = re.compile(
+_LOG_LINE_PATTERN = lazy_regex(
     r"(\d\d):(\d\d):(\d\d)\.(\d{3}) (TRACE|DEBUG|INFO|WARN|ERROR) +\[([^\]]*)\] \[([\w.$]+)\]"
     r"\((\w+\.java:\d+|\?:\?)\) ?(.*)",
     re.S,
 )
-_CONTINUATION = re.compile(r"(?!\d\d:\d\d:\d\d\.\d{3} |\{|\$ |```)")
-_STACK_FRAME_PATTERN = re.compile(r"\n[ \t]+(?:at |\.\.\. \d+ (?:common frames|more))[^\n]*")
-_CAUSED_BY_PATTERN = re.compile(r"\nCaused by: ([^\n]+)")
-_PEER_STATS_PATTERN = re.compile(r"=+ Peer stats: all (\d+), active (\d+), passive (\d+)")
-_REMAINING_BLOCKS_PATTERN = re.compile(r"\nremainNum:(\d+)")
+_CONTINUATION = lazy_regex(r"(?!\d\d:\d\d:\d\d\.\d{3} |\{|\$ |```)")
+_STACK_FRAME_PATTERN = lazy_regex(r"\n[ \t]+(?:at |\.\.\. \d+ (?:common frames|more))[^\n]*")
+_CAUSED_BY_PATTERN = lazy_regex(r"\nCaused by: ([^\n]+)")
+_PEER_STATS_PATTERN = lazy_regex(r"=+ Peer stats: all (\d+), active (\d+), passive (\d+)")
+_REMAINING_BLOCKS_PATTERN = lazy_regex(r"\nremainNum:(\d+)")
 
 
 class TronParser(LogParser):

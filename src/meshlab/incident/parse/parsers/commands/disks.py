@@ -9,39 +9,40 @@ import re
 from collections.abc import Mapping
 
 from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import parse_ctime
 
 _BYTES_PER_UNIT = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40, "P": 1 << 50}
-_SIZE_PATTERN = re.compile(r"([\d.]+) ?([KMGTP]?)i?B?$")
+_SIZE_PATTERN = lazy_regex(r"([\d.]+) ?([KMGTP]?)i?B?$")
 _FULL_PERCENT = 100
 
-_FREE_HEADER_PATTERN = re.compile(r" +total +used +free +shared ")
-_FREE_CONTINUATION = re.compile(r"(?:Mem|Swap|Low|High|Total|-/\+ buffers/cache):")
-_FREE_ROW = re.compile(r"\n(Mem|Swap): +(\S+) +(\S+) +(\S+)(?: +\S+ +\S+ +(\S+))?")
+_FREE_HEADER_PATTERN = lazy_regex(r" +total +used +free +shared ")
+_FREE_CONTINUATION = lazy_regex(r"(?:Mem|Swap|Low|High|Total|-/\+ buffers/cache):")
+_FREE_ROW = lazy_regex(r"\n(Mem|Swap): +(\S+) +(\S+) +(\S+)(?: +\S+ +\S+ +(\S+))?")
 
-_IOSTAT_HEADER_PATTERN = re.compile(
+_IOSTAT_HEADER_PATTERN = lazy_regex(
     r"Linux \S+ \((\S+)\)\s+(\d\d(?:/\d\d/\d\d(?:\d\d)?)|\d{4}-\d\d-\d\d)\s+_\w+_\s+\(\d+ CPU\)"
 )
-_CPU_SUMMARY_PATTERN = re.compile(
+_CPU_SUMMARY_PATTERN = lazy_regex(
     r"avg-cpu: +%user .*?%iowait +%steal +%idle"
     r"(?:\n +[\d.,]+ +[\d.,]+ +[\d.,]+ +(?P<iowait>[\d.,]+) +(?P<steal>[\d.,]+) +(?P<idle>[\d.,]+))?",
     re.S,
 )
 
-_SMARTCTL_HEADER_PATTERN = re.compile(r"smartctl \d+\.\d+ ")
-_SMART_CONTINUATION = re.compile(
+_SMARTCTL_HEADER_PATTERN = lazy_regex(r"smartctl \d+\.\d+ ")
+_SMART_CONTINUATION = lazy_regex(
     r"(?![A-Z][a-z]{2} [ \d]\d \d\d:|Smart Log)(?:[A-Z][\w ./()#&-]*(?::|$)|=== |- |ID# |Copyright |No |Num "
     r"|St +Op |Id +Fmt |SMART |# *\d|\d+ +[+-] |(?:If |Selective |General |Supported |Device )\S)"
 )
-_SMART_VERDICT_PATTERN = re.compile(r"(?:self-assessment test result|SMART Health Status): *([^\n]+)")
+_SMART_VERDICT_PATTERN = lazy_regex(r"(?:self-assessment test result|SMART Health Status): *([^\n]+)")
 # SMART attributes for reallocated sectors (5), uncorrectable errors (187, 198), pending sectors (197) and CRC
 # errors (199).
-_SMART_ATTRIBUTE_PATTERN = re.compile(
+_SMART_ATTRIBUTE_PATTERN = lazy_regex(
     r"\n *(?:5|187|197|198|199) (\w+) +0x[0-9a-f]{4} +\d+ +\d+ +\S+ +\S+ +\S+ +(\S+) +(\d+)"
 )
-_NVME_HEADER_PATTERN = re.compile(r"Smart Log for NVME device:? ?(\S+)")
-_NVME_CONTINUATION = re.compile(r"[\w ]+\s*: ")
-_NUMERIC_FIELD_PATTERN = re.compile(r"(?:^|\n)([A-Za-z][\w \t]*+): +(0x[0-9a-fA-F]+|[\d,]+)")
+_NVME_HEADER_PATTERN = lazy_regex(r"Smart Log for NVME device:? ?(\S+)")
+_NVME_CONTINUATION = lazy_regex(r"[\w ]+\s*: ")
+_NUMERIC_FIELD_PATTERN = lazy_regex(r"(?:^|\n)([A-Za-z][\w \t]*+): +(0x[0-9a-fA-F]+|[\d,]+)")
 _HEALTH_FIELDS = {
     "critical warning": "critical_warning",
     "media and data integrity errors": "media_errors",
@@ -51,11 +52,11 @@ _HEALTH_FIELDS = {
     "unsafe shutdowns": "unsafe_shutdowns",
 }
 
-_FIO_JOB_PATTERN = re.compile(
+_FIO_JOB_PATTERN = lazy_regex(
     r"(?P<job>[\w.-]+): \(groupid=\d+, jobs=\d+\): err= *(?P<err>\d+)(?:[^:]*): pid=\d+: (?P<when>[^\n]*)"
 )
-_FIO_SYNC = re.compile(r"sync percentiles \((?P<unit>[num]?sec)\):(?P<rows>(?:\n +\|.*)+)")
-_FIO_OTHER_LINE = re.compile(
+_FIO_SYNC = lazy_regex(r"sync percentiles \((?P<unit>[num]?sec)\):(?P<rows>(?:\n +\|.*)+)")
+_FIO_OTHER_LINE = lazy_regex(
     r"[\w.-]+: \(g=\d+\): rw=|fio-\d+\.|Starting \d+ (?:process|thread)|Run status group |Jobs: \d+ \(f=|Disk stats \("
 )
 _UNITS_PER_SECOND = {"nsec": 1e9, "usec": 1e6, "msec": 1e3, "sec": 1.0}

@@ -11,45 +11,46 @@ from collections.abc import Sequence
 from typing import Any
 
 from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_ctime, parse_iso_timestamp
 
 _DEFAULT_PING_BYTES = 56
 """Pings of this size are no evidence about the MTU."""
-_PING_HEADER_PATTERN = re.compile(
+_PING_HEADER_PATTERN = lazy_regex(
     r"PING (?P<name>[^\s(]{1,255}) ?(?:\((?P<address>[^)\s]{1,255})\))?(?: from \S{1,99}(?: \S{1,40})?)?:? "
     r"(?P<size>\d{1,6})(?:\((?P<packet>\d{1,6})\))?(?: data)? bytes"
 )
-_PING_CONTINUATION = re.compile(
+_PING_CONTINUATION = lazy_regex(
     r"(?:\[\d+\.\d+\] )?(?:\d+ bytes from |From |no answer yet|\S*ping6?: (?:local error|send)|--- .* ping statistics"
     r"|\d+ packets transmitted|rtt |round-trip |Request timeout|Warning: time)"
 )
-_PING_REPLY_PATTERN = re.compile(r"(?:^|\n)(?:\[(\d{9,11}\.\d+)\] )?\d+ bytes from ")
-_PACKET_COUNTS = re.compile(r"(?<!\d)(\d{1,9}) packets transmitted, (\d{1,9}) (?:packets )?received")
-_AVERAGE_RTT = re.compile(r"(?:rtt|round-trip) min/avg/max\S* = [\d.]+/([\d.]+)/")
-_REPLY_RTT_PATTERN = re.compile(r" time[=<]([\d.]+) ?ms")
-_MTU_PATTERN = re.compile(r"\bmtu ?= ?(\d+)")
-_UNREACHABLE = re.compile(
+_PING_REPLY_PATTERN = lazy_regex(r"(?:^|\n)(?:\[(\d{9,11}\.\d+)\] )?\d+ bytes from ")
+_PACKET_COUNTS = lazy_regex(r"(?<!\d)(\d{1,9}) packets transmitted, (\d{1,9}) (?:packets )?received")
+_AVERAGE_RTT = lazy_regex(r"(?:rtt|round-trip) min/avg/max\S* = [\d.]+/([\d.]+)/")
+_REPLY_RTT_PATTERN = lazy_regex(r" time[=<]([\d.]+) ?ms")
+_MTU_PATTERN = lazy_regex(r"\bmtu ?= ?(\d+)")
+_UNREACHABLE = lazy_regex(
     r"(?:Destination|Network|No route)[^\n]*[Uu]nreachable|Network is unreachable|No route to host"
 )
 
-_TRACEROUTE_HEADER_PATTERN = re.compile(r"traceroute6? to (\S+) \(([^)]+)\), (\d+) hops max")
-_TRACEROUTE_CONTINUATION = re.compile(r"\s*\d+\s+\S")
-_TRACEROUTE_HOP_PATTERN = re.compile(r"\n\s*(\d+)\s+(.*)")
-_TRACEPATH_HOP_PATTERN = re.compile(r" ?\d+\??: +(?:\[LOCALHOST\]|no reply|\S+ +.*\d ?ms\b)")
-_TRACEPATH_CONTINUATION = re.compile(r" ?\d+\??: | +(?:Resume|Too many hops): ")
-_PATH_MTU = re.compile(r"\bpmtu (\d+)")
+_TRACEROUTE_HEADER_PATTERN = lazy_regex(r"traceroute6? to (\S+) \(([^)]+)\), (\d+) hops max")
+_TRACEROUTE_CONTINUATION = lazy_regex(r"\s*\d+\s+\S")
+_TRACEROUTE_HOP_PATTERN = lazy_regex(r"\n\s*(\d+)\s+(.*)")
+_TRACEPATH_HOP_PATTERN = lazy_regex(r" ?\d+\??: +(?:\[LOCALHOST\]|no reply|\S+ +.*\d ?ms\b)")
+_TRACEPATH_CONTINUATION = lazy_regex(r" ?\d+\??: | +(?:Resume|Too many hops): ")
+_PATH_MTU = lazy_regex(r"\bpmtu (\d+)")
 
-_MTR_HEADER_PATTERN = re.compile(
+_MTR_HEADER_PATTERN = lazy_regex(
     r"(?:Start: (?P<start>[^\n]+)(?:\n|$))?(?:HOST: (?P<host>\S+) +Loss%[^\n]*)?"
 )
-_MTR_CONTINUATION = re.compile(r"HOST: | +\d+\.")
+_MTR_CONTINUATION = lazy_regex(r"HOST: | +\d+\.")
 _NUMBER = r"(\d+(?:\.\d+)?)"
-_MTR_HOP = re.compile(rf"\n +(\d+)\.\|?-*\s*(\S+) +{_NUMBER}%? +(\d+)" + rf" +{_NUMBER}" * 4)
+_MTR_HOP = lazy_regex(rf"\n +(\d+)\.\|?-*\s*(\S+) +{_NUMBER}%? +(\d+)" + rf" +{_NUMBER}" * 4)
 
-_CURL_ERROR_PATTERN = re.compile(r"curl: \((\d+)\) ([^\n]*)")
-_CURL_CONTINUATION = re.compile(r"(?!.*curl: \(\d)(?:[*<>{}] |[<>]$| +% Total | +Dload |[ \d]+ .*--:--:--)")
+_CURL_ERROR_PATTERN = lazy_regex(r"curl: \((\d+)\) ([^\n]*)")
+_CURL_CONTINUATION = lazy_regex(r"(?!.*curl: \(\d)(?:[*<>{}] |[<>]$| +% Total | +Dload |[ \d]+ .*--:--:--)")
 """Verbose and progress output. The final error is a separate record."""
-_CURL_BEGIN = re.compile(
+_CURL_BEGIN = lazy_regex(
     r" +% Total +% Received"
     r"|\* +(?:Trying|Connected to|Host \S+ was resolved|Could not resolve|connect to \S+ port|Rebuilt URL)"
 )

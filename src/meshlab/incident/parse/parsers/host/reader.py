@@ -20,6 +20,7 @@ from meshlab.incident.parse.parsers.interface import (
     LogRecord,
     dispatch_by_first_character,
 )
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import (
     ParsedTimestamp,
     make_dateless_timestamp,
@@ -35,7 +36,7 @@ _SEVERITIES = ("critical", "critical", "critical", "error", "warning", "notice",
 
 _HOST = r"(?P<host>[\w.%-]+|<[\w -]{1,30}>|[\da-fA-F]*:[\da-fA-F:.]+)"
 _PROGRAM = r"(?P<program>[^\s:\[\]]+)"
-_SHORT_FORMAT_PATTERN = re.compile(
+_SHORT_FORMAT_PATTERN = lazy_regex(
     r"(?:<(?P<priority>\d{1,3})>)?(?P<month>[A-Za-zä]{3}|[ \d]?\d月) (?P<day>[ \d]\d) "
     r"(?P<hour>\d\d):(?P<minute>\d\d):(?P<second>\d\d)(?:\.(?P<fraction>\d{6}))? "
     rf"(?:(?:{_HOST} )?{_PROGRAM}(?:\[(?P<pid>\d{{1,10}})\])?: ?"
@@ -43,49 +44,49 @@ _SHORT_FORMAT_PATTERN = re.compile(
     r"(?P<text>.*)",
     re.S,
 )
-_ZONED_FORMAT_PATTERN = re.compile(
+_ZONED_FORMAT_PATTERN = lazy_regex(
     r"(?P<stamp>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{6})?(?:Z|[+-]\d\d:?\d\d)|\d{10}\.\d{6}|\d\d:\d\d:\d\d"
     rf"|[A-Z][a-z]{{2}} \d{{4}}-\d\d-\d\d \d\d:\d\d:\d\d [A-Z+-]\w{{1,5}}) "
     rf"{_HOST} {_PROGRAM}(?P<pid>\[\d{{1,10}}\])?: ?(?P<text>.*)",
     re.S,
 )
-_RFC_5424 = re.compile(
+_RFC_5424 = lazy_regex(
     rf"<(?P<priority>\d{{1,3}})>1 (?P<stamp>\S+) {_HOST} (?P<program>\S+) (?P<pid>\S+) \S+ "
     r"(?:-|(?:\[(?:[^\]\"]|\"(?:\\.|[^\"\\])*\")*\])+) ?\ufeff?(?P<text>.*)",
     re.S,
 )
-_DMESG_UPTIME_PATTERN = re.compile(
+_DMESG_UPTIME_PATTERN = lazy_regex(
     r"(?:(?P<facility>[a-z\d]+) *:(?P<level>[a-z]+) *: )?(?:<(?P<priority>\d{1,3})>)?"
     r"\[ *(?P<uptime>\d{1,12}\.\d{6})\](?:\[ *[TC]\d+\])? ?(?:kernel: )?(?P<text>.*)",
     re.S,
 )
-_DMESG_DATED = re.compile(
+_DMESG_DATED = lazy_regex(
     r"\[[A-Z][a-z]{2} (?P<month>[A-Z][a-z]{2}) (?P<day>[ \d]\d) (?P<hour>\d\d):(?P<minute>\d\d):(?P<second>\d\d) "
     r"(?P<year>[12]\d{3})\] (?P<text>.*)"
     r"|(?P<iso>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d,\d{6}[+-]\d\d:\d\d) (?P<iso_text>.*)",
     re.S,
 )
-_DAEMON_IN_KERNEL_LOG_PATTERN = re.compile(
+_DAEMON_IN_KERNEL_LOG_PATTERN = lazy_regex(
     r"(?:[\w.-]+ )?(?P<program>[\w.()-]+)\[\d+\]: (?!segfault|general prot|trap )(?P<text>.*)", re.S
 )
-_PROGRAM_PREFIX = re.compile(
+_PROGRAM_PREFIX = lazy_regex(
     rf"(?!Trace\[){_PROGRAM}\[\d{{1,10}}\]: (?!segfault|general prot|trap )(?P<text>\S.*)", re.S
 )
 """A journal line that was pasted without its timestamp and host."""
-_JOURNAL_MARKER_PATTERN = re.compile(
+_JOURNAL_MARKER_PATTERN = lazy_regex(
     r"-- (?:Logs begin|Journal begins) at (?P<begin>.+?), ends? at (?P<end>.+?)\. --"
     r"|-- (?P<again>Reboot|Boot)(?: (?P<boot>[0-9a-f]{32}))? --"
     r"|-- (?:No entries|Subject:|Defined-By:|Support:|Documentation:|Automatic|The |An? )|--$|░░"
 )
-_UNIT_HEADER_PATTERN = re.compile(
+_UNIT_HEADER_PATTERN = lazy_regex(
     r"[●○×↻*] (?P<unit>\S+\.(?:service|socket|mount|timer|target|scope|slice))(?: - .*)?(?:\n|$)"
 )
-_UNIT_STATE_PATTERN = re.compile(r"^ +Active: (?P<state>\S+ \([^)\n]*\))(?: since (?P<since>[^;\n]+))?", re.M)
-_VERBOSE_FORMAT_PATTERN = re.compile(
+_UNIT_STATE_PATTERN = lazy_regex(r"^ +Active: (?P<state>\S+ \([^)\n]*\))(?: since (?P<since>[^;\n]+))?", re.M)
+_VERBOSE_FORMAT_PATTERN = lazy_regex(
     r"(?P<stamp>[A-Z][a-z]{2} \d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{6} \w+) \[s=[0-9a-f]+;(?P<fields>.*)", re.S
 )
-_VERBOSE_FIELD_PATTERN = re.compile(r"^ {4}([A-Z_][A-Z0-9_]*)=(.*(?:\n {5,}.*)*)", re.M)
-BARE_KERNEL_MESSAGE = re.compile(
+_VERBOSE_FIELD_PATTERN = lazy_regex(r"^ {4}([A-Z_][A-Z0-9_]*)=(.*(?:\n {5,}.*)*)", re.M)
+BARE_KERNEL_MESSAGE = lazy_regex(
     r"(?:Memory cgroup out of memory|Out of memory)[^:]*: Kill|oom-kill:constraint=|Kernel panic - not syncing"
     r"|(?:EXT4-fs|XFS|BTRFS) (?:error )?\(|nvme nvme\d+: |(?:watchdog: |NMI watchdog: )?BUG: soft lockup"
     r"|INFO: task \S+ blocked|(?:blk_update_request: |print_req_error: )?I/O error, dev "

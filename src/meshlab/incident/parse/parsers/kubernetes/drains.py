@@ -8,20 +8,21 @@ from __future__ import annotations
 import re
 
 from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import ParsedTimestamp
 
-_DRAIN_REQUEST_PATTERN = re.compile(
+_DRAIN_REQUEST_PATTERN = lazy_regex(
     r"Requesting instance drain event-id=(?P<event>asg-lifecycle-term|spot-itn|rebalance-recommendation"
     r"|ec2-state-change|aws-health|\w+)(?P<rest>.*)",
     re.S,
 )
-_EVENT_RECEIVED = re.compile(r"(?:Got drain event from channel|Adding new event to the event store) .*")
-_EVENT_FIELD = re.compile(
+_EVENT_RECEIVED = lazy_regex(r"(?:Got drain event from channel|Adding new event to the event store) .*")
+_EVENT_FIELD = lazy_regex(
     r"\b(InstanceID|LocalHostname|NodeName|EventID)\"?: ?\"?(asg-lifecycle-term|spot-itn|rebalance-recommendation"
     r"|ec2-state-change|aws-health|[\w.-]+)"
 )
 """The field names of the event store, and of versions before 1.13."""
-_DRAIN_FIELD_PATTERN = re.compile(r" (instance-id|node-name|kind)=(\S+)")
+_DRAIN_FIELD_PATTERN = lazy_regex(r" (instance-id|node-name|kind)=(\S+)")
 # The initiator (stored in the field "by") and a description, by event ID prefix.
 _INITIATORS = {
     "asg-lifecycle-term": ("group", "its Auto Scaling group is terminating it"),

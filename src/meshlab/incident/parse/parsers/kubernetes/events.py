@@ -19,6 +19,7 @@ from meshlab.incident.parse.parsers.kubernetes.fields import (
     parse_integer,
     parse_kubernetes_time,
 )
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import MAX_DURATION_S, ParsedTimestamp, parse_log_duration
 
 _REASONS_BY_CLASSIFICATION = {
@@ -70,23 +71,23 @@ _NODE_KINDS = ("oom-kill", "overload", "nospace", "stalled", "hardware", "clock"
 """Kinds that concern the node, whichever object the Event refers to."""
 _TRANSITION_REASONS = ("NodeNotReady", "DeletingNode", "RemovingNode", "NodeHasDiskPressure")
 """Failures that are reported once when they begin, so that a repeat means a recovery in between."""
-_LOGGED_EVENT = re.compile(
+_LOGGED_EVENT = lazy_regex(
     r"Event\((?:v1|api)\.ObjectReference\{(?P<about>[^}]*)\}\): type: '(?P<type>\w*)' reason: '(?P<reason>\w*)' ?"
     r"(?P<text>.*)",
     re.S,
 )
-_OBJECT_FIELD_PATTERN = re.compile(r"\b(\w{1,40}):\"([^\"]*)\"")
+_OBJECT_FIELD_PATTERN = lazy_regex(r"\b(\w{1,40}):\"([^\"]*)\"")
 _AGE = r"(?P<age>\d\w*|<unknown>|<invalid>)(?: \(x(?P<count>\d+) over (?P<over>\w+)\))?"
-_EVENT_ROW_PATTERN = re.compile(
+_EVENT_ROW_PATTERN = lazy_regex(
     rf"(?:(?P<namespace>[a-z0-9][a-z0-9-]*)\s+)?{_AGE}\s+(?P<type>Normal|Warning)\s+(?P<reason>[A-Z]\w+)\s+"
     r"(?P<object>[a-z.]+/\S+)\s+(?P<message>.*)",
     re.S,
 )
-_DESCRIBE_ROW = re.compile(
+_DESCRIBE_ROW = lazy_regex(
     rf"\s+(?P<type>Normal|Warning)\s+(?P<reason>[A-Z]\w+)\s+{_AGE}\s+(?P<from>[\w.-]+(?:, [\w.-]+)?)\s+(?P<message>.*)",
     re.S,
 )
-_LAST_SEEN = re.compile(rf"{_AGE}(?: ago)?$")
+_LAST_SEEN = lazy_regex(rf"{_AGE}(?: ago)?$")
 
 
 def make_event_record(

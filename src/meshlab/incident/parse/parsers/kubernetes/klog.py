@@ -32,6 +32,7 @@ from meshlab.incident.parse.parsers.kubernetes.fields import format_subject
 from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGE_CLASSIFIER, PROGRAM_BY_SOURCE_FILE
 from meshlab.incident.parse.parsers.shapes import LineShape
 from meshlab.incident.parse.parsers.sidero.machine import SERVICE_LOG
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import (
     ParsedTimestamp,
     make_yearless_timestamp,
@@ -41,45 +42,45 @@ from meshlab.incident.parse.timestamps import (
     parse_time_of_day,
 )
 
-_KLOG_LINE_PATTERN = re.compile(r"([IWEF])\d{4} \d\d:\d\d:\d\d\.\d{6} +\d+ ([^\s:\]]+):\d+\] ?(.*)", re.S)
-_KLOG_WITHOUT_TIME = re.compile(r"([IWEF])\d{4} ([\w-]+\.go):\d+\] ?(.*)", re.S)
-_ZAP_CONSOLE_PATTERN = re.compile(
+_KLOG_LINE_PATTERN = lazy_regex(r"([IWEF])\d{4} \d\d:\d\d:\d\d\.\d{6} +\d+ ([^\s:\]]+):\d+\] ?(.*)", re.S)
+_KLOG_WITHOUT_TIME = lazy_regex(r"([IWEF])\d{4} ([\w-]+\.go):\d+\] ?(.*)", re.S)
+_ZAP_CONSOLE_PATTERN = lazy_regex(
     r"(?P<stamp>\d{4}-\d\d-\d\dT\S+|\d\.\d{1,20}e\+09)(?:\t| {4})"
     r"(?P<level>DEBUG|INFO|WARN|ERROR|DPANIC|PANIC|FATAL)(?:\t| {4})(?P<rest>.*)",
     re.S,
 )
-_GO_LOG = re.compile(
+_GO_LOG = lazy_regex(
     r"(?:(?P<level>INFO|WARNING|ERROR|FATAL): )?"
     r"(?P<stamp>\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(?:\.\d{6})?) (?P<text>.*)",
     re.S,
 )
-_GO_LEVEL = re.compile(r" ?(DEBUG|DBG|INFO|INF|WARN|WRN|ERROR|ERR|FTL) +(?=\S)")
+_GO_LEVEL = lazy_regex(r" ?(DEBUG|DBG|INFO|INF|WARN|WRN|ERROR|ERR|FTL) +(?=\S)")
 """The level after the timestamp, as log/slog and zerolog write it."""
-_COREDNS_LINE_PATTERN = re.compile(
+_COREDNS_LINE_PATTERN = lazy_regex(
     r"(?:(\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d\S*) )?\[(INFO|WARNING|ERROR|FATAL|DEBUG)\] "
     r"((?:plugin/|CoreDNS-|linux/|[\d.]+:\d+ - |\[[\da-f:]+\]:\d+ - ).*)",
     re.S,
 )
-_DNS_BANNER = re.compile(r"CoreDNS-\d[\w.-]*$|linux/\w+, go\d[\w.]*, ?\w*$")
-_GO_TIME = re.compile(
+_DNS_BANNER = lazy_regex(r"CoreDNS-\d[\w.-]*$|linux/\w+, go\d[\w.]*, ?\w*$")
+_GO_TIME = lazy_regex(
     r"(?P<stamp>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d{1,9})? [+-]\d{4} \w+)(?: m=[+-]\d+\.\d+)?[ :\t]+(?P<text>.*)",
     re.S,
 )
-_QUOTED_STRING_PATTERN = re.compile(r'"(?>[^"\\]++|\\.)*+"', re.S)
-_FIELD_KEY_PATTERN = re.compile(r"\s*([A-Za-z_][\w./-]*)=")
-_NEXT_KEY = re.compile(r"\s[A-Za-z_][\w./-]*=|$")
-_MEMBER_REMOVAL = re.compile(r"[Rr]emov(?:ing|ed) .{0,40}\bmember\b")
-_PLAIN_PAIRS = re.compile(
+_QUOTED_STRING_PATTERN = lazy_regex(r'"(?>[^"\\]++|\\.)*+"', re.S)
+_FIELD_KEY_PATTERN = lazy_regex(r"\s*([A-Za-z_][\w./-]*)=")
+_NEXT_KEY = lazy_regex(r"\s[A-Za-z_][\w./-]*=|$")
+_MEMBER_REMOVAL = lazy_regex(r"[Rr]emov(?:ing|ed) .{0,40}\bmember\b")
+_PLAIN_PAIRS = lazy_regex(
     r'(?> (?!(?:event|reason|object|took)=)[A-Za-z_][\w./-]*=(?:"(?>[^"\\]++|\\.)*+"|[^\s"{\[<][^\s=]*(?= |$)))*'
 )
-_STACK_TRACE_START_PATTERN = re.compile(r"\n(?:goroutine \d|\t/|panic: |\[signal |stack backtrace)")
-_PANIC_MESSAGE_PATTERN = re.compile(r"\npanic: ([^\n]+)")
+_STACK_TRACE_START_PATTERN = lazy_regex(r"\n(?:goroutine \d|\t/|panic: |\[signal |stack backtrace)")
+_PANIC_MESSAGE_PATTERN = lazy_regex(r"\npanic: ([^\n]+)")
 _MAX_PAIRS = 200
 _DECODER = json.JSONDecoder()
 _DETAIL_KEYS = ("err", "error", "containerMessage", "newState", "detail")
 """Fields that are appended to the message before it is classified."""
-_EVENT_OR_DURATION = re.compile(r'\] ?"?Event\(|total time: ')
-_POD_FIELD_PATTERN = re.compile(r'.* pod="?(?:[^\s"]*/)?([^\s"/]+)')
+_EVENT_OR_DURATION = lazy_regex(r'\] ?"?Event\(|total time: ')
+_POD_FIELD_PATTERN = lazy_regex(r'.* pod="?(?:[^\s"]*/)?([^\s"/]+)')
 _LOGGER_KEYS = ("ts", "caller", "msg", "v", "logger", "level", "stacktrace")
 
 

@@ -5,7 +5,6 @@ Columns follow pkg/printers/internalversion. Ages are relative to the unknown ti
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -14,30 +13,31 @@ from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.kubernetes.fields import format_subject, parse_integer
 from meshlab.incident.parse.parsers.kubernetes.objects import get_node_role, get_pod_level
 from meshlab.incident.parse.parsers.state import with_state
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.incident.parse.timestamps import parse_log_duration
 from meshlab.model.snapshot import Record
 from meshlab.model.snapshot.files.tables import row_record
 
-_RESTART_COUNT_PATTERN = re.compile(r"(?P<restarts>\d{1,9})(?: \((?P<ago>\w+) ago\))?$")
+_RESTART_COUNT_PATTERN = lazy_regex(r"(?P<restarts>\d{1,9})(?: \((?P<ago>\w+) ago\))?$")
 _HEALTHY_STATUSES = frozenset(("Running", "Completed", "Succeeded", "Ready", "Active", "Bound"))
 _RESOURCE = r"(?P<kind>[a-z]+)(?:\.[a-z0-9.-]+)?/(?P<name>[a-z0-9][\w.:-]*)"
-_CONFIRMATION = re.compile(
+_CONFIRMATION = lazy_regex(
     rf"(?:{_RESOURCE}|(?P<kind2>[a-z]+)(?:\.[a-z0-9.-]+)? \"(?P<name2>[^\"]+)\") "
     r"(?P<did>(?:force )?deleted|evicted|drained|cordoned|uncordoned|created|configured|unchanged|patched|edited|scaled"
     r"|restarted|replaced|labeled|annotated|tainted|untainted|rolled back|serverside-applied|condition met)"
     r"(?: from .* namespace)?$|evicting pod (?P<evicted>\S+)$"
 )
-_ERROR_OR_WARNING = re.compile(
+_ERROR_OR_WARNING = lazy_regex(
     r"Error from server(?: \((?P<reason>\w+)\))?: |The connection to the server (?P<peer>\S+) was refused"
     r"|Unable to connect to the server: |Warning: (?:ignoring|deleting|.* is deprecated)|Flag --\S+ has been deprecated"
     r"|error when evicting pods?/\"(?P<pod>[^\"]+)\""
     r"|error: (?:You must be logged in|the server |unable to |timed out|no )|No resources found"
 )
-_SECTION_HEADING_PATTERN = re.compile(
+_SECTION_HEADING_PATTERN = lazy_regex(
     r"(?:Events|Conditions|Allocated resources|Tolerations|Volumes):\s*(?:<none>)?$"
 )
 """Section headings in a partial paste of ``kubectl describe``."""
-_HEALTH_CHECK_PATTERN = re.compile(r"\[(?P<sign>[+-])\](?P<check>\S+) (?:ok|failed|excluded)")
+_HEALTH_CHECK_PATTERN = lazy_regex(r"\[(?P<sign>[+-])\](?P<check>\S+) (?:ok|failed|excluded)")
 _KIND_BY_POD_STATUS = {
     "CrashLoopBackOff": "crash",
     **dict.fromkeys(("ImagePullBackOff", "ErrImagePull"), "pending"),
