@@ -290,7 +290,7 @@ job-failed:
     why: Kubernetes does not retry a Job after its backoff limit or deadline
 
 evicted-repeatedly:
-  title: the kubelet keeps evicting the pods of {component}
+  title: the kubelet evicts the pods of {component}
   kind: evicted
   role: cause
   severity: major

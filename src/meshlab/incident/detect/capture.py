@@ -41,7 +41,7 @@ DERIVED_LABELS = {
     "container": ("pod", "restarting"),
     "run": ("pod", "in phase Failed"),
     "job": ("Job", "marked Failed"),
-    "eviction": ("workload", "repeatedly evicted"),
+    "eviction": ("workload", "losing pods to eviction"),
     "sealed": ("Vault pod", "sealed"),
     "claim": ("claim", "not bound"),
     "endpoints": ("Service", "not serving"),

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.graph.clients import LOOKUP_ERROR_PATTERN, REMOTE_ERROR_PATTERN, Clients
+from meshlab.incident.graph.finished import OWN_LIMIT_PATTERN
 from meshlab.incident.graph.interface import Failure
 from meshlab.incident.graph.objects import ObjectIndex
 from meshlab.incident.graph.workloads import is_ignored_by_scheduler, list_claims
@@ -38,7 +39,6 @@ _API_PATTERN = lazy_regex(
 )
 _APPLICATION_FAULTS = ("container-exits", "ends-again", "job-failed", "pod-not-ready", "service-unreachable")
 _PROBE_FAULTS = ("probes-fail", "liveness-fails")
-_OWN_LIMIT_PATTERN = lazy_regex(r"exceeds the (?:total )?limit|exceeded its local")
 _NODE_TAINT_PATTERN = lazy_regex(
     r"node\.kubernetes\.io/(?:not-ready|unreachable|[a-z]+-pressure)|untolerated taint\(s\)"
 )
@@ -234,7 +234,7 @@ class Dependencies:
         for claim in list_claims(pod, self._objects):
             yield from self._by_record.get(claim, ())
         yield from (seal for seal in self._by_kind.get("seal", ()) if seal.check.name == pod.check.name)
-        if explanation.role == "symptom":
+        if explanation.role != "cause":
             yield from self._find_evictions(pod)
         yield from self._find_for_client(pod)
 
@@ -328,7 +328,7 @@ class Dependencies:
     def _find_for_eviction(self, eviction: Failure) -> list[Failure]:
         return (
             []
-            if _OWN_LIMIT_PATTERN.search(eviction.explanation.text)
+            if OWN_LIMIT_PATTERN.search(eviction.explanation.text)
             else self._on(eviction.check.node, "pressure")
         )
 

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.bursts import group_by
+from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.graph.interface import EVENT, STATUS, Failure, Line, explain
 from meshlab.incident.graph.objects import ObjectIndex, get_event_subject, guess_workload_name, quote_event
 from meshlab.incident.graph.pods import RESTART_WINDOW_S
@@ -22,6 +23,8 @@ from meshlab.model.snapshot import Record
 
 RECENT_JOB_S = 6 * 3600.0
 EVICTION_WINDOW_S = 3600.0
+OWN_LIMIT_PATTERN = re.compile(r"exceeds the (?:total )?limit|exceeded its local")
+"""The kubelet's words for an eviction that needs no pressure on the node."""
 _SCHEDULED_JOB_PATTERN = re.compile(r"(.+)-\d{8,10}")
 """A CronJob appends the scheduled time to its name."""
 
@@ -126,14 +129,16 @@ class _Eviction(NamedTuple):
 
 
 def find_repeated_evictions(objects: ObjectIndex) -> Iterator[Failure]:
-    """Yield the workloads whose current revision was evicted more than once, and has not outlasted that."""
+    """Yield the workloads whose current revision keeps being evicted."""
     recent = (eviction for eviction in _list_evictions(objects) if eviction.age_s < EVICTION_WINDOW_S)
     by_owner = group_by(recent, lambda one: (one.record.namespace, _strip_suffix(one.pod_name)))
     for (namespace, owner), evictions in by_owner.items():
-        latest, *earlier = sorted(evictions, key=lambda eviction: eviction.age_s)
-        if not earlier:
+        latest = min(evictions, key=lambda eviction: eviction.age_s)
+        first_age_s = max(eviction.age_s for eviction in evictions)
+        # One eviction is enough if the pod exceeded its own limit, which its replacement has too.
+        if len(evictions) == 1 and not OWN_LIMIT_PATTERN.search(latest.line.text):
             continue
-        interval_s = (earlier[-1].age_s - latest.age_s) / len(earlier)
+        interval_s = (first_age_s - latest.age_s) / max(len(evictions) - 1, 1)
         if latest.age_s > max(3 * interval_s, RESTART_WINDOW_S):
             continue
         name = guess_workload_name(latest.pod_name)
@@ -142,8 +147,8 @@ def find_repeated_evictions(objects: ObjectIndex) -> Iterator[Failure]:
         is_deleted = controller is None and objects.snapshot.covers("Deployment", namespace)
         if is_deleted or (revision and revision.get("spec", "replicas") == 0):
             continue
-        status = f"{len(evictions)} evictions"
-        since = objects.capture.at - earlier[-1].age_s
+        status = format_count(len(evictions), "eviction")
+        since = objects.capture.at - first_age_s
         check = replace(
             build_check("eviction", controller or latest.record, status),
             name=name,
