@@ -388,7 +388,7 @@ def test_report_validates_limits_before_searching(meshlab: Callable[..., CliResu
     page = tmp_path / "plan.html"
     result = meshlab("report", REFERENCE, "-o", str(page), "--budget", "2000", "--service", "etcd", "--json")
     assert result.returncode == 2
-    assert "--budget" in result.stderr and "--service" in result.stderr and "--vary all" in result.stderr
+    assert "--budget" not in result.stderr and "--service" in result.stderr and "--vary all" in result.stderr
     assert not page.exists()
     for args, hint in (
         (("--max-latency", "etcd-putt=5ms"), "did you mean 'etcd-put'"),

@@ -31,7 +31,7 @@ def test_forecasts_report_their_growth_basis(meshlab: Callable[..., CliResult]) 
     kinds = {"sourced", "partly estimated", "estimate", "no growth"}
     assert {entry["rests_on"] for entry in resources} == kinds
     assert all(bool(entry["growth_source"]) == (entry["rests_on"] != "no growth") for entry in resources)
-    assert "partly estimated" in meshlab("capacity", str(SPEC)).stdout
+    assert "partly estimated" in meshlab("capacity", str(SPEC), "--verbose").stdout
 
 
 @pytest.mark.long
@@ -70,9 +70,9 @@ def test_unroutable_request_has_zero_throughput(meshlab: Callable[..., CliResult
 
 
 def test_each_region_uses_regional_prices(meshlab: Callable[..., CliResult]) -> None:
-    result = meshlab("cost", str(SPEC))
+    result = meshlab("cost", str(SPEC), "--verbose")
     assert "EC2 m6i.xlarge, eu-central-1" in result.stdout and "EC2 m6i.xlarge, eu-west-1" in result.stdout
-    assert "using us-east-1" not in result.stderr
+    assert "using us-east-1" not in result.stdout
 
 
 @pytest.mark.long
@@ -154,7 +154,7 @@ def undersized_spec(tmp_path: Path) -> Path:
 
 
 def test_shortage_is_reported_once(meshlab: Callable[..., CliResult], undersized_spec: Path) -> None:
-    output = meshlab("capacity", str(undersized_spec)).stdout
+    output = meshlab("capacity", str(undersized_spec), "--verbose").stdout
     assert output.count("cores, w5 has 8") == 1
     assert "secrets, tron need 12.65 cores, w5 has 8" in output
     assert "0.0 y (0.0 y" not in output

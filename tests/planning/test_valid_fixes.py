@@ -87,7 +87,12 @@ def test_the_needed_size_is_stated():
 
 @pytest.mark.parametrize(
     ("limits", "status", "is_automatic"),
-    [({"max-nodes": 5}, "no-growth-data", True), ({"max-cores": 32}, "lost", False), ({}, "unknown", True)],
+    [
+        ({"max-nodes": 5}, "no-growth-data", True),
+        ({"max-cores": 32}, "lost", False),
+        ({"max-memory": "80GiB"}, "no-growth-data", True),
+        ({}, "unknown", True),
+    ],
 )
 def test_an_autoscaled_pool_is_judged_by_its_limits(limits, status, is_automatic):
     spec = make_lab(8).to_dict()

@@ -31,6 +31,7 @@ _COUNTED_POD_SIZES = 4
 """For this many of the largest CPU and memory requests, a bound also counts how many whole pods fit on each node."""
 _MIN_STEP = 0.03
 """The least share of room that a failed plan is asked to add. Few Pending pods can hide much fragmentation."""
+_SOLVER_RESOLUTION = 1e-5
 _NEW = -1
 
 
@@ -269,7 +270,8 @@ class Totals:
             after_node_loss = list(columns.iter_sums_without_a_node(values, mask)) if shortfall.domain else []
             bounds = failed = after_node_loss or [columns.sum(values)]
         achieved = min(bound.evaluate(plan) for bound in failed)
-        needed = achieved + factor * max(missing, math.floor(_MIN_STEP * achieved) if shortfall.pods else 0)
+        min_step = math.floor(_MIN_STEP * achieved) if shortfall.pods else _SOLVER_RESOLUTION * achieved
+        needed = achieved + factor * max(missing, min_step)
         return [bound._replace(needed=needed) for bound in bounds]
 
     def _measure_use(self, shortfall: Shortfall) -> tuple[Array, Array, float]:

@@ -12,7 +12,7 @@ from ipaddress import ip_address, ip_network
 from itertools import count
 from typing import Any
 
-from meshlab.model import Component, Firewall, InputError, Machine, MachineGroup, Topology
+from meshlab.model import Component, Firewall, InputError, Machine, MachineGroup, Topology, Workload
 from meshlab.model.components import is_specified
 from meshlab.model.constraints import Labels
 from meshlab.model.instances import InstanceType, instance_type, instance_types
@@ -126,6 +126,20 @@ def uncordon(machine: Machine) -> Machine:
     return replace(machine, unschedulable=False, taints=taints)
 
 
+def _move_pods(workload: Workload, old_nodes: Sequence[str], new_nodes: Sequence[str]) -> Workload:
+    """Return a workload on other nodes. Its leader and its unready pods follow from a node that it leaves."""
+    targets = {
+        old: new for old, new in zip(old_nodes, new_nodes, strict=False) if old and old not in new_nodes
+    }
+    return replace(
+        workload,
+        machines=tuple(new_nodes),
+        leader=targets.get(workload.leader, workload.leader),
+        not_ready=tuple(targets.get(node, node) for node in workload.not_ready),
+        not_started=tuple(targets.get(node, node) for node in workload.not_started),
+    )
+
+
 def remove_workers(topology: Topology, names: Collection[str]) -> Topology:
     """Remove workers and leave their pods to the scheduler. A pod with a zonal volume gets a node in the same zone."""
     removed = set(names)
@@ -143,8 +157,7 @@ def remove_workers(topology: Topology, names: Collection[str]) -> Topology:
                 if not neighbours:
                     raise InputError.single(node, f"no other node can attach the volume of {workload.name}")
                 nodes[replica] = min(neighbours, key=nodes.count)
-        leader = "" if workload.leader in removed else workload.leader
-        moved_workloads[workload.name] = replace(workload, machines=tuple(nodes), leader=leader)
+        moved_workloads[workload.name] = _move_pods(workload, workload.bound, nodes)
     return replace(topology, components=tuple(moved_workloads.get(c.name, c) for c in topology)).without(
         *names
     )
@@ -191,7 +204,7 @@ def rebalance(topology: Topology) -> Topology:
         return topology
     nodes = place_on_ready_nodes(topology, reschedule=True).nodes
     moved_workloads = {
-        workload.name: replace(workload, machines=nodes[workload.name], unscheduled=0)
+        workload.name: _move_pods(replace(workload, unscheduled=0), workload.bound, nodes[workload.name])
         for workload in topology.applications
         if workload.machines
         and workload.mobility != "none"

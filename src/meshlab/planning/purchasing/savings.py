@@ -41,7 +41,7 @@ class Savings:
         """The saving; None if the removed workers have no price."""
         if self.change is None:
             return 0.0
-        return None if self.change.monthly is None else -self.change.monthly
+        return None if self.change.monthly is None else 0.0 - self.change.monthly
 
     @property
     def summary(self) -> str:
@@ -154,7 +154,7 @@ def _count_problems(placement: Placement) -> int:
 
 
 def _list_protected_nodes(demand: ClusterDemand) -> set[str]:
-    """Return the nodes that hold data, a vote or a pod that cannot move, and those that are down or cordoned."""
+    """Return the nodes with data, a vote, or a pinned or unready pod, and those that are down or cordoned."""
     topology = demand.design
     names = {m.name for m in topology.machines if m.role != "worker" or m.not_ready or m.unschedulable}
     names.update(voter for group in topology.raft_groups for voter in group.voters)
@@ -166,6 +166,7 @@ def _list_protected_nodes(demand: ClusterDemand) -> set[str]:
         )
         if workload.controller not in ("daemonset", "static") and (is_tied or workload.is_managed):
             names.update(workload.machines, demand.placement.nodes[workload.name])
+        names.update(workload.not_ready, workload.not_started)
         for storage in topology.platform.list_storage(workload):
             names.update(node.name for node in storage.nodes)
     return names

@@ -56,9 +56,12 @@ def _list_review_risks(results: Answers, sources: Sources, severity: str) -> Ite
     )
     for finding in summarise_findings(findings, limit=1):
         action = finding.fix.split(". ")[0].rstrip(".")
-        yield _make_risk(
-            get_consequence(finding), finding.message, action, sources.get_finding_basis(finding)
-        )
+        consequence = get_consequence(finding)
+        if finding.rule == "pods-pending-after-loss" and not any(
+            pods.workload in loss.below_minimum for loss in results.losses for pods in loss.pending
+        ):
+            consequence = Consequence.OTHER  # the other replicas keep serving
+        yield _make_risk(consequence, finding.message, action, sources.get_finding_basis(finding))
 
 
 def _list_reviewed_components(results: Answers, rule: str) -> set[str]:
