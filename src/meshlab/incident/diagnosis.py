@@ -446,14 +446,10 @@ def _describe_cause(cause: Hypothesis) -> str:
     if root and cause.lead.finding is root.finding:
         return root.name
     title = _describe_fault(cause)
-    if (
-        root
-        and not cause.is_dependency
-        and root.lead.layer == "workload"
-        and root.lead.check.name not in title
-    ):
-        return f"{root.lead.label}: {title}"
-    return title
+    if root is None or cause.is_dependency or root.lead.layer != "workload":
+        return title
+    is_named = any(failure.check.name in title for failure in root.failures)
+    return title if is_named else f"{root.lead.label}: {title}"
 
 
 def _describe_fault(cause: Hypothesis) -> str:

@@ -377,7 +377,7 @@ def _analyse(
         within,
         focus,
     )
-    diagnosis = add_changes(diagnosis, objects, all_evidence, ingested.sources, earlier)
+    diagnosis = add_changes(diagnosis, objects, all_evidence, ingested.sources, earlier, focus)
 
     summary = select(
         {**_build_summary(ingested, base_incident, evidence, all_findings, samples), **diagnosis}, at=at
