@@ -232,7 +232,7 @@ def test_replay_of_a_recording_follows_the_edits(tmp_path: Path) -> None:
 
     assert first not in recording.without_cause(1).causes()["cause"].tolist()
 
-    recording.with_cause(WRITTEN, evidence="samples.jsonl:5").save(tmp_path)
+    recording.with_cause(WRITTEN, fault="unknown", evidence="samples.jsonl:5").save(tmp_path)
     written = meshlab.load_incident(tmp_path)._post_mortem
     assert written.replay.scenario.faults == () and WRITTEN in written.report.title
     assert written.to_dict()["causes"][0]["name"] == WRITTEN

@@ -34,7 +34,7 @@ class SnapshotDiff(Result):
     def title(self) -> str:
         """The number of objects that changed."""
         if not self._objects:
-            return "No differences were found."
+            return "No differences were found in what both snapshots hold."
         health_count = sum(_is_state_only(differences) for _, differences in self._objects)
         count = len(self._objects) - health_count
         health = f" The health of {health_count}{' more' if count else ''} changed." if health_count else ""

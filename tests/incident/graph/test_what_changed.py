@@ -142,6 +142,9 @@ def test_diff_leaves_out_routine_changes():
 def test_diff_does_not_call_unread_objects_removed():
     before = build_shop().to_snapshot()
     assert list_fields(before, Snapshot(before.get_records("Node"))) == []
+    broken = build_shop()
+    broken.crash("cart")
+    assert list_fields(Snapshot(before.get_records("Node")), broken.to_snapshot()) == []
 
 
 def test_saved_snapshots_compare_masked_values_through_the_old_revision(tmp_path):

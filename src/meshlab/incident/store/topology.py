@@ -45,7 +45,7 @@ _TALOS_RESOURCE_PATTERN = re.compile(
     rb'type"?: ?"?(?:Members|Infos|PlatformMetadatas|SiderolinkStatuses)\.[\w.]*talos\.dev'
 )
 _IMAGE_RESOURCE = re.compile(
-    r"/(?:apiserverconfigs|staticpod\w*|kubelet(?:spec|config)s)\.[\w.]*yaml$", re.IGNORECASE
+    r"/(?:apiserverconfigs|staticpod\w*|kubelet(?:spec|config)s)\.[\w.]*yaml$|/dmesg\.log$", re.IGNORECASE
 )
 _KUBERNETES_IMAGE = re.compile(rb"/(kube-apiserver|kubelet):(v1\.\d+\.\d+)")
 _CNI_LOG = re.compile(r"kube-system/.*\b(cilium|calico|flannel)\b")
@@ -294,10 +294,10 @@ def _infer_raft_groups(
 
 def _read_kubernetes_version(ingested: IngestResult) -> dict[str, str]:
     """Return the version of the API server's image, or else the kubelet's. Without the API, a bundle has no Nodes."""
-    images = [
+    images = dict(
         image
         for source in ingested.sources
         if _IMAGE_RESOURCE.search(source.name)
         for image in _KUBERNETES_IMAGE.findall(source.path.read_bytes())
-    ]
-    return {"kubernetes": normalize_version(min(images)[1].decode())} if images else {}
+    )
+    return {"kubernetes": normalize_version(images[min(images)].decode())} if images else {}

@@ -61,7 +61,8 @@ class SnapshotComparison:
         record = new or old
         assert record is not None
         if _is_generated(record):
-            if new and key[0] != "ReplicaSet" and self.after.health(new).state == "down":
+            is_comparable = old is not None or self.before.covers(record.kind, record.namespace)
+            if new and is_comparable and key[0] != "ReplicaSet" and self.after.health(new).state == "down":
                 yield from self._compare_states(old, new)
         elif old and new:
             if old.detail == new.detail:
