@@ -389,6 +389,7 @@ def _execute_plan(
         draw_status=None if verbose else update_status_line,
         offered_phrase=given_phrase,
         skip_checks=skip_checks,
+        show_activity=show_activity,
     )
 
 

@@ -12,7 +12,13 @@ from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.run.progress import PhaseReporter, ProgressReporter
-from meshlab.provision.run.start import LineReporter, PauseOptions, VerdictReporter, start_if_new
+from meshlab.provision.run.start import (
+    ActivityDisplay,
+    LineReporter,
+    PauseOptions,
+    VerdictReporter,
+    start_if_new,
+)
 from meshlab.provision.run.status import COMPLETED_STATES, RunStatus, compute_step_states
 from meshlab.provision.run.stops import check_stop
 from meshlab.provision.state.approval import format_approval_phrase
@@ -33,12 +39,13 @@ def run_interactively(
     draw_status: LineReporter | None = None,
     offered_phrase: str | None = None,
     skip_checks: Collection[str] = (),
+    show_activity: ActivityDisplay = nullcontext,
 ) -> RunHandle:
     """Start or resume a plan's run, and follow it until it ends or reaches a stop point.
 
     Parameters
     ----------
-    prompt, offered_phrase, override, skip_checks, show_verdicts
+    prompt, offered_phrase, override, skip_checks, show_verdicts, show_activity
         As for `start_if_new`.
     report
         Receives each progress line.
@@ -72,6 +79,7 @@ def run_interactively(
             offered_phrase=offered_phrase,
             skip_checks=skip_checks,
             report=report,
+            show_activity=show_activity,
         ):
             return
         run_status = handle.read_status()

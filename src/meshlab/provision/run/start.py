@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict, dataclass
 
 from meshlab.provision.doctor.preflight import preflight
@@ -21,6 +22,7 @@ from meshlab.provision.state.approval import (
 from meshlab.provision.state.workspace import Workspace
 
 LineReporter = Callable[[str], None]
+ActivityDisplay = Callable[[str], AbstractContextManager[object]]
 VerdictReporter = Callable[[Mapping[str, GuardVerdict]], None]
 
 
@@ -48,6 +50,7 @@ def start_if_new(
     replace_paused: bool = False,
     report: LineReporter = _discard,
     show_verdicts: VerdictReporter | None = None,
+    show_activity: ActivityDisplay = nullcontext,
 ) -> bool:
     """Check, approve and start a plan's run, and return True. If the run exists, only record further consent.
 
@@ -70,6 +73,8 @@ def start_if_new(
         Receives each preflight warning.
     show_verdicts
         Receives the guard's verdict on each step, before the prompt.
+    show_activity
+        Displays a label while the preflight checks run.
 
     Raises
     ------
@@ -90,7 +95,8 @@ def start_if_new(
         _extend_consent(handle, phrase, override)
         return False
     if plan.changes:
-        checks = preflight(plan, handle.topology, handle.target, skip_checks)
+        with show_activity("running the preflight checks"):
+            checks = preflight(plan, handle.topology, handle.target, skip_checks)
         for line in checks.warnings:
             report(line)
         checks.require(checks.checklist.wipes)  # the phrase decides about occupied disks

@@ -37,7 +37,10 @@ class WaitForChainRpc(PodWatchingOperation, WaitOperation):
             problems = list(
                 filter(None, find_pod_problems(context.connections.kubernetes, placement).values())
             )
-        return Absent("; ".join(problems)) if problems else Found({"places": placement})
+        hint = (
+            f"`kubectl -n {NAMESPACE} describe pods` shows why, such as a missing folder for a local volume"
+        )
+        return Absent("; ".join(problems), hint) if problems else Found({"places": placement})
 
 
 OPERATIONS = (WaitForChainRpc,)
