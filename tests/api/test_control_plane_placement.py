@@ -141,3 +141,10 @@ def test_voters_that_cannot_connect_are_rejected() -> None:
     varied = ["voters=cloud+on-prem+colo,colo"]
     result = explore(add_third_site(nat=True).topology, varied, samples=200, baseline_samples=200)
     assert [candidate.rejected.constraint for candidate in result.designs[1:]] == ["network", "network"]
+
+
+@pytest.mark.long
+def test_workload_that_starts_later_rejects_no_placement() -> None:
+    topology = STARTER.add_workload("sol", role="solana", starts="12mo").topology
+    result = explore(topology, ["voters=on-prem"], samples=200, baseline_samples=200)
+    assert [candidate.rejected for candidate in result.designs] == [None, None]

@@ -206,8 +206,8 @@ def _fit_repair_with_spare(
 
 
 def list_blockchain_workloads(topology: Topology) -> tuple[Workload, ...]:
-    """Return the blockchain nodes, which are the workloads outside any Raft group."""
-    return tuple(w for w in topology.workloads if not w.group)
+    """Return the blockchain nodes that have a machine. They are the workloads outside any Raft group."""
+    return tuple(w for w in topology.workloads if not w.group and w.machines)
 
 
 def get_vault_placement(topology: Topology) -> str | None:

@@ -10,6 +10,7 @@ from typing import Any, cast
 from meshlab.model import InputError, Topology, UnknownComponent
 from meshlab.model.reachability import cannot_join_cluster
 from meshlab.model.serving import describe_missing_path
+from meshlab.planning.capacity.dated_demand import without_planned
 from meshlab.planning.explore.default_search import DefaultSearch, plan_default_search
 from meshlab.planning.explore.designs import Design, generate_designs
 from meshlab.planning.explore.dimensions import select_dimensions
@@ -220,7 +221,6 @@ def explore(
             f"the request rate must be finite and at least 0, got {load:g}",
             "for example --load 200",
         )
-    _validate_service(topology, service)
     if unreachable_machines := [
         machine.name for machine in topology.machines if cannot_join_cluster(topology, machine)
     ]:
@@ -232,9 +232,11 @@ def explore(
     preparation = report_as_preparation(progress)
     preparation(0, 1, "measuring the current design")
     measurer = DesignMeasurer(samples, seed, load, day, topology)
-    coarse_metrics = measurer(topology)
+    running = without_planned(topology, day)  # workloads that start later count only for N+1 capacity
+    _validate_service(running, service)
+    coarse_metrics = measurer(running)
     precise_metrics = DesignMeasurer(baseline_samples, seed, load, day, topology).measure_with_all_clients(
-        topology, coarse_metrics.downtime
+        running, coarse_metrics.downtime
     )
     _validate_latency_limits(precise_metrics, limits)
     horizon = round(limits.horizon * DAYS_PER_MONTH * 86_400)
@@ -250,9 +252,8 @@ def explore(
     correction = SamplingCorrection(precise_metrics, coarse_metrics)
     for design in designs:
         steps.begin(design.name)
-        metrics = apply_correction(
-            correction, coarse_metrics if design.is_today else measurer(design.topology)
-        )
+        variant = without_planned(design.topology, day)
+        metrics = apply_correction(correction, coarse_metrics if design.is_today else measurer(variant))
         unpriced = {
             **metrics.unpriced,
             **count_unbilled_capacity(topology, design.topology, measurer.price_sampler),
@@ -266,7 +267,7 @@ def explore(
             (
                 *find_lost_quorums(topology),
                 *(_find_missing_paths(design.topology) if voter_metrics else ()),
-                *find_violations(design.topology, design_metrics[-1], limits, allowed_metrics, day),
+                *find_violations(variant, design_metrics[-1], limits, allowed_metrics, day),
                 *sizing.find_violations(design.topology),
             )
         )
@@ -279,7 +280,7 @@ def explore(
     ignored_names = {violation.constraint for violation in ignored}
     violations = [tuple(v for v in found if v.constraint not in ignored_names) for found in violations]
     baseline_index = next((i for i, design in enumerate(designs) if design.refinement), 0)
-    services = (service,) if service else list_summed_services(topology)
+    services = (service,) if service else list_summed_services(running)
     front, dominated_by = _find_pareto_front(designs, design_metrics, violations, services, baseline_index)
     evaluated_designs = tuple(
         EvaluatedDesign(

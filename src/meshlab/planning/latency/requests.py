@@ -102,7 +102,7 @@ def trace_vault_write(trace: RequestTrace) -> None:
 def trace_chain_rpc(trace: RequestTrace) -> None:
     """A pod on a worker queries a blockchain node. The requests are spread over the nodes of all chains."""
     topology = trace.topology
-    chains = [workload for workload in topology.workloads if not workload.group]
+    chains = [workload for workload in topology.workloads if not workload.group and workload.machines]
     if not chains:
         raise NoSuchRequest("the topology has no chain nodes")
     nodes: list[Replica] = []
