@@ -18,6 +18,7 @@ from meshlab import Cluster, InputError, State
 from meshlab.api.editor import panel as editor_module
 from meshlab.api.editor.fields import choose_copy_name
 from meshlab.api.editor.panel import DesignEditor
+from meshlab.api.editor.purchases import render_purchases
 from meshlab.planning.whatif import WhatIfEvaluator
 from meshlab.views.panels import whatif
 from meshlab.views.panels.components.panel import STALE_CSS_CLASS
@@ -250,3 +251,13 @@ def test_unknown_cost_is_missing_rather_than_zero() -> None:
 def test_compare_rejects_anything_but_labelled_clusters(designs: Any) -> None:
     with pytest.raises(InputError):
         meshlab.compare(designs)
+
+
+@pytest.mark.long
+def test_purchases_follow_the_edits() -> None:
+    editor = open_editor(meshlab.starter())
+    assert editor.settle()
+    before = editor._purchases.value
+    editor.edit(editor.cluster.add_machine("worker-3", like="worker-2"))
+    assert editor.settle()
+    assert before != editor._purchases.value == render_purchases(editor.cluster.topology, editor.horizon, 1.0)

@@ -15,6 +15,7 @@ from meshlab.api.comparison import DesignComparison, EvaluatedDesign
 from meshlab.api.design import Design
 from meshlab.api.editor.fields import DesignT, apply_fields, choose_copy_name
 from meshlab.api.editor.form import ComponentForm
+from meshlab.api.editor.purchases import render_purchases
 from meshlab.api.result import MAX_REPR_LENGTH, shorten
 from meshlab.model import InputError, MeshlabError, State
 from meshlab.model.components import is_specified
@@ -114,6 +115,9 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
         self._worker: LatestRequestWorker[_Request, tuple[str, str]] = LatestRequestWorker(
             self._render_results, self._display_results, self._lock, self._display_error
         )
+        self._purchase_worker: LatestRequestWorker[_Request, tuple[_Request, str]] = LatestRequestWorker(
+            _plan_purchases, self._display_purchases, self._lock, self._display_purchase_error
+        )
 
     @property
     def cluster(self) -> DesignT:
@@ -159,8 +163,8 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
         return self.failures.regions()
 
     def settle(self) -> bool:
-        """Wait until the comparison and the what-if results are displayed; return False on a timeout."""
-        return self._worker.wait_until_idle(600.0)
+        """Wait until the comparison, the what-if results and the orders are displayed; return False on a timeout."""
+        return self._worker.wait_until_idle(600.0) and self._purchase_worker.wait_until_idle(600.0)
 
     def _list_edits(self) -> tuple[str, ...]:
         revision = self._history[-1]
@@ -227,6 +231,7 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
     def _show_results(self) -> None:
         self._comparison.add_class(STALE_CSS_CLASS)
         self._results.add_class(STALE_CSS_CLASS)
+        self._purchases.add_class(STALE_CSS_CLASS)
         self._worker.submit(self._make_request())
 
     def _render_results(self, request: _Request) -> tuple[str, str]:
@@ -239,6 +244,19 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
         self._comparison.value, self._results.value = results
         self._comparison.remove_class(STALE_CSS_CLASS)
         self._results.remove_class(STALE_CSS_CLASS)
+        self._purchase_worker.submit(
+            self._make_request()
+        )  # it is slower, so it must not delay the comparison
+
+    def _display_purchases(self, result: tuple[_Request, str]) -> None:
+        request, markup = result
+        if request == self._make_request():
+            self._purchases.value = markup
+            self._purchases.remove_class(STALE_CSS_CLASS)
+
+    def _display_purchase_error(self, error: Exception) -> None:
+        message = render_message(f"✖ The purchases could not be planned: {error}")
+        self._display_purchases((self._make_request(), render_status(message, is_error=True)))
 
     def _display_error(self, error: Exception) -> None:
         message = render_message(f"✖ The designs could not be compared: {error}")
@@ -254,10 +272,12 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
     def _build(self) -> Sequence[widgets.Widget]:
         sliders, results = super()._build()
         self._comparison = widgets.HTML("<p>Comparing the designs …</p>").add_class("meshlab-comparison-box")
+        self._purchases = widgets.HTML("<p>Planning the purchases …</p>").add_class("meshlab-purchases")
         self._message = widgets.HTML()
         self._form = ComponentForm(self._apply_fields, self._copy_machine, self._remove_component)
         self._form.set_topology(self.cluster.topology)
         view = self.failures.build_view(
+            self._purchases,
             self._build_file_controls(),
             self._comparison,
             self._form.widget,
@@ -388,6 +408,11 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
         return shorten(
             f"DesignEditor of {self.cluster.name} ({changes}). {self.failures.describe()}", MAX_REPR_LENGTH
         )
+
+
+def _plan_purchases(request: _Request) -> tuple[_Request, str]:
+    design = request.evaluator.design(request.change.design)
+    return request, render_purchases(design, request.horizon, request.change.growth)
 
 
 def _check_cluster(cluster: object) -> None:
