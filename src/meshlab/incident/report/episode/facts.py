@@ -132,9 +132,9 @@ def _describe_status(summary: Summary, onset: float | None) -> Iterator[Statemen
         outcome = {True: "Resolved", False: "Ongoing when the logs end", None: "Outcome unknown"}[
             episode["resolved"]
         ]
-        if episode["resolved"] is None and episode.get("written", {}).get("resolution"):
-            outcome = "The logs do not show the resolution"
         reason = f": {episode['resolution']}" if episode["resolution"] else ""
+        if episode["resolved"] is None and episode.get("written", {}).get("resolution"):
+            outcome, reason = "The logs do not show the resolution", ""
         yield Statement(f"{_describe_period(summary, onset)} {outcome}{reason}.".strip())
     capture = summary["capture"]
     if state := " ".join(filter(None, (capture["summary"], capture.get("coverage", {}).get("summary")))):
