@@ -63,6 +63,8 @@ class Rightsizing(Table):
             yield f"The changed pools keep N+1 capacity through {savings.end}; later growth may need the nodes again."
         if self._changed:
             yield f"CPU is the 95th percentile of the busiest pod, and memory its peak plus {MEMORY_MARGIN:.0%}."
+        if any("cores" in advice.changed_resources for advice in self._changed):
+            yield "CPU samples are averages (hourly from Prometheus), so a pod with shorter bursts needs more."
         names_by_note: dict[str, list[str]] = {}
         for advice in savings.advice:
             for note in _iter_caveats(advice):

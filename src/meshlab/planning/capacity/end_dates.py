@@ -111,7 +111,11 @@ def describe_shortfall(shortfall: Shortfall, topology: Topology) -> str:
     )
     noun = " and ".join(_RESOURCE_NOUNS.get(resource, resource) for resource in shortfall.resources)
     if shortfall.pods:
-        names = first_few(list(shortfall.pods))
+        names = (
+            first_few(list(shortfall.pods))
+            if len(shortfall.pods) <= 3
+            else f"{len(shortfall.pods)} workloads"
+        )
         return f"{condition}, pods of {names} stay Pending for lack of {noun or 'an eligible node'}"
     if shortfall.exhausted_machine:
         return f"{shortfall.exhausted_machine} runs out of {noun} {condition}"
