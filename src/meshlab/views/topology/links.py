@@ -88,7 +88,7 @@ def _draw_tunnels(canvas: Canvas, left: SiteLayout, right: SiteLayout) -> None:
     canvas.add(Line(ends, style.MESH_COLOUR, 1.3, "-" if state.serving else "--", alpha=0.9, z=1.7))
     middle = (left.box.right + right.box.x) / 2
     title = "KubeSpan"
-    tunnels = f"{left_count * right_count:,} tunnels"
+    tunnels = f"{left_count * right_count:,} tunnel{'s' * (left_count * right_count != 1)}"
     if not canvas.layout.compact:
         title = f"{title} (WireGuard)"
         tunnels = f"{left_count} × {right_count} = {tunnels}"

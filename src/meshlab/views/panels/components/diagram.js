@@ -335,6 +335,7 @@ class DiagramView {
     if (!scene.elements) return;
     this.svg.setAttribute("aria-label", scene.description);
     this.root.parentNode.style.setProperty("--meshlab-diagram-width", `${scene.width}px`);
+    this.root.style.setProperty("--meshlab-diagram-height", `${scene.height}px`);
     this.viewport.resize(scene.width, scene.height);
     this.shapeLayer.replaceChildren(...createShapes(scene.elements));
     this.updateTargets(scene);
