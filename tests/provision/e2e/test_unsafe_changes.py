@@ -16,6 +16,7 @@ from meshlab.provision.state.approval import approve, consume, format_approval_p
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.session import open_context
 from support.addresses import network
+from support.clock import until
 from support.e2e_cluster import start
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long]
@@ -59,6 +60,22 @@ def patch_control_plane(cluster, patch):
     return cluster
 
 
+def plan_change(cluster, target):
+    """Plan until every machine has answered, which a busy host can prevent."""
+    plans = []
+
+    def is_complete():
+        plans.append(plan_bringup(cluster, target))
+        return not any(
+            step.settings.get("unchecked") or step in plans[-1].unreachable_steps
+            for step in plans[-1]
+            if step.operation == "talos.config"
+        )
+
+    until(is_complete, "an answer from every machine")
+    return plans[-1]
+
+
 def read_control_plane(cluster, target, read):
     with open_context(target, cluster.name) as context:
         for machine in cluster.control_plane:
@@ -70,18 +87,18 @@ def check_invalid_flag_stops_at_the_first_node(cluster, target):
     broken = patch_control_plane(cluster, "cluster: {apiServer: {extraArgs: {feature-gates: Typo}}}")
     impatient = replace(target, timeouts=replace(target.timeouts, retries=5.0))
     for _ in range(2):  # Planning again must not move on to the second node.
-        run = start(plan_bringup(broken, impatient), broken, impatient)
+        run = start(plan_change(broken, impatient), broken, impatient)
         assert run.wait() is Outcome.FAILED and "--feature-gates" in run.text, run.text
         configs = read_control_plane(cluster, target, lambda client: client.machine_configuration().reveal())
-        assert ["Typo" in config for config in configs] == [True, False, False]
-    run = start(plan_bringup(cluster, target), cluster, target)
+        assert ["Typo" in config for config in configs] == [True, False, False], (run.plan.run, run.text)
+    run = start(plan_change(cluster, target), cluster, target)
     assert run.wait() is Outcome.DONE, run.text
 
 
 def check_boot_time_change_reboots_one_node(cluster, target):
     changed = patch_control_plane(cluster, "cluster: {etcd: {extraArgs: {snapshot-count: '5000'}}}")
     before = list(read_control_plane(cluster, target, lambda client: client.boot_id()))
-    run = start(plan_bringup(changed, target), changed, target)
+    run = start(plan_change(changed, target), changed, target)
     assert run.wait() is Outcome.DONE, run.text
     after = read_control_plane(cluster, target, lambda client: client.boot_id())
     assert [boot_id not in before for boot_id in after] == [True, False, False]

@@ -28,6 +28,8 @@ from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.state.records import Outcome
+from meshlab.provision.systems.operations import create_operation
+from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.config_drift import applies_in_place, diff_machine_config, diff_patch
 from meshlab.provision.systems.talos.configuration import parse_node_settings
@@ -97,10 +99,11 @@ def test_udev_rules_need_no_reboot_from_talos_1_14():
 def roll(cluster, target, monkeypatch):
     """A function that plans the bring-up of a running cluster in which some machines lack a patch."""
 
-    def build(patch, machines, nodes=Action.UNCHANGED, **options):
+    def build(patch, machines, nodes=Action.UNCHANGED, silent=(), **options):
         def compare_with_cluster(plan, observed):
             edits = {f"talos/{name}-config": diff_patch(patch, "") for name in machines}
             actions = {step.id: Action.CHANGE if step.id in edits else Action.UNCHANGED for step in plan}
+            actions |= dict.fromkeys(silent, Action.UNREACHABLE)
             return replace(plan, edits=edits, actions=actions | {"kubernetes/nodes": nodes})
 
         monkeypatch.setattr(planner, "_compare_and_check", compare_with_cluster)
@@ -130,6 +133,14 @@ def test_boot_time_change_is_tested_on_one_node_first(roll, nodes):
 def test_next_machine_waits_for_restarted_components(roll, nodes):
     plan = roll(API_FLAG, MASTERS, nodes)
     assert "talos/components-master-1" in plan.ancestors("talos/master-2-config") and not list_rebooted(plan)
+
+
+def test_machine_that_did_not_answer_is_not_changed_out_of_turn(roll, monkeypatch):
+    silent = frozenset({"talos/master-3-config"})
+    monkeypatch.setattr(planner, "read_completed_steps", lambda _: silent)
+    operation = create_operation(roll(API_FLAG, MASTERS[:2], silent=silent)["talos/master-3-config"])
+    with pytest.raises(StepFailed, match="plan again"):
+        operation._reconfigure(None, diff_patch(API_FLAG, ""))
 
 
 def test_config_reboots_drain_unless_the_user_opts_out(roll):

@@ -44,6 +44,8 @@ class Rollout:
     healthy: bool
     installations: frozenset[str] = frozenset()
     """The config steps of the machines that are not configured yet."""
+    unchecked: frozenset[str] = frozenset()
+    """The config steps of the machines that did not answer, and so have no turn."""
 
 
 def find_rollout(plan: Plan) -> Rollout | None:
@@ -58,7 +60,12 @@ def find_rollout(plan: Plan) -> Rollout | None:
         others = f" ({len(problems) - 1} more; `meshlab drift` lists them)" if problems[1:] else ""
         raise CannotPlan(f"{problems[0]}{others}")
     steps = [step for step in plan if step.operation == "talos.config" and step.id in plan.edits]
-    if not steps or any("may_reboot" in step.settings for step in steps):
+    unchecked = frozenset(
+        step.id
+        for step in plan.unreachable_steps
+        if step.operation == "talos.config" and (steps or step.settings["node"].get("patches"))
+    )
+    if not (steps or unchecked) or any(step.settings.keys() & {"may_reboot", "unchecked"} for step in plan):
         return None
     edits = {step.settings["node"]["hostname"]: plan.edits[step.id] for step in steps}
     installations = frozenset(
@@ -66,7 +73,7 @@ def find_rollout(plan: Plan) -> Rollout | None:
         for step in plan
         if step.operation == "talos.config" and plan.actions[step.id] is Action.CREATE
     )
-    return Rollout(edits, plan.actions.get("kubernetes/nodes") in _SATISFIED, installations)
+    return Rollout(edits, plan.actions.get("kubernetes/nodes") in _SATISFIED, installations, unchecked)
 
 
 def add_rollout(
@@ -78,6 +85,12 @@ def add_rollout(
     """
     if rollout:
         _add_turns(builder, observed, rollout, drain)
+        builder.steps = [
+            replace(step, settings={**step.settings, "unchecked": True})
+            if step.id in rollout.unchecked & builder.completed_steps
+            else step
+            for step in builder.steps
+        ]
     cordoned = set()
     for record in observed.context.ownership.current_rows:
         if record.run.startswith("bring-up") and record.kind is RecordKind.INTENT:
@@ -217,6 +230,8 @@ def mark_recovery_steps(plan: Plan) -> Plan:
     They are satisfied when the plan is made, and the runner would complete such steps ahead of their turn.
     """
     changed = [step.id for step in plan if "may_reboot" in step.settings]
+    if not changed:
+        return plan
     after_changes = {step for step_id in changed for step in plan.descendants(step_id)}
     last_waits = [step.id for step in plan if step.operation == "kubernetes.recovered"]
     recovery = after_changes & {step for wait in last_waits for step in plan.ancestors(wait)}

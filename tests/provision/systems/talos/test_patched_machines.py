@@ -107,8 +107,10 @@ def test_only_new_user_volumes_are_encrypted(tmp_path: Path) -> None:
 
     with start_bare_metal_site(tmp_path, "omni") as site:
         with_workload("ethereum")
-        _, worker = install(site)
         site.topology = site.topology.with_component(Orchestrator(name="omni", disk_encryption=True))
+        with pytest.MonkeyPatch.context() as patch:  # An exported template encrypts no user volume.
+            patch.setattr("meshlab.provision.systems.omni.volume_encryption._read_kms_endpoint", lambda _: "")
+            _, worker = install(site)
         with_workload("tron")
         assert site.run(site.plan_installation()) is Outcome.DONE, site.text
         until(lambda: "tron" in read_encryption(), "the new volume")

@@ -207,6 +207,16 @@ class ApplyConfiguration(Operation):
         differences do not call for one, Talos is told to refuse the config instead.
         """
         address, node = str(self.settings["address"]), self.settings["node"]
+        if self.settings.get("unchecked") and any(edit.effect != SettingEffect.IMMEDIATE for edit in diffs):
+            raise StepFailed(
+                f"{node['hostname']} did not answer when this plan was made, and its config differs: plan again, so"
+                " that the machines change one at a time",
+                "needs-you",
+            )
+        if problems := list_impossible(
+            diffs
+        ):  # The machine may not have answered the check of preconditions.
+            raise StepFailed(f"{self.step.title} cannot start: {'; '.join(problems)}")
         if node["user_volumes"] or node.get("patched_volumes"):
             guard_data_disks(node, read_member_disks(context, address))
         config = render_desired_config(context, self.settings)
