@@ -10,6 +10,7 @@ from small_shop import Shop, ago, condition
 from meshlab.commands.incidents.overview import render_overview
 from meshlab.incident.pipeline import analyse_files
 from meshlab.model import InputError
+from meshlab.model.snapshot import Health, system_record
 
 CART = "Pod shop/cart-5d9c7b6f48-k2m4x"
 WEB = "Pod shop/web-5d9c7b6f48-k2m4x"
@@ -293,3 +294,10 @@ def test_about_keeps_the_causes_that_affect_its_subject(shop, tmp_path, about, n
 def test_unknown_subject_is_refused_with_a_suggestion(shop, tmp_path):
     with pytest.raises(InputError, match="shop/cart"):
         analyse_files([shop.save(tmp_path / "evidence")], tmp_path / "incident", about="shop/carts")
+
+
+def test_unready_api_server_that_serves_ranks_after_a_lost_node(shop, tmp_path):
+    health = Health("down", "/readyz fails: etcd")
+    shop.system_records.append(system_record("ApiServer", "kube-apiserver", health, "Kubernetes"))
+    shop.fail_node("worker-2")
+    assert list_causes(shop.triage(tmp_path), "fault") == [("node-unreachable",), ("unhealthy",)]

@@ -45,6 +45,9 @@ def explain_platform_check(
     )
     if is_momentary:
         explanation = replace(explanation, doubt="its health check has only just begun to fail")
+    if check.kind == "apiserver" and objects.snapshot.covers("Node") and objects.snapshot.covers("Pod"):
+        is_momentary = True
+        explanation = replace(explanation, doubt="one readiness check failed, but the API served its lists")
     kind = _KINDS.get(check.kind, CHECK_LABELS[check.kind][0])
     return Failure(kind, check, explanation, is_momentary=is_momentary)
 
