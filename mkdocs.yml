@@ -44,21 +44,27 @@ plugins:
 nav:
   - Overview: index.md
   - tutorial.md
-  - Guides:
+  - Model a cluster:
       - python.md
-      - capacity-planning.md
+      - bind.md
       - diagram.md
-      - latency.md
+      - dependencies.md
       - platform.md
+  - Plan capacity:
+      - capacity-planning.md
+      - multi-site.md
+      - latency.md
       - maintenance.md
+  - Bring up a cluster:
       - bring-up.md
       - patches.md
       - existing-vpc.md
       - talos-versions.md
-      - bind.md
-      - triage.md
-      - post-mortem.md
       - operations.md
+  - Diagnose an incident:
+      - triage.md
+      - changes.md
+      - post-mortem.md
   - Reference:
       - reference/python.md
       - reference/cli.md
