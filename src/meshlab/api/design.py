@@ -347,10 +347,12 @@ class Design(Topology):
         'hybrid'
         """
         from meshlab.model.spec import dump
+        from meshlab.model.spec.talos_options import save_private_patches
 
         path = arguments.check_path("file", file)
         spec = edits.relocate_files(self.topology, path.parent)
-        text = dump(edits.validate_spec(spec, self.name, str(path)), compact=True)
+        topology = edits.validate_spec(spec, self.name, str(path))
+        text = dump(save_private_patches(topology, path.parent), compact=True)
         saving.replace_file(path, text.encode())
         return path
 

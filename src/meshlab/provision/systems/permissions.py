@@ -89,3 +89,11 @@ def format_permissions(permissions: Iterable[Permission]) -> list[str]:
         + (f" in {namespace}" if namespace else "")
         for (system, resource, namespace, shared_verbs), object_names in names.items()
     ]
+
+
+DATA_READ_PERMISSIONS = {
+    permission
+    for resource in ("nodes", "pods", "persistentvolumes", "deployments.apps", "replicas.longhorn.io")
+    for permission in allow_kubernetes("list", resource)
+}
+"""What the data guard reads before a wipe."""

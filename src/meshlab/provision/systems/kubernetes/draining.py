@@ -19,9 +19,8 @@ from meshlab.provision.systems.kubernetes.reading import (
     is_static,
     read_kinds,
 )
-from meshlab.provision.systems.kubernetes.stored_data import DATA_READ_PERMISSIONS
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.permissions import Permission, allow_kubernetes
+from meshlab.provision.systems.permissions import DATA_READ_PERMISSIONS, Permission, allow_kubernetes
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 
 _STATELESS_CONTROLLERS = ("ReplicaSet", "ReplicationController", "Job")

@@ -11,17 +11,11 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.model.parsing.coercion import dig
 from meshlab.provision.systems.kubernetes.calls import is_condition_true
-from meshlab.provision.systems.permissions import allow_kubernetes
 
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi
 
 Object = Mapping[str, Any]
-DATA_READ_PERMISSIONS = {
-    permission
-    for resource in ("nodes", "pods", "persistentvolumes", "deployments.apps", "replicas.longhorn.io")
-    for permission in allow_kubernetes("list", resource)
-}
 RAW_DEVICE = "/dev"
 """The path of data that is not in a directory."""
 _HOSTNAME_LABEL = "kubernetes.io/hostname"

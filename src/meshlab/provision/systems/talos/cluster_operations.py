@@ -8,9 +8,8 @@ from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation, WaitOperation
-from meshlab.provision.systems.kubernetes.stored_data import DATA_READ_PERMISSIONS
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.permissions import Permission
+from meshlab.provision.systems.permissions import DATA_READ_PERMISSIONS, Permission
 from meshlab.provision.systems.talos.calls import (
     PROBE_TIMEOUT_S,
     find_member,

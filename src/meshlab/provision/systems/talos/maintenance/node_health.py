@@ -14,9 +14,8 @@ from typing import TYPE_CHECKING, Any
 from meshlab.model.units import humanize_duration
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
-from meshlab.provision.systems.kubernetes.stored_data import DATA_READ_PERMISSIONS
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.permissions import Permission
+from meshlab.provision.systems.permissions import DATA_READ_PERMISSIONS, Permission
 from meshlab.provision.systems.talos.calls import translate_talos_errors
 from meshlab.provision.systems.talos.cluster_operations import RemoveEtcdMember
 from meshlab.provision.systems.talos.rebooting import RebootMachine
