@@ -249,10 +249,10 @@ def compare_with_scheduler(first_seed: int, count: int) -> Document:
 
 
 def time_export(export: Path, growth: Path | None) -> Document:
-    """Time each analysis on a fresh copy of the cluster, in one process. The first call only loads the kernels."""
+    """Time each analysis on a fresh copy of the cluster, in one process. The first round only loads the kernels."""
     cluster = meshlab.load(export) if export.suffix == ".yaml" else meshlab.load_snapshot(export).cluster()
     cpu_s = {}
-    for name in ("availability", "availability", "size_workers", "report"):
+    for name in 2 * ("availability", "size_workers", "report"):
         copy = replace(cluster).with_inputs(growth=growth)
         start = time.process_time()
         repr(getattr(copy, name)())

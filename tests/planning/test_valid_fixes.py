@@ -1,8 +1,10 @@
 """Sites, instance types, cordons and autoscalers in the N+1 answer and its fix."""
 
+import ctypes
 from pathlib import Path
 
 import pytest
+import scipy.optimize
 
 import meshlab
 from fakes.priced_clusters import DAY, make_cloud, make_lab
@@ -115,3 +117,16 @@ def test_the_fix_is_within_five_percent_of_an_exhaustive_search(monkeypatch):
         prices[m.instance_type] for m in cluster.workers
     )
     assert fixes.find_cheapest(cluster, prices, usd + 1) == pytest.approx(usd, rel=0.05)
+
+
+def test_the_solver_cannot_write_to_stdout(monkeypatch, capfd):
+    milp = scipy.optimize.milp
+
+    def noisy_milp(*args, **options):
+        ctypes.CDLL(None).puts(b"debug line")
+        return milp(*args, **options)
+
+    monkeypatch.setattr(scipy.optimize, "milp", noisy_milp)
+    assert make_lab().size_workers().fixed
+    output = capfd.readouterr()
+    assert not output.out and "debug line" in output.err

@@ -138,8 +138,11 @@ class CapacityReport(Result):
 
     def __repr__(self) -> str:
         lines = format_summary(self._report.summary)
+        answer_count = min(len(self._report.summary.headline), 2)
         for width in range(400, 0, -20):
-            text = "\n".join(shorten(line, width) for line in lines)
+            text = "\n".join(
+                shorten(line, 300 if n < answer_count else width) for n, line in enumerate(lines)
+            )
             if len(text) <= MAX_REPR_LENGTH:
                 break
         return text

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import ctypes
+import os
+import sys
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 
 import numpy as np
 
@@ -15,6 +20,24 @@ MIN_SAVING = 0.02
 _SOLVER_OPTIONS = {"mip_rel_gap": MIN_SAVING, "node_limit": 50}
 _MAX_LISTED_PLANS = 30_000
 _TOLERANCE = 1e-9
+_STDOUT_LOCK = threading.Lock()
+
+
+@contextmanager
+def _redirect_native_stdout() -> Iterator[None]:
+    """Send C-level output to stderr. The HiGHS of SciPy 1.17 can print a debug line, which would corrupt JSON."""
+    if sys.__stdout__ is None or sys.__stderr__ is None:
+        yield
+        return
+    with _STDOUT_LOCK:
+        original = os.dup(1)
+        try:
+            os.dup2(2, 1)
+            yield
+        finally:
+            ctypes.CDLL("ucrtbase" if os.name == "nt" else None).fflush(None)
+            os.dup2(original, 1)
+            os.close(original)
 
 
 def _build_matrix(bounds: Sequence[Bound], limits: Array) -> tuple[Array, Array]:
@@ -33,13 +56,14 @@ def solve(bounds: Sequence[Bound], costs: Array, limits: Array) -> Array | None:
     # The second half of the variables is 1 for each move that is made.
     constraints = [LinearConstraint(np.hstack([np.eye(len(costs)), -np.diag(limits)]), ub=0)]
     constraints += [LinearConstraint(gains, lb=deficits)] if len(gains) else []
-    result = milp(
-        np.append(costs, 0 * costs),
-        integrality=np.ones(2 * len(costs)),
-        bounds=Bounds(0, expand(limits)),
-        constraints=constraints,
-        options=dict(_SOLVER_OPTIONS),
-    )
+    with _redirect_native_stdout():
+        result = milp(
+            np.append(costs, 0 * costs),
+            integrality=np.ones(2 * len(costs)),
+            bounds=Bounds(0, expand(limits)),
+            constraints=constraints,
+            options=dict(_SOLVER_OPTIONS),
+        )
     return None if result.x is None else np.rint(result.x[: len(costs)]).astype(np.int64)
 
 

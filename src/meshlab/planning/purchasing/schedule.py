@@ -101,6 +101,8 @@ class Schedule:
             return (
                 f"{budget} is not enough today" if day == self.day else f"{budget} runs out on {day}{bound}"
             )
+        if self.has_unpriced_items and not self.usd_today:
+            return f"{budget} cannot be checked, because nothing in the spec has a price"
         if unpriced := next((order for order in self.orders if order.usd_per_month is None), None):
             return (
                 f"{budget} cannot be checked from {unpriced.needed_by} on, because that change has no price"
