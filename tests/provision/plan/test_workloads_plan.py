@@ -20,6 +20,9 @@ from meshlab.provision.manifests.chains import CHAINS
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan, sort_topologically
 from meshlab.provision.request import PlanRequest
+from meshlab.provision.systems.operations import create_operation
+from meshlab.provision.systems.outcome import MissingPrerequisiteError
+from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault.rollout import add_vault_rollout, describe_deferred_rollout
 from meshlab.provision.systems.vault.steps import PODS_STEP, STATEFUL_SET_STEP
 from meshlab.provision.workloads import index_objects, plan_workload_removal, plan_workloads
@@ -179,3 +182,12 @@ def test_a_chain_node_is_ready_only_with_a_fresh_block(role: str, answer: str) -
     script = f"curl() {{ cat; }}; {CHAINS[role].containers[0].readiness_command}"
     result = subprocess.run(["sh", "-c", script], input=response, text=True, capture_output=True, check=False)
     assert (result.returncode == 0) == (answer == "fresh")
+
+
+@pytest.mark.parametrize("step", ["vault/listening", "vault/unseal-vault-0"])
+def test_pods_that_do_not_exist_yet_are_not_called_unreachable(
+    cluster: Topology, target: Target, step: str
+) -> None:
+    operation = create_operation(preview(cluster, target)[step])
+    with open_context(target, cluster.name) as context, pytest.raises(MissingPrerequisiteError):
+        operation.probe(context.with_changes(absent=frozenset({STATEFUL_SET_STEP})))

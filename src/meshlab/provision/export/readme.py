@@ -38,6 +38,9 @@ def format_talosctl_command(settings: Mapping[str, Any], patch_files: Sequence[s
 
 def render_readme(plan: Plan, topology: Topology, commands: Sequence[str]) -> str:
     """Return the README. A step that no file covers is listed with its settings, so none is left out silently."""
+    limits = format_approval_notices(plan, topology)
+    if plan.mode == "omni" and topology.networks.endpoint:
+        limits.append(f"Omni chooses the cluster's endpoint, so {topology.networks.endpoint} is not used")
     sections = {
         "Generate the machine configs": ["talosctl gen secrets", *commands] if commands else [],
         "Differences from `meshlab apply`": list(
@@ -48,7 +51,7 @@ def render_readme(plan: Plan, topology: Topology, commands: Sequence[str]) -> st
             for step in plan
             if _is_left_out(step)
         ],
-        "Limits of both the export and `meshlab apply`": format_approval_notices(plan, topology),
+        "Limits of both the export and `meshlab apply`": limits,
     }
     lines = [f"# Export of {plan.cluster}"]
     for heading, entries in sections.items():

@@ -158,6 +158,7 @@ class WaitForVaultListening(WaitsOnVault, WaitOperation):
     timeout_name = "pods_running"
 
     def check(self, context: OperationContext) -> Probe:
+        context.require_present(*self.step.reads)
         codes = {pod: fetch_health(context, pod).code for pod in self.pods}
         return Found({"codes": codes})
 
@@ -326,6 +327,7 @@ class UnsealVault(WaitsOnVault):
     repeatable = True
 
     def probe(self, context: OperationContext) -> Probe:
+        context.require_present(*self.step.reads)
         try:
             status = fetch_health(context, self.pods[0])
         except StepFailed as error:

@@ -395,6 +395,7 @@ def _add_startup_steps(builder: PlanBuilder, workload: Workload) -> str:
         "Connects over TLS through a Kubernetes port-forward; no Vault port is exposed outside the cluster.",
         POD_START_DURATION,
         pods_step,
+        reads=(STATEFUL_SET_STEP,),
         settings={"pods": pods},
         effects=(Effect("vault", after=State.SEALED),),
     )
@@ -442,6 +443,7 @@ def _add_init_steps(builder: PlanBuilder, workload: Workload, listening_step: st
             "With Shamir keys, Vault must be unsealed after every restart; with KMS it unseals itself.",
             UNSEAL_DURATION,
             init_step,
+            reads=(STATEFUL_SET_STEP,),
             settings={"pods": [pod]},
         )
         for pod in pods
