@@ -145,7 +145,12 @@ class FixSearch:
             template = cluster.templates[cluster.workload_index[name]]
             if template.mobility != "none" or name not in shortfall.homes:
                 usable |= find_usable_nodes(cluster, template)
-        machines = workers.list_schedulable_machines(self.demand.topology)
+        # Nodes with GPUs are bought only for the shortfalls of their own pool.
+        machines = (
+            machine
+            for machine in workers.list_schedulable_machines(self.demand.topology)
+            if not any(amount and "gpu" in name for name, amount in machine.extended_resources)
+        )
         pools = (self.demand.pool_by_machine[m.name] for m in machines if usable[cluster.node_index[m.name]])
         return tuple(dict.fromkeys((shortfall.pool, *pools)))
 
