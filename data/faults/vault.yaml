@@ -461,7 +461,7 @@ vault-corrupt:
     - kubectl -n {namespace} logs {pod} --previous
     - kubectl get pods -A -o wide
   advice:
-    do: 'check that the other servers have quorum, and take a Raft snapshot from the active one before you replace this server'
+    do: 'check that the other servers have quorum, and take a Raft snapshot from the active one'
     why: 'a server that joins with empty storage gets an intact copy from the leader'
     never: 'do not delete vault.db or raft.db unless another server or a snapshot has the data'
   injection:

@@ -49,6 +49,12 @@ def test_component_view_gives_the_components() -> None:
     assert nx.get_node_attributes(graph, "component") == {component.name: component for component in STARTER}
 
 
+def test_copies_of_the_component_view_keep_the_components() -> None:
+    graph = STARTER.to_networkx("components")
+    for copied in (graph.copy(), graph.reverse(), graph.to_undirected(), graph.subgraph(["db"]).copy()):
+        assert copied.nodes["db"]["component"] == STARTER["db"]
+
+
 def test_ancestors_are_what_depends_on_a_component() -> None:
     graph = STARTER.to_networkx("dependencies")
     assert nx.ancestors(graph, "db") == {"api", "jobs", "web"}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -87,7 +88,7 @@ def _is_state_only(differences: Sequence[Difference]) -> bool:
     return all(difference.field == STATE for difference in differences)
 
 
-def resolve_snapshot(argument: str, source: Snapshot | str | Path) -> Snapshot:
+def resolve_snapshot(argument: str, source: Snapshot | str | PathLike[str]) -> Snapshot:
     """Return a snapshot that is given as such or as a path."""
     return source if isinstance(source, Snapshot) else read_snapshot(arguments.check_path(argument, source))
 

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from copy import copy
 from itertools import combinations
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any
+
+import networkx as nx
 
 from meshlab.model import Component, InputError, Link, Machine, Topology, Zone
 from meshlab.model.dependencies.edges import list_dependencies, list_dependency_notes
@@ -13,16 +16,11 @@ from meshlab.model.serving import path_components
 from meshlab.planning.latency.all_pairs import NEIGHBOUR
 from meshlab.planning.latency.network import WIREGUARD_DELAY
 
-if TYPE_CHECKING:
-    import networkx as nx
-
 MAX_MACHINES = 1_000
 
 
 def build_network_graph(topology: Topology) -> nx.Graph[str]:
     """Build the graph with one edge for each pair of machines that can reach each other directly."""
-    import networkx as nx
-
     if len(topology.machines) > MAX_MACHINES:
         message = f"the network graph is limited to {MAX_MACHINES:,} machines, since it has an edge per pair"
         raise InputError.single("to_networkx", message, "use to_networkx('physical')")
@@ -66,8 +64,6 @@ def build_physical_graph(topology: Topology) -> nx.Graph[str]:
 
     A link within one place is a switch: it gives each machine there its bandwidth and half of its latency.
     """
-    import networkx as nx
-
     graph: nx.Graph[str] = nx.Graph(name=topology.name)
     local_links = {link.a: link for link in topology.links if link.a == link.b}
     for place in (*topology.sites, *topology.zones):
@@ -116,8 +112,6 @@ def _describe_edge(latency_s: float, bandwidth_bps: float, link: Link | None = N
 
 def build_dependency_graph(topology: Topology) -> nx.DiGraph[str]:
     """Build the graph with an edge from each workload or service to what it needs."""
-    import networkx as nx
-
     graph: nx.DiGraph[str] = nx.DiGraph(name=topology.name, note=" ".join(list_dependency_notes(topology)))
     for component in (*topology.raft_groups, *topology.services, *topology.all_workloads):
         graph.add_node(component.name, kind=component.kind)
@@ -142,18 +136,42 @@ class _NodeAttributes(dict[str, Any]):
     def get(self, key: str, default: Any = None) -> Any:
         return self[key] if key in self else default  # noqa: SIM401 - this is `get`
 
+    def copy(self) -> _NodeAttributes:
+        return copy(self)
+
+
+class _ComponentGraph(nx.MultiGraph):  # type: ignore[misc]
+    """A graph whose copies keep the ``component`` of each node."""
+
+    node_attr_dict_factory = _NodeAttributes
+
+    def add_nodes_from(self, nodes_for_adding: Iterable[Any], **attributes: Any) -> None:
+        nodes = list(nodes_for_adding)
+        super().add_nodes_from(nodes, **attributes)
+        for node in nodes:
+            match node:
+                case (name, _NodeAttributes(component=component)):
+                    self.nodes[name].component = component
+
+    def to_directed_class(self) -> type[_ComponentGraph]:
+        return _DirectedComponentGraph
+
+    def to_undirected_class(self) -> type[_ComponentGraph]:
+        return _ComponentGraph
+
+
+class _DirectedComponentGraph(_ComponentGraph, nx.MultiDiGraph):  # type: ignore[misc]
+    """The directed form of `_ComponentGraph`."""
+
 
 def build_component_graph(topology: Topology) -> nx.Graph[str]:
     """Build the graph of all components and their typed relations."""
-    import networkx as nx
-
-    graph: Any = nx.MultiDiGraph(name=topology.name)
-    graph.node_attr_dict_factory = _NodeAttributes
+    graph = _DirectedComponentGraph(name=topology.name)
     for component in topology:
         graph.add_node(component.name, kind=component.kind)
         graph.nodes[component.name].component = component
     graph.add_edges_from(topology.graph.edges(keys=True, data=True))
-    return cast("nx.Graph[str]", graph)
+    return graph
 
 
 VIEWS: dict[str, Callable[[Topology], nx.Graph[str]]] = {
