@@ -240,9 +240,9 @@ class Totals:
         for weights, capacities in self._iter_measures(all_pods > 0):
             values = np.minimum(capacities, weights @ all_pods) * mask
             for survivors, pods in cases:
-                yield columns.sum(values * survivors)._replace(needed=weights @ pods)
+                yield columns.sum(values * survivors)._replace(needed=float(weights @ pods))
             for bound in columns.iter_sums_without_a_node(values, uncovered):
-                yield bound._replace(needed=weights @ node_loss_pods)
+                yield bound._replace(needed=float(weights @ node_loss_pods))
 
     def _iter_measures(self, is_present: Array) -> Iterator[tuple[Array, Array]]:
         """Yield ways to count capacity, as the amount that each pod takes and that each column has."""

@@ -282,7 +282,7 @@ class _Program:
                 return plan
             if (shortfall := failure.shortfall) is None:
                 # Nothing says what is lacking, so ask for a plan that costs a tenth more.
-                step = max(0.1 * abs(plan @ costs), 1e-3)
+                step = max(0.1 * abs(float(plan @ costs)), 1e-3)
                 bounds.append(Bound(np.append(costs, 0 * costs), -float(plan @ costs), step))
                 continue
             state = (shortfall.domain, shortfall.name, *shortfall.missing.values())
@@ -311,7 +311,7 @@ class _Program:
         keeps_size = np.array([move.keeps_size for move in self._moves])
         plans: list[Array] = []
         for limits in [self._limits] if keeps_size.all() else [self._limits * keeps_size, self._limits]:
-            ceiling = (1 - MIN_SAVING) * (plans[0] @ costs) if plans else math.inf
+            ceiling = (1 - MIN_SAVING) * float(plans[0] @ costs) if plans else math.inf
             plan = self._find_valid_plan(list(bounds), costs, limits, ceiling)
             if plan is None and not plans:
                 continue

@@ -138,9 +138,8 @@ def compute_answers(
     steps = StepCounter((len(REQUESTS) + _ANALYSIS_COUNT) * (1 + len(other_designs)), progress)
     settings = _Settings(horizon, growth, load, samples, seed, day or today())
     results = _analyse(topology, settings, steps, "")
-    schedule = results.sizing and build_schedule(
-        results.sizing, budget, seed=seed, progress=steps.report_substep
-    )
+    assert results.sizing is not None
+    schedule = build_schedule(results.sizing, budget, seed=seed, progress=steps.report_substep)
     savings = find_savings(topology, settings.day, growth=growth, seed=seed, progress=steps.report_substep)
     other_results = {
         name: _analyse(other, settings, steps, f"{name}: ") for name, other in other_designs.items()
