@@ -86,7 +86,7 @@ def plan(
     --------
     >>> from meshlab.model.spec import reference
     >>> plan(reference(), None, reboot="master-1").to_frame().index[1]
-    'talos/reboot-master-1'
+    'kubernetes/drain-master-1'
     """
     request = build_request(
         topology, {"mode": mode, "upgrade": upgrade, "reboot": reboot, "destroy": destroy} | other
