@@ -139,8 +139,13 @@ def test_interrupted_run_is_resumed_despite_new_wording(
     assert plan_bringup(cluster, target, compare_live=False).run == old.run != new.run
 
 
-@pytest.mark.parametrize(("release", "first_stop"), [(THIRD, "aws/vpc"), (FOURTH, "strongbox/talosconfig")])
-def test_paused_run_keeps_its_plan_and_stop_points(first_stop: str, state: Path, plan_file: Path) -> None:
+@pytest.mark.parametrize(
+    ("release", "first_stop", "next_step"),
+    [(THIRD, "aws/vpc", "aws/vpc-dns"), (FOURTH, "strongbox/talosconfig", "talos/master-1-waits")],
+)
+def test_paused_run_keeps_its_plan_and_stop_points(
+    first_stop: str, next_step: str, state: Path, plan_file: Path
+) -> None:
     target = Target.embedded(state / "paused")
     name = plan_file.parent.name
     assert list_open_runs(target, "hybrid") == [name]
@@ -148,7 +153,7 @@ def test_paused_run_keeps_its_plan_and_stop_points(first_stop: str, state: Path,
     status = run.read_status()
     assert status.stops == StopPoints("aws/vpc", before_irreversible=True, requested=(first_stop,))
     assert not status.stops.allowed_steps(run.plan, status.completed_steps)
-    assert run.next_step.id == "aws/vpc-dns"
+    assert run.next_step.id == next_step
     assert plan_bringup(load(state / "reference.yaml"), target, compare_live=False).run == name
 
 
