@@ -121,9 +121,7 @@ class FaultSource:
             ("database-too-large", change(resources={"requests": {"cpu": "900"}}), "Insufficient cpu"),
         ):
             yield Fault(kind, self._roll_out(f"statefulset/{database}", patch), database, reason)
-        patch = {"containers": [{"name": "kube-proxy", "args": ["--sync-every=1s"]}]}
-        injection = self._roll_out("daemonset/kube-proxy", patch, "kube-system")
-        yield Fault("kube-proxy", injection, "kube-proxy", "sync-every")
+        yield Fault("kube-proxy", self._break_kube_proxy(), "kube-proxy", "sync-every")
 
     def _draw_service_faults(self) -> Iterator[Fault]:
         application = self._application
@@ -159,6 +157,16 @@ class FaultSource:
         )
         yield
         self._kubectl("rollout", "undo", target, namespace=namespace)
+
+    @contextmanager
+    def _break_kube_proxy(self) -> Iterator[None]:
+        patch = {"containers": [{"name": "kube-proxy", "args": ["--sync-every=1s"]}]}
+        with self._roll_out("daemonset/kube-proxy", patch, "kube-system"):
+            yield
+            # A kube-proxy that starts on its predecessor's table can lose Service addresses until its next full sync.
+            for pod in self._cluster.get("-n", "kube-system", "pods", "--selector=k8s-app=kube-proxy"):
+                if pod["spec"]["containers"][0].get("args"):
+                    self._cluster.nodes[pod["spec"]["nodeName"]].run("nft", "delete table ip kube-proxy")
 
     @contextmanager
     def _drain(self, node: str) -> Iterator[None]:

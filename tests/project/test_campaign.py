@@ -1,0 +1,53 @@
+"""The fault campaign draws reproducibly, and its scoring can fail."""
+
+from __future__ import annotations
+
+import importlib
+import random
+from pathlib import Path
+
+import pytest
+
+from support.real_cluster.cluster import RealCluster
+
+ANSWER = {"cause": "a container exits", "object": "Pod shop/db-0", "quote": "disk full", "ongoing": True}
+
+
+@pytest.fixture
+def load(monkeypatch):
+    monkeypatch.syspath_prepend(Path(__file__).parents[2] / "benchmarks")
+    return lambda name: importlib.import_module(f"campaign.{name}")
+
+
+def test_seed_determines_the_application_and_its_faults(load, tmp_path):
+    def draw(seed):
+        rng = random.Random(seed)
+        application = load("application").draw_application(rng, ["w-1", "w-2"])
+        source = load("faults").FaultSource(RealCluster(tmp_path, 2), application, rng)
+        faults = [*source.draw_failures(), *source.draw_disruptions()]
+        return application.build_manifests(), [
+            (fault.kind, fault.component, fault.scenario) for fault in faults
+        ]
+
+    assert draw(1) == draw(1) != draw(2)
+
+
+@pytest.mark.parametrize(
+    ("difference", "is_right"),
+    [
+        ({}, True),
+        ({"object": "Pod shop/api-0", "cause": "api cannot reach db"}, False),
+        ({"object": "Pod shop/mongodb-0"}, False),
+        ({"quote": "CrashLoopBackOff"}, False),
+        ({"ongoing": False}, False),
+    ],
+)
+def test_diagnosis_needs_the_component_and_the_reason(load, difference, is_right):
+    case = {"component": "db", "reason": "disk", "during": ANSWER | difference}
+    assert load("scoring").is_diagnosis_right(case) is is_right
+
+
+@pytest.mark.parametrize(("db", "web", "is_right"), [(60, 0, True), (0, 0, False), (90, 90, False)])
+def test_prediction_needs_exactly_the_stopped_services(load, db, web, is_right):
+    case = {"downtime_s": {"db": 90, "web": 5}, "predicted_s": {"db": db, "web": web}}
+    assert load("scoring").is_prediction_right(case) is is_right
