@@ -12,7 +12,8 @@ from meshlab.api.methods.base import AnalysedDesign
 if TYPE_CHECKING:
     from datetime import date
 
-    from meshlab.api.analysis.capacity import Capacity, Cost
+    from meshlab.api.analysis.capacity import Capacity
+    from meshlab.api.analysis.cost import Cost
     from meshlab.api.analysis.designs import Comparison, WorkerSizing
     from meshlab.api.analysis.savings import ReplicaHeadroom, Rightsizing
     from meshlab.planning.inputs import TableSource, UsageSource
@@ -162,7 +163,7 @@ class PlanningMethods(AnalysedDesign):
         >>> meshlab.reference().cost(samples=200).total_usd_per_month > 1000
         True
         """
-        from meshlab.api.analysis.capacity import Cost
+        from meshlab.api.analysis.cost import Cost
         from meshlab.planning.inputs import with_inputs
 
         design = with_inputs(

@@ -40,7 +40,7 @@ def cost(
     verbose: Verbose = False,
 ) -> None:
     """Estimate the monthly cost, by item or namespace. Example: `meshlab cost cluster.yaml`"""
-    from meshlab.api.analysis.capacity import Cost
+    from meshlab.api.analysis.cost import Cost
     from meshlab.planning.inputs import with_inputs
     from meshlab.planning.provenance import describe
     from meshlab.planning.report.formatting import cost_item, to_sentence
