@@ -49,7 +49,7 @@ def assert_quorum_and_secret(live, without=""):
     assert call_active(live, lambda client: client.read("kv/data/first"), without)["data"] == SECRET
 
 
-@pytest.fixture(scope="module", params=["vault", pytest.param("bao", marks=pytest.mark.nightly)])
+@pytest.fixture(scope="module", params=["vault", "bao"])
 def vault(request, real_cluster, tmp_path_factory):
     """A Vault that was deployed with the pod template of 0.2.0, given a secret, and then updated."""
     folder = tmp_path_factory.mktemp(request.param)
