@@ -19,7 +19,7 @@ from meshlab.commands import getting_started
 from meshlab.importers import import_design
 from meshlab.model.spec import data_file, dump, load
 from meshlab.model.spec.write import to_spec_dict
-from meshlab.planning.sample_usage import SAMPLE_USAGE_NOTE
+from meshlab.planning.usage.sample import SAMPLE_USAGE_NOTE
 from meshlab.review import review
 from meshlab.review.interface import is_specified
 from meshlab.simulate import load_scenario

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from meshlab.model import Machine, Reliability, State, Topology
-from meshlab.model.components import Link, Overlay, Service, Site
+from meshlab.model.components import Firewall, Link, Overlay, Service, Site
 from meshlab.model.distribution import Distribution
 from meshlab.model.spec import reference as read_reference
 from meshlab.parameters import Parameters
@@ -144,7 +144,8 @@ def test_down_peer_bypass_keeps_site_traffic_flowing() -> None:
 
 def test_flow_follows_underlay_without_overlay() -> None:
     parts = (replace(c, routed=True) if isinstance(c, Link) else c for c in reference())
-    plain = Topology("plain", tuple(c for c in parts if not isinstance(c, Overlay)))
+    # The firewall admits the workers only through KubeSpan.
+    plain = Topology("plain", tuple(c for c in parts if not isinstance(c, Overlay | Firewall)))
     overlay = build_mesh(Fault.partition(("us-east-1",), ("dc-1",), at=300, lasts=600), topology=plain)
     assert list_outages(overlay.get_flow("master-1", "worker-1")) == [(300.0, 900.0)]
 

@@ -147,7 +147,7 @@ def starter() -> Cluster:
     'ends'
     """
     from meshlab.planning.reference_date import today
-    from meshlab.planning.sample_usage import build_sample_usage
+    from meshlab.planning.usage.sample import build_sample_usage
 
     return load(spec.data_file("starter.yaml")).with_inputs(usage=build_sample_usage(today()))
 

@@ -23,7 +23,7 @@ from meshlab.model.spec import data_file, parse, spec_file
 from meshlab.model.spec.talos_options import PRIVATE_FOLDER, save_private_patches
 from meshlab.model.topology import Topology
 from meshlab.planning.reference_date import today
-from meshlab.planning.sample_usage import SAMPLE_USAGE_FILE, format_sample_usage
+from meshlab.planning.usage.sample import SAMPLE_USAGE_FILE, format_sample_usage
 from meshlab.simulate.scenario.bundled import bundled_files, inapplicable_scenarios
 
 if TYPE_CHECKING:

@@ -20,8 +20,8 @@ from meshlab.model.suggestions import suggest_names
 from meshlab.planning import tables
 from meshlab.planning.clients import RowSelector, build_row_selector
 from meshlab.planning.progress import Progress
-from meshlab.planning.sample_usage import SAMPLE_USAGE_FILE, SAMPLE_USAGE_NOTE
 from meshlab.planning.table_validation import COLUMNS, REQUIRED_COLUMNS, is_exchange_rate
+from meshlab.planning.usage.sample import SAMPLE_USAGE_FILE, SAMPLE_USAGE_NOTE
 
 if TYPE_CHECKING:
     import pandas as pd

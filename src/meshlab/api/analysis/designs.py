@@ -29,8 +29,8 @@ from meshlab.planning.explore.sizing import size_pools
 from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.progress import Progress
 from meshlab.planning.purchasing.schedule import build_schedule, summarize_purchases
-from meshlab.planning.sample_usage import SAMPLE_USAGE_NOTE
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
+from meshlab.planning.usage.sample import SAMPLE_USAGE_NOTE
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:

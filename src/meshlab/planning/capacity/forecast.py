@@ -11,9 +11,9 @@ from meshlab.model import Estimate, Topology
 from meshlab.model.units import humanize_bytes
 from meshlab.planning.capacity.consumption import DAY_S, ResourceConsumption, sample_consumption
 from meshlab.planning.capacity.fits import format_users_need
-from meshlab.planning.sample_usage import SAMPLE_USAGE_FILE
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT, GrowthSampler
 from meshlab.planning.tables import classify_sources, load_growth_table
+from meshlab.planning.usage.sample import SAMPLE_USAGE_FILE
 
 if TYPE_CHECKING:
     import numpy as np

@@ -11,9 +11,9 @@ import numpy as np
 from meshlab.model import Topology, Workload
 from meshlab.model.inputs import Measurement
 from meshlab.planning.progress import Progress, StepCounter
-from meshlab.planning.sample_usage import SAMPLE_USAGE_FILE
 from meshlab.planning.usage.limits import SHARED_FILE_SYSTEM, find_component, get_spec_limit
 from meshlab.planning.usage.matching import MeasurementTarget, SeriesMatch, SeriesMatcher, UnusableSeriesError
+from meshlab.planning.usage.sample import SAMPLE_USAGE_FILE
 from meshlab.planning.usage.series import METRICS_API, Series
 from meshlab.planning.usage.trend import Values, fit_trend, smooth_by_median
 from meshlab.prometheus.services import ServiceAddress

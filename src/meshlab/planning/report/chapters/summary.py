@@ -24,7 +24,7 @@ from meshlab.planning.report.document import (
     Verdict,
     numbered,
 )
-from meshlab.planning.sample_usage import SAMPLE_USAGE_NOTE
+from meshlab.planning.usage.sample import SAMPLE_USAGE_NOTE
 
 if TYPE_CHECKING:
     from meshlab.planning.explore.sizing import Sizing

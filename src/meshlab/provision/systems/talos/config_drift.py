@@ -51,7 +51,7 @@ def changes_network(edit: FieldDiff) -> bool:
 
 def diff_patch(desired: str, live: str) -> tuple[FieldDiff, ...]:
     """Return the differences between two config patches. Either may be empty."""
-    if not all(isinstance(item, Mapping) for item in parse_documents(live)):
+    if not all(isinstance(item, Mapping) for text in (desired, live) for item in parse_documents(text)):
         return (FieldDiff("RFC 6902 patch", effect=SettingEffect.UNKNOWN),)
     desired_documents, live_documents = (_parse_documents(Secret(text)) for text in (desired, live))
     for documents in (desired_documents, live_documents):  # Every config has these, whatever a patch says.
