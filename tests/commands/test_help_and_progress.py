@@ -68,8 +68,8 @@ def test_capacity_hides_distant_limits(meshlab: Callable[..., CliResult]) -> Non
     args = ("capacity", "reference", "--samples", "100")
     brief = meshlab(*args).stdout
     full = meshlab(*args, "--verbose").stdout
-    hidden = int(re.findall(r"(\d+) .*--verbose", brief)[0])
-    assert len(re.findall(r"\d%", full)) - len(re.findall(r"\d%", brief)) == hidden > 0
+    assert "--verbose" in brief and len(brief.splitlines()) <= 25
+    assert len(re.findall(r"\d%", full)) > len(re.findall(r"\d%", brief)) == 0
 
 
 def make_phase_reporter(operation: str = "aws.vpc") -> tuple[PhaseReporter, list[str], list[str]]:

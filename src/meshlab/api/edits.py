@@ -338,8 +338,9 @@ def set_fields(entry: Entry, changes: Entry) -> None:
         implied_changes["leader"] = None
     if changes.get("machines", entry.get("machines")) != entry.get("machines"):
         implied_changes |= {"not-ready": None, "not-started": None}
-    if changes.get("starts"):
-        changes = changes | {"starts": resolve_date(changes["starts"], "starts").isoformat()}
+    if "starts" in changes:
+        starts = changes["starts"]
+        changes = changes | {"starts": resolve_date(starts, "starts").isoformat() if starts else None}
     if "storage-driver" in changes:
         implied_changes["volume"] = None
     changes = implied_changes | changes
@@ -357,7 +358,7 @@ def set_fields(entry: Entry, changes: Entry) -> None:
         else:
             entry[key] = [value] if key in ("machines", "voters") and isinstance(value, str) else value
     _drop_unused_sources(entry)
-    if unknown_sizes:
+    if unknown_sizes and entry.get("instance-type"):
         reason = f"instance type {entry['instance-type']} is not in the catalogue"
         entry["gaps"] = [*entry.get("gaps", ()), *(f"{key}: {reason}; left unknown" for key in unknown_sizes)]
         message = (
