@@ -107,8 +107,8 @@ def test_report_has_no_internal_jargon(plan: Report) -> None:
 
 
 def test_single_region_quorum_gets_warning(plan: Report, analysis: Answers) -> None:
-    [table] = [block for block in plan.sections[0].blocks if isinstance(block, Table)]
-    rows = {to_plain_text(row[0]): row for row in table.rows}
+    tables = [block for block in plan.sections[0].blocks if isinstance(block, Table)]
+    rows = {to_plain_text(row[0]): row for table in tables for row in table.rows}
     assert any(group.now.critical_components for group in analysis.advice)
     assert to_plain_text(rows["Quorum is safe"][1]) == "▲ at risk"
     text = to_plain_text(rows["Quorum is safe"][2])

@@ -119,6 +119,8 @@ def find_dependents(plan: Plan, resource: str) -> set[str]:
     }
     if resource in on_aws or resource.startswith("aws/subnet"):
         return on_aws.get(resource, {"aws/routes"})
+    if resource == "kubernetes/vault-statefulset":  # its new pods start sealed
+        return {f"vault/unseal-vault-{n}" for n in range(3)}
     machine = resource.removeprefix("aws/").removeprefix("talos/").removesuffix("-config")
     pods = {f"master-{n + 1}": {f"vault/{action}-vault-{n}" for action in PER_POD_STEPS} for n in range(3)}
     machine_steps = (

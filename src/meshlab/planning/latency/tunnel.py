@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
-from meshlab.model import Link, Overlay, Topology
+from meshlab.model import Firewall, Link, Overlay, Topology
 from meshlab.model.serving import WIREGUARD_OVERHEAD
 from meshlab.planning.latency.network import ETHERNET_MTU
 from meshlab.planning.latency.questions import trace_request
@@ -44,11 +44,11 @@ def tunnel_cost(
     overlay = topology.overlay
     if overlay is None:
         return TunnelCost(trace.request, 0.0, 0.0, ETHERNET_MTU, 0)
-    # Without the tunnel, the sites have to be joined by routed links.
+    # Without the tunnel, the sites have to be joined by routed links, and the firewalls have to admit the traffic.
     components = tuple(
         replace(component, routed=True) if isinstance(component, Link) else component
         for component in topology
-        if not isinstance(component, Overlay)
+        if not isinstance(component, Overlay | Firewall)
     )
     tunnelled = trace.sum_hops()
     direct = trace_request(
