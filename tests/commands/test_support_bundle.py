@@ -10,6 +10,7 @@ import yaml
 
 from meshlab import load_incident
 from meshlab.incident.report.from_logs.content import excerpt
+from meshlab.incident.report.log_lines import format_log_line
 from meshlab.incident.store.topology import collect_assumptions
 from meshlab.model import MeshlabError, State
 
@@ -133,7 +134,7 @@ def test_narrow_screen_does_not_wrap_quotes_or_commands(meshlab, store, monkeypa
     result = meshlab("triage", store, *options, "--verbose")
     screen = [line.strip() for line in result.stdout.splitlines()]
     assert document["causes"][0]["kind"] == kind and result.stderr == ""
-    assert any(line in screen_line for line in lines for screen_line in screen[:40])
+    assert any(format_log_line(line) in screen_line for line in lines for screen_line in screen[:40])
     assert document["advice"][0]["commands"][0] in screen
 
 

@@ -289,7 +289,7 @@ class Incident(Corrections, Result):
             Indexed by rank from 1: ``cause``, ``probability``, ``kind``, ``components``, ``time``, ``evidence``
             (``file:line``) and ``tied_with``. The rows of kind ``unknown`` and ``no-fault`` complete the
             probabilities to 1. These are relative weights, not measured accuracy. Causes in saved logs also have
-            ``role``, ``confidence``, ``confidence_evidence``, ``quote`` (the original line), ``resolved`` and
+            ``role``, ``confidence``, ``confidence_evidence``, ``quote`` (the decisive line), ``resolved`` and
             ``object`` (the lowest failing object). The operator's cause has the confidence ``confirmed``.
         """
         causes = frames.tabulate_causes(self._ranking)
