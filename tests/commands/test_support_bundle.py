@@ -155,7 +155,7 @@ def test_reports_quote_the_line_as_text(meshlab, store, tmp_path):
     html = (tmp_path / "r.html").read_text()
     markdown = (tmp_path / "r.md").read_text()
     assert "figure-topology" in html and "&lt;img src=x" in html and "<img src=x" not in html
-    assert any(f"````\n{line}\n````" in markdown for line in SLOW)
+    assert any(f"````\n{format_log_line(line)}\n````" in markdown for line in SLOW)
 
 
 def test_a_long_line_keeps_both_ends():

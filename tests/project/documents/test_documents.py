@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 import sys
+import zipfile
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from pathlib import Path
@@ -146,6 +147,9 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (tmp_path / "cluster-template.yaml").write_text(amber.TEMPLATE)
     (tmp_path / "tfplan.json").write_text(amber.render_terraform_state(amber.make_terraform_resources()))
     (tmp_path / "cluster.json").write_text(amber.render_cluster_objects())
+    for name in ("yesterday.zip", "now.zip"):
+        with zipfile.ZipFile(tmp_path / name, "w") as archive:
+            archive.write(tmp_path / "cluster.json", "cluster.json")
     sample_evidence.write_evidence(tmp_path / "saved")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("MESHLAB_STATE", str(tmp_path / "state"))
