@@ -39,7 +39,7 @@ WITHOUT_NAMED_RESOURCES = {
         talos.recover-etcd talos.rejoin talos.save-etcd talos.upgrade""",
     "acts on the nodes, pods or Services of the owned Kubernetes cluster": """
         chains.end-pod kubernetes.drain kubernetes.load-balancers kubernetes.node kubernetes.proxy
-        kubernetes.system-pods kubernetes.uncordon vault.restart vault.start-anew""",
+        kubernetes.system-pods kubernetes.uncordon vault.replace-stopped vault.restart vault.start-anew vault.update""",
     "acts on a Vault server with a certificate from the stored CA": """
         vault.certificate vault.init vault.kept-unsealed vault.known vault.rekey vault.restore vault.revoke-root
         vault.save vault.unseal""",

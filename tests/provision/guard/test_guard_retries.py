@@ -37,7 +37,7 @@ def test_machine_is_down_after_five_errors_or_two_timeouts(
             raise TalosError(code, "lost", "Version")
         yield SimpleNamespace(version=str)
 
-    connections: Any = SimpleNamespace(talos=talos)
+    connections: Any = SimpleNamespace(talosconfig=object(), talos=talos)
     assert Connections.find_unreachable_machines(connections, cluster) == down * ["master-1"]
 
 

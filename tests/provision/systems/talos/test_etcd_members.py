@@ -56,7 +56,6 @@ def stub_members(
     monkeypatch.setattr(calls, "list_etcd_members", lambda *_: fake_members)
     monkeypatch.setattr(cluster_operations, "list_etcd_members", lambda *_: fake_members)
     monkeypatch.setattr(Connections, "find_unreachable_machines", lambda *_: [silent] if silent else [])
-    monkeypatch.setattr(etcd_members, "require_safe_to_wipe", lambda *_: None)
     monkeypatch.setattr(etcd_members, "query_version", lambda *_, **__: lives)
 
 
@@ -65,10 +64,11 @@ def test_unknown_member_is_removed_before_rejoin(
 ) -> None:
     stub_members(monkeypatch, [*CONTROL_PLANE[:2], ("", "10.20.9.9", True)])
     plan = plan_member_repair(cluster, target)
-    assert [step.id for step in plan][:4] == [
+    assert [step.id for step in plan][:5] == [
         "etcd/save",
         f"etcd/stranger-{3:016x}",
         "kubernetes/workloads-before-master-3",
+        "kubernetes/drain-master-3",
         "etcd/rejoin-master-3",
     ]
     assert "vault/voters-after-master-3" in plan.descendants("etcd/rejoin-master-3")

@@ -39,6 +39,8 @@ class WaitForChainRpc(PodWatchingOperation, WaitOperation):
             )
         hint = (
             f"`kubectl -n {NAMESPACE} describe pods` shows why, such as a missing folder for a local volume"
+            if any("Pending" in problem for problem in problems)
+            else ""
         )
         return Absent("; ".join(problems), hint) if problems else Found({"places": placement})
 
