@@ -35,6 +35,7 @@ def test_ingest_counts_lines_per_file(
     )
     (log,) = document["files"]
     assert log == {
+        "parser_errors": {},
         "path": "etcd-cp-2.log",
         "formats": ["etcd"],
         "lines": 3,

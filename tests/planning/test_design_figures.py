@@ -43,7 +43,8 @@ def test_a_design_has_the_same_figures_in_every_search(make_cluster) -> None:
     rng = Random(0)
     results: dict[str, list[list[float]]] = {}
     for name in dimensions:
-        partner = rng.choice(sorted(dimensions.keys() - {name}))
+        conflicts = {"voters": {"masters", "zones"}, "masters": {"voters"}, "zones": {"voters"}}
+        partner = rng.choice(sorted(dimensions.keys() - {name, *conflicts.get(name, ())}))
         for names in ((name,), (name, partner)):
             for design in search(cluster, {key: dimensions[key] for key in names}):
                 results.setdefault(design.design.name, []).append(get_figures(design))
