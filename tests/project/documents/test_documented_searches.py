@@ -14,7 +14,7 @@ SEARCHES = [
     command.words[1:]
     for block in find_blocks("sh")
     for command in split_commands(block.text)
-    if "--vary" in command.words
+    if "--vary" in command.words and "cluster.yaml" in command.words
 ]
 
 
