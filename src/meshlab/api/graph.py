@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Iterable
 from copy import copy
 from itertools import combinations
-from typing import Any
+from typing import Any, cast
 
 import networkx as nx
 
@@ -140,7 +140,7 @@ class _NodeAttributes(dict[str, Any]):
         return copy(self)
 
 
-class _ComponentGraph(nx.MultiGraph):  # type: ignore[misc]
+class _ComponentGraph(nx.MultiGraph):  # type: ignore[type-arg]
     """A graph whose copies keep the ``component`` of each node."""
 
     node_attr_dict_factory = _NodeAttributes
@@ -151,27 +151,27 @@ class _ComponentGraph(nx.MultiGraph):  # type: ignore[misc]
         for node in nodes:
             match node:
                 case (name, _NodeAttributes(component=component)):
-                    self.nodes[name].component = component
+                    cast("_NodeAttributes", self.nodes[name]).component = component
 
-    def to_directed_class(self) -> type[_ComponentGraph]:
+    def to_directed_class(self) -> type[_DirectedComponentGraph]:
         return _DirectedComponentGraph
 
     def to_undirected_class(self) -> type[_ComponentGraph]:
         return _ComponentGraph
 
 
-class _DirectedComponentGraph(_ComponentGraph, nx.MultiDiGraph):  # type: ignore[misc]
+class _DirectedComponentGraph(_ComponentGraph, nx.MultiDiGraph):  # type: ignore[type-arg]
     """The directed form of `_ComponentGraph`."""
 
 
 def build_component_graph(topology: Topology) -> nx.Graph[str]:
     """Build the graph of all components and their typed relations."""
-    graph = _DirectedComponentGraph(name=topology.name)
+    graph: Any = _DirectedComponentGraph(name=topology.name)
     for component in topology:
         graph.add_node(component.name, kind=component.kind)
         graph.nodes[component.name].component = component
     graph.add_edges_from(topology.graph.edges(keys=True, data=True))
-    return graph
+    return cast("nx.Graph[str]", graph)
 
 
 VIEWS: dict[str, Callable[[Topology], nx.Graph[str]]] = {
