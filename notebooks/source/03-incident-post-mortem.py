@@ -21,9 +21,8 @@
 # - `SPEC`: the cluster that wrote your logs. Without it, the cluster is derived from the logs.
 # - `AT`: a time in the episode to analyse, such as `"2026-03-10 03:15"` (UTC). `None` selects the ongoing or most
 #   severe one.
-# - `BASELINE`: an earlier snapshot to compare with. `ABOUT`: a namespace or object to ask about, such as `"shop/api"`.
+# - `OPTIONS`: further arguments of `load_incident`, such as `{"baseline": "yesterday.zip", "about": "shop/api"}`.
 # - `CAUSE`, `FAULT`, `EVIDENCE`, `REJECT`, `ACTIONS`: your conclusion. See *Confirm the cause*.
-# - `DESIGNS`: other clusters or spec files by name, to ask whether they would have prevented it.
 # - `DETAILS`, `EVENTS`, `REMOVE_EVENTS`: the team's part of the report. See *Finish the report*.
 # - `DRILL`: set it to `True` to run the second half, which injects a fault into an emulated cluster.
 
@@ -31,14 +30,12 @@
 LOGS = None
 SPEC = None
 AT = None
-BASELINE = None
-ABOUT = None
+OPTIONS = {}
 CAUSE = None
 FAULT = None
 EVIDENCE = None
 REJECT = []
 ACTIONS = []
-DESIGNS = {}
 DETAILS = {}
 EVENTS = []
 REMOVE_EVENTS = []
@@ -70,7 +67,7 @@ def table(frame):
 # %%
 cluster = meshlab.load(SPEC) if SPEC else meshlab.reference()
 incident = meshlab.load_incident(
-    LOGS or "slow-disk", cluster=cluster if LOGS and SPEC else None, at=AT, baseline=BASELINE, about=ABOUT
+    LOGS or "slow-disk", cluster=cluster if LOGS and SPEC else None, at=AT, **OPTIONS
 )
 table(pd.DataFrame({"summary": [incident.title, *incident.notes]}))
 
@@ -127,7 +124,7 @@ table(incident.logs(cause=1)[["time", "message", "file", "line"]].head(30))
 
 # %%
 changes = incident.changes()[["time", "description", "trigger", "undo"]]
-table(changes.head(10)) if len(changes) else "The evidence shows no change."
+table(changes.head(10)) if len(changes) else HTML("<p>The evidence shows no change.</p>")
 
 # %% [markdown]
 # ## Explore the logs
@@ -192,11 +189,11 @@ final.counterfactuals()
 # Would another design have prevented it? For the example, the cell tries five control-plane nodes.
 
 # %%
-designs = DESIGNS
-if not (LOGS or DESIGNS):
+designs = {}  # your own clusters or spec files, by name
+if not (LOGS or designs):
     five = meshlab.load(incident.topology).add_machine("cp-4", like="cp-2").add_machine("cp-5", like="cp-3")
     designs = {"five control-plane nodes": five}
-final.counterfactuals(designs=designs) if designs else "Set DESIGNS to try your own."
+final.counterfactuals(designs=designs) if designs else "Set designs to try your own."
 
 # %%
 final.actions()

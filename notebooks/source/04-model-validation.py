@@ -86,18 +86,22 @@ accuracy.widget(EXPERIMENT)
 
 # %%
 import networkx as nx
+from IPython.display import HTML
 
 cluster = meshlab.starter()
 physical = cluster.to_networkx("physical")
-bandwidth, sides = nx.minimum_cut(physical, "cp-1", "worker-1")
+bandwidth, sides = nx.minimum_cut(physical, cluster.control_plane[0].name, cluster.workers[0].name)
 links = [link for _, _, link in nx.edge_boundary(physical, *sides, data="link")]
-print(f"The minimum cut is {bandwidth / 1e9:g} Gbps: {', '.join(links)}")
+HTML(f"The minimum cut is {bandwidth / 1e9:g} Gbps: {', '.join(links)}")
 
 # %% [markdown]
 # What depends on the database? The graph's answer should match the services that `fail` reports as down.
 
 # %%
-print("Depend on db:", ", ".join(sorted(nx.ancestors(cluster.to_networkx("dependencies"), "db"))))
+clients = nx.ancestors(cluster.to_networkx("dependencies"), "db")
+HTML(f"These depend on db: {', '.join(sorted(clients))}")
+
+# %%
 cluster.fail("db")
 
 # %% [markdown]
