@@ -104,6 +104,8 @@ def build_maintenance_plans(cluster: Topology, target: Target, patched: pytest.M
     yield defragment.plan_defragmentation(cluster, target)
     patched.setattr(ObservedState, "node_health", dict.fromkeys(names, NodeHealthReport({"/var": 0.9}, 60.0)))
     yield from (plan_clock_sync(cluster, target), plan_ephemeral_wipe(cluster, target, names[1]))
+    yield plan_ephemeral_wipe(cluster, target, names[1], drain=False)
+    yield plan_reboot(cluster, target, names, drain=False)
     yield plan_rekey(cluster, target, "3/5")
     vault = replace(cluster["vault-server"], seal="awskms", image="hashicorp/vault:2.0.4")
     pods = [
@@ -117,7 +119,8 @@ def build_maintenance_plans(cluster: Topology, target: Target, patched: pytest.M
         lambda builder, _: add_migration_steps(builder, vault, pods, in_progress=False),
     )
     patched.setattr(ObservedState, "etcd", EtcdMembership(addresses[0], addresses, addresses[:-1], ()))
-    yield plan_member_repair(cluster, target)
+    # A drain is refused before the wipe that follows it, so only undrained plans test the wipe often.
+    yield from (plan_member_repair(cluster, target, drain=drain) for drain in (True, False))
 
 
 def get_pod_machine(pod: str) -> str:
