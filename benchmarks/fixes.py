@@ -178,7 +178,9 @@ def compare_with_exhaustive(first_seed: int, count: int) -> Document:
         )
         if cheapest := find_cheapest(cluster, prices, usd / TOLERANCE):
             misses[seed] = round(usd / cheapest, 3)
-    row = Row("fixes within 5 % of the cheapest", count - len(misses), None, "clusters", note=f"of {count}")
+    row = Row(
+        "fixes within 5 % of the cheapest", count - len(misses), None, "clusters", note=f"target: all {count}"
+    )
     return {"benchmark": "fixes", "price_ratio_by_missed_seed": misses, "rows": [row]}
 
 
@@ -241,7 +243,7 @@ def compare_with_scheduler(first_seed: int, count: int) -> Document:
             count - len(seeds),
             None,
             "clusters",
-            note=f"of {count}",
+            note=f"target: all {count}",
         )
         for order, seeds in pending.items()
     ]
@@ -263,7 +265,7 @@ def time_export(export: Path, growth: Path | None) -> Document:
             seconds,
             None,
             "s",
-            note=f"{seconds / cpu_s['availability']:.1f} times",
+            note=f"{seconds / cpu_s['availability']:.1f} times availability; targets: 5 and 10",
         )
         for name, seconds in cpu_s.items()
     ]
