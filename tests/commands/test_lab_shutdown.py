@@ -6,6 +6,7 @@ import contextlib
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
 import urllib.request
@@ -26,6 +27,11 @@ def read_servers(runtime: Path) -> list[dict[str, Any]]:
         return [json.loads(path.read_text()) for path in runtime.glob("jpserver-*.json")]
     except json.JSONDecodeError:
         return []
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as client:
+        return client.connect_ex(("127.0.0.1", port)) == 0
 
 
 def is_running(process: psutil.Process) -> bool:
@@ -51,6 +57,7 @@ def test_sigterm_stops_the_server_and_lets_its_kernels_clean_up(tmp_path: Path) 
     try:
         until(lambda: read_servers(runtime), "JupyterLab to start")
         [server] = read_servers(runtime)
+        until(lambda: is_listening(server["port"]), "JupyterLab to listen")
         headers = {"Authorization": f"token {server['token']}"}
         request = urllib.request.Request(f"{server['url']}api/kernels", b"{}", headers)
         urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request).close()
