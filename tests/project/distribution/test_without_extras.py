@@ -29,18 +29,22 @@ BASE_COMMANDS = {
     "calibrate": [SPEC, "--from", "INCIDENT"],
     "capacity": [SPEC],
     "cost": [SPEC],
+    "diff": ["nodes.json", "nodes.json"],
     "explore": [SPEC, "--vary", "zones=1,3"],
+    "headroom": ["data/starter.yaml"],
     "import": ["tests/data/design.md", "-o", "imported.yaml"],
     "incident explain": ["INCIDENT", "--report", "incident.html"],
     "incident ingest": ["INCIDENT/logs/etcd-master-2.log", "-o", "night"],
     "incident events": ["night"],
     "incident cause": ["night", "--text", "A rehearsal"],
+    "incident edit": ["night", "--owner", "Platform"],
     "incident keep": ["night", "--cause", "nothing"],
     "incident recheck": ["night"],
     "init": ["project", "--from", "tests/data/design.md"],
     "latency": [SPEC],
     "report": [SPEC, "-o", "plan.html", "--samples", "100"],
     "review": [SPEC, "--fail-on", "never", "--to", "talos=1.14"],
+    "rightsize": ["data/starter.yaml"],
     "show": [SPEC],
     "site": [SPEC, "-o", "demo.html", "--samples", "100"],
     "simulate": [SPEC, "--scenario", "data/scenarios/lose-master.yaml", "--replicates", "5"],
@@ -143,6 +147,8 @@ def command_results(
     """Each command's exit code, stdout and stderr when run from the wheel without extras."""
     folder = tmp_path_factory.mktemp("alone")
     (folder / "notebooks").mkdir()
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "node-1"}}
+    (folder / "nodes.json").write_text(json.dumps(node))
     for name in ("data", "tests"):
         (folder / name).symlink_to(ROOT / name)
     kinds = {"base": BASE_COMMANDS, **COMMANDS_BY_EXTRA, "workspace": WORKSPACE_COMMANDS}

@@ -26,8 +26,22 @@ MISSING_NAMES = {
     "select": "epoll poll select",
     "time": "CLOCK_MONOTONIC clock_gettime tzset",
     "sys": "",
+    "ctypes": "",
 }
-ADDED_NAMES = {"sys": {"platform": "win32"}, "os": {"name": "nt", "O_BINARY": 0}}
+
+
+def load_library(name):
+    """Windows has its C runtime under this name, and cannot load `None` or a Linux library."""
+    if name != "ucrtbase":
+        raise OSError(f"Could not find module {name!r}")
+    return sys.modules["ctypes"].CDLL(None)
+
+
+ADDED_NAMES = {
+    "sys": {"platform": "win32"},
+    "os": {"name": "nt", "O_BINARY": 0},
+    "ctypes": {"CDLL": load_library},
+}
 
 
 class WindowsModule(types.ModuleType):
