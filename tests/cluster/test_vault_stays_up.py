@@ -19,6 +19,8 @@ RELEASED_PROBE = "standbyok=true&perfstandbyok=true&sealedcode=204&uninitcode=20
 SECRET = {"password": "written first"}
 PODS = ("pods", "--namespace=vault")
 OUTAGE_S = 70
+PROGRAMS = [pytest.param(name, marks=pytest.mark.xdist_group(name)) for name in ("vault", "bao")]
+"""Each gets a cluster of its own, because these tests mostly wait."""
 
 
 def get_pods(cluster):
@@ -49,7 +51,7 @@ def assert_quorum_and_secret(live, without=""):
     assert call_active(live, lambda client: client.read("kv/data/first"), without)["data"] == SECRET
 
 
-@pytest.fixture(scope="module", params=["vault", "bao"])
+@pytest.fixture(scope="module", params=PROGRAMS)
 def vault(request, real_cluster, tmp_path_factory):
     """A Vault that was deployed with the pod template of 0.2.0, given a secret, and then updated."""
     folder = tmp_path_factory.mktemp(request.param)
