@@ -14,6 +14,9 @@ from meshlab.model.sanitize import sanitize_text
 PIPED_WIDTH = 140
 """Line width when output is redirected and COLUMNS is unset."""
 MIN_WIDTH = 20
+SCREEN_LINES = 25
+SCREEN_WIDTH = 120
+"""The size of the screen on which the default output of a command or a result must fit."""
 UNIT_PATTERN = r"(?:%|[a-zA-Zµ°][\w/·]{0,5})"
 NO_BREAK_MARKER = "\ufdd0"
 """Placeholder for a non-breaking space. It is a Unicode noncharacter, so it does not occur in normal text."""
@@ -54,6 +57,11 @@ def format_for_terminal(text: str, stream: IO[str] | None = None) -> str:
     if output.isatty() or _read_columns_env():
         text = "\n".join(_wrap_line(line, get_terminal_width(output)) for line in text.split("\n"))
     return _colourise(text) if _supports_colour(output) else text
+
+
+def count_screen_lines(text: str) -> int:
+    """Return the number of lines that text takes once it is wrapped at `SCREEN_WIDTH`."""
+    return sum(_wrap_line(line, SCREEN_WIDTH).count("\n") + 1 for line in text.splitlines())
 
 
 def protect_quantities(text: str) -> str:

@@ -8,18 +8,19 @@ from typing import Annotated
 import typer
 
 from meshlab.commands.capacity.inputs import Growth, Prices, Usage
-from meshlab.commands.capacity.screen import Verbose, format_screen
 from meshlab.commands.output import (
     Json,
     Samples,
     Seed,
     Sources,
     Spec,
+    Verbose,
     errors_as_options,
     load_topology,
     print_result,
     show_activity,
 )
+from meshlab.commands.screen import format_screen
 from meshlab.model.errors import InputError
 
 

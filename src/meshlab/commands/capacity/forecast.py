@@ -23,13 +23,13 @@ from meshlab.commands.capacity.inputs import (
     Usage,
     build_prometheus_client,
 )
-from meshlab.commands.capacity.screen import Verbose, format_screen
 from meshlab.commands.capacity.search import Budget, ReferenceDate, parse_horizon
 from meshlab.commands.output import (
     Json,
     Samples,
     Seed,
     Spec,
+    Verbose,
     ensure_writable,
     errors_as_options,
     load_topology,
@@ -40,6 +40,7 @@ from meshlab.commands.output import (
     show_activity,
     table,
 )
+from meshlab.commands.screen import format_screen
 from meshlab.model.errors import InputError
 from meshlab.model.units import humanize_bytes, humanize_duration
 

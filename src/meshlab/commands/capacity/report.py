@@ -8,18 +8,19 @@ from typing import Annotated
 import typer
 
 from meshlab.commands.capacity import inputs, search
-from meshlab.commands.capacity.screen import Verbose, format_screen
 from meshlab.commands.output import (
     Json,
     Samples,
     Seed,
     Spec,
+    Verbose,
     ensure_writable,
     errors_as_options,
     load_topology,
     print_result,
     progress_bar,
 )
+from meshlab.commands.screen import format_screen
 
 
 def report(

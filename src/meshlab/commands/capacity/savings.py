@@ -9,15 +9,16 @@ from typing import Annotated, Any
 import typer
 
 from meshlab.commands.capacity import inputs, search
-from meshlab.commands.capacity.screen import Verbose, format_screen
 from meshlab.commands.output import (
     Json,
     Spec,
+    Verbose,
     load_topology,
     parse_duration_option,
     print_result,
     progress_bar,
 )
+from meshlab.commands.screen import format_screen
 
 
 def rightsize(

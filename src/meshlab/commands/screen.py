@@ -1,0 +1,58 @@
+"""Fit a command's answer, its table, its notes and the next action on one screen."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
+from meshlab.views.text_table import text_table
+
+_MIN_ROWS = 6
+
+
+def format_screen(
+    answer: Sequence[str],
+    columns: Sequence[str] = (),
+    rows: Sequence[Sequence[str]] = (),
+    notes: Sequence[str] = (),
+    *,
+    verbose: bool,
+    closing: Sequence[str] = (),
+    more: str = "",
+    reserved_lines: int = 0,
+) -> str:
+    """Return the text. Unless it is `verbose`, the last rows and then the last notes are left out until it fits.
+
+    Parameters
+    ----------
+    answer, closing
+        The first and the last lines, which are never left out. `closing` has the next action.
+    rows, notes
+        The most important come first.
+    more
+        What else the command prints with ``--verbose``, such as "the evidence".
+    reserved_lines
+        The number of lines that the command prints besides this text.
+    """
+
+    def render(row_count: int, note_count: int) -> str:
+        table = ["", text_table("", columns, rows[:row_count]), ""] if row_count else []
+        omitted = {"row": len(rows) - row_count, "note": len(notes) - note_count}
+        hidden = [f"{count:,} more {noun}{'s' * (count > 1)}" for noun, count in omitted.items() if count]
+        if more and not verbose:
+            hidden.append(more)
+        footer = [f"--verbose shows {', '.join(hidden)}."] if hidden else []
+        return "\n".join([*answer, *table, *notes[:note_count], *closing, *footer]).rstrip()
+
+    if verbose:
+        return render(len(rows), len(notes))
+    row_count = min(len(rows), SCREEN_LINES)
+    note_count = min(len(notes), SCREEN_LINES)
+    while True:
+        text = render(row_count, note_count)
+        if count_screen_lines(text) + reserved_lines <= SCREEN_LINES or not (row_count or note_count):
+            return text
+        if row_count > _MIN_ROWS or not note_count:
+            row_count -= 1
+        else:
+            note_count -= 1
