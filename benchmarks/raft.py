@@ -7,7 +7,6 @@ of the reference cluster through `simulate` in 50 ms. Reports the best single-th
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 
 import numpy as np
@@ -21,7 +20,6 @@ from meshlab.simulate.raft.timed.environment import RaftEnvironment
 from meshlab.simulate.raft_groups.etcd import EtcdGroup
 from meshlab.simulate.raft_groups.failovers import (
     GroupSettings,
-    sample_commit_latencies,
     sample_failovers,
     warm_up_kernel,
 )
@@ -77,9 +75,6 @@ def measure(small: bool) -> list[Document]:
         cpu_s, messages = time_heartbeats(members, 200.0 if small else 20_000.0)
         rates[str(members)] = round(messages / cpu_s / 1e6, 2)
     group = GroupSettings()
-    start = time.process_time()
-    writes = len(sample_commit_latencies(group, 64, seconds=1.0 if small else 30.0))
-    writes_s = time.process_time() - start
     count, python_failovers = (100, 5) if small else (10_000, 100)
     failovers_s = time_cpu(lambda: sample_failovers(group, n=count))
     python_s = time_cpu(lambda: run_python_failovers(python_failovers), 2) / python_failovers
@@ -93,7 +88,6 @@ def measure(small: bool) -> list[Document]:
             "benchmark": "raft",
             "clock": "CPU seconds of one thread, best of several",
             "million_messages_per_s": rates,
-            "writes_per_s_64_clients": round(writes / writes_s),
             f"failovers_{count}_s": round(failovers_s, 3),
             "failover_us": {"kernel": round(kernel_s * 1e6, 2), "layer": round(python_s * 1e6, 1)},
             "quiet_year_reference_ms": round(year_s * 1e3, 2),

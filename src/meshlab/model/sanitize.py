@@ -1,4 +1,4 @@
-"""Prepare untrusted text and long lists of names for display."""
+"""Prepare untrusted text, counts and lists of names for display."""
 
 from __future__ import annotations
 
@@ -24,3 +24,14 @@ def join_truncated(names: Iterable[str], limit: int = 8) -> str:
     """Join the first `limit` names with commas, followed by "and N more" if there are others."""
     items = list(names)
     return ", ".join(items[:limit]) + (f" and {len(items) - limit} more" if len(items) > limit else "")
+
+
+def join_names(names: Iterable[str], conjunction: str = "and") -> str:
+    """Join names as ``a, b and c``."""
+    *leading, last = list(names) or [""]
+    return f"{', '.join(leading)} {conjunction} {last}" if leading else last
+
+
+def format_count(count: int, noun: str) -> str:
+    """Return a count with its noun, such as ``1 voter`` or ``1,200 pods``."""
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.sanitize import format_count, join_truncated
 from meshlab.model.topology import Topology
 
 WORKLOADS = "workloads"
@@ -58,9 +58,9 @@ class Scope:
     @property
     def summary(self) -> str:
         """The covered nodes, workloads and namespaces, as a phrase."""
-        text = f"{_format_count(self.nodes, 'node')} and {_format_count(self.workloads, 'workload')}"
+        text = f"{format_count(self.nodes, 'node')} and {format_count(self.workloads, 'workload')}"
         if self.namespaces:
-            text += f" in {_format_count(len(self.namespaces), 'namespace')} ({join_truncated(self.namespaces, 4)})"
+            text += f" in {format_count(len(self.namespaces), 'namespace')} ({join_truncated(self.namespaces, 4)})"
         return text
 
     @property
@@ -131,7 +131,3 @@ def compute_scope(topology: Topology) -> Scope:
             workload.name for workload in topology.all_workloads if workload.unready_replicas
         ),
     )
-
-
-def _format_count(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"

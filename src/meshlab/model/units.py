@@ -195,6 +195,11 @@ def humanize_duration(seconds: float) -> str:
     return f"{seconds / 86400:.3g} d"
 
 
+def humanize_rounded_duration(seconds: float) -> str:
+    """Format an estimated duration, to a tenth of a second below a minute and to a second above."""
+    return humanize_duration(round(seconds, 1) if seconds < 60 else round(seconds))
+
+
 def humanize_bytes(size_bytes: float) -> str:
     """Format bytes in binary units: ``3.6 TiB``."""
     value = float(size_bytes)

@@ -28,7 +28,6 @@ from meshlab.planning.table_validation import RangeRow as RangeRow
 
 BUNDLED_FILES = {"prices": "prices.csv", "growth": "growth.csv", "requirements": "needs.csv"}
 """The bundled file of each kind of table that a user can override."""
-TRIANGULAR_METHOD = "triangular between low, mid and high of the table"
 DEFAULT_PRICE_REGION = "us-east-1"
 """The region of price rows that do not specify one."""
 

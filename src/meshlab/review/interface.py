@@ -10,9 +10,9 @@ from dataclasses import asdict, dataclass, replace
 from dataclasses import field as dataclass_field
 from typing import Any, Literal, Protocol, Self
 
+from meshlab.model import sanitize
 from meshlab.model.components import Component, Machine
 from meshlab.model.components import is_specified as is_specified
-from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
 
 Severity = Literal["error", "warning", "info"]
@@ -115,5 +115,5 @@ def list_location_fields(topology: Topology, machine: Machine) -> tuple[FieldRef
 def join_names(given: tuple[str, ...] | list[str]) -> str:
     """Join names as ``a, b and c``. A long list ends with a count; `Finding.components` has every name."""
     if len(given) > _MAX_JOINED_NAMES:
-        return join_truncated(given, _MAX_JOINED_NAMES - 2)
-    return " and ".join(filter(None, [", ".join(given[:-1]), *given[-1:]]))
+        return sanitize.join_truncated(given, _MAX_JOINED_NAMES - 2)
+    return sanitize.join_names(given)

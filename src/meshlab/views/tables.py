@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import pandas as pd
 
-from meshlab.model.units import humanize_bytes, humanize_duration
+from meshlab.model.units import humanize_bytes, humanize_rounded_duration
 from meshlab.reporting.blocks import to_plain_text
 from meshlab.reporting.html import html_table, render_message
 
@@ -122,7 +122,7 @@ def requests(latencies: Iterable[Latency]) -> Sheet:
 
 
 def _format_interval(estimate: Estimate) -> str:
-    return f"{_format_duration(estimate.low)} to {_format_duration(estimate.high)}"
+    return f"{humanize_rounded_duration(estimate.low)} to {humanize_rounded_duration(estimate.high)}"
 
 
 def _format_quorum_risk(exposure: Exposure | None) -> str:
@@ -150,8 +150,8 @@ def outlooks(prediction: Prediction) -> Sheet:
     rows = [
         {
             "service": name,
-            "down (median)": _format_duration(outlook.p50),
-            "90 % between": f"{_format_duration(outlook.p05)} to {_format_duration(outlook.p95)}",
+            "down (median)": humanize_rounded_duration(outlook.p50),
+            "90 % between": f"{humanize_rounded_duration(outlook.p05)} to {humanize_rounded_duration(outlook.p95)}",
         }
         for name, outlook in prediction.services.items()
     ]
@@ -163,12 +163,12 @@ def outages(service_outages: Iterable[Outage]) -> Sheet:
     rows = []
     for outage in service_outages:
         low, mid, high = map(
-            _format_duration, (outage.expected.low, outage.expected.mid, outage.expected.high)
+            humanize_rounded_duration, (outage.expected.low, outage.expected.mid, outage.expected.high)
         )
         observed = "not observed"
         if outage.measured is not None and outage.measured_range is not None:
-            measured_range = " to ".join(map(_format_duration, outage.measured_range))
-            observed = f"{_format_duration(outage.measured)} ({measured_range})"
+            measured_range = " to ".join(map(humanize_rounded_duration, outage.measured_range))
+            observed = f"{humanize_rounded_duration(outage.measured)} ({measured_range})"
         interval_verdict = {True: "● inside", False: "▲ outside", None: "– not compared"}[outage.inside]
         rows.append(
             {
@@ -187,10 +187,6 @@ def _format_milliseconds(seconds: float) -> str:
 
 def _format_amount(resource: str, value: float) -> str:
     return f"{value:g}" if resource in ("cores", "pods", "nodes") else humanize_bytes(value)
-
-
-def _format_duration(value: float) -> str:
-    return humanize_duration(round(value, 1) if value < 60 else round(value))
 
 
 def plan(provision_plan: Plan) -> Sheet:
@@ -221,7 +217,9 @@ def plan_summary(provision_plan: Plan) -> Sheet:
             {
                 "system": system,
                 "steps": len(system_steps),
-                "take together": _format_duration(sum(step.duration.quantile(0.5) for step in system_steps)),
+                "take together": humanize_rounded_duration(
+                    sum(step.duration.quantile(0.5) for step in system_steps)
+                ),
                 "done once, never retried blindly": "; ".join(s.title for s in system_steps if s.irreversible)
                 or "-",
                 "USD a month": f"{prefix}{cost:,.0f}" if cost or prefix else "-",

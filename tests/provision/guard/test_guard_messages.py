@@ -8,9 +8,9 @@ import pytest
 
 from fakes.fake_operations import make_plan, make_step
 from meshlab.model import RaftGroup, State, Topology
+from meshlab.model.sanitize import join_names
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import RaftMembers
-from meshlab.provision.guard.rule import join_names
 from meshlab.provision.plan.step import Effect
 from support.provision.guard_plans import make_maintenance_plan, make_reboot_step, with_five_voters
 

@@ -14,13 +14,13 @@ from meshlab.model.distribution import Distribution
 from meshlab.model.errors import InputError
 from meshlab.simulate.kernels.compiling import get_cache_dir
 from meshlab.simulate.raft.timed.environment import RaftEnvironment
+from meshlab.simulate.raft_groups import failovers
 from meshlab.simulate.raft_groups.etcd import EtcdGroup
 from meshlab.simulate.raft_groups.failovers import (
     GROUP_FAULT_KINDS,
     FailoverSamples,
     GroupFault,
     GroupSettings,
-    sample_commit_latencies,
     sample_failovers,
 )
 from meshlab.simulate.tracks import Track
@@ -155,6 +155,24 @@ def test_no_leader_without_majority() -> None:
     assert np.isinf(samples.elected).all()
 
 
+def sample_commit_latencies(
+    group: GroupSettings,
+    clients: int,
+    *,
+    seconds: float,
+    seed: int = 0,
+    client_delay: Distribution = Distribution.constant(0.00005),
+) -> np.ndarray:
+    """Return the write latencies of closed-loop clients, which exercise the kernel's log replication."""
+    max_delay, tables = failovers._build_delay_tables(group, client_delay)
+    settings = failovers._build_kernel_settings(
+        group, max_delay, horizon=seconds + 1.0, measure_from=math.inf, stop_early=False
+    )
+    state = failovers._allocate_group(tables, [], clients=clients, samples=100_000, capacity_factor=4)
+    _, counts = failovers._run_kernel(lambda _: state, settings, failovers._generate_keys(seed, 0, 1))
+    return state.samples[: counts[0, 7]]
+
+
 def test_single_writer_waits_for_round_trip_and_fsync() -> None:
     """Latency is two client hops, two peer hops and the follower's write. The leader writes in parallel."""
     group = GroupSettings(3, **CONSTANT_DELAYS)
@@ -201,7 +219,6 @@ def test_observations_can_replace_a_distribution() -> None:
         lambda: GroupFault(lasts=0.0),
         lambda: sample_failovers(GroupSettings(), n=0),
         lambda: sample_failovers(GroupSettings(delay=np.array([-1.0])), n=1),
-        lambda: sample_commit_latencies(GroupSettings(), 0),
     ],
 )
 def test_invalid_settings_are_rejected(invalid_call: object) -> None:

@@ -22,7 +22,6 @@ from meshlab.model.serving import (
     control_plane_available,
     raft_available,
     services_available,
-    workload_available,
 )
 from meshlab.simulate.run.steady_state import PermanentFailures
 
@@ -191,10 +190,3 @@ def path_formula(topology: Topology, a: str, b: str) -> Formula:
 def raft_group_formula(topology: Topology, group: RaftGroup) -> Formula:
     """Return the condition that the group's software works and a running voter can reach a quorum."""
     return raft_available(_FormulaBuilder(topology), group)
-
-
-def chain_node_formula(topology: Topology, workload: Workload) -> Formula:
-    """Return the condition that a machine with a replica of a blockchain node works. Machines that can never
-    join are excluded.
-    """
-    return workload_available(_FormulaBuilder(topology), workload)

@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from meshlab.importers.configs.kubernetes.autoscalers import import_node_pools
 from meshlab.importers.configs.kubernetes.completeness import coverage_gaps, is_running_cluster
@@ -19,7 +18,6 @@ from meshlab.importers.configs.kubernetes.workloads import import_workloads
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model.errors import InputError
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_strings
 from meshlab.model.scope import ADMISSION, ASSUMED, WORKLOADS
 from meshlab.model.snapshot import Outcome, Record, Snapshot
 from meshlab.model.snapshot.files import snapshot_from_exports
@@ -170,17 +168,3 @@ def _skipped_objects(snapshot: Snapshot) -> Iterator[str]:
 
 def _is_supported(record: Record) -> bool:
     return record.kind in _IMPORTED_KINDS or (record.api_group, record.kind) in OPERATORS
-
-
-def get_volume_nodes(spec: Mapping[str, Any]) -> set[str]:
-    """Return the nodes that a PersistentVolume's affinity names."""
-    terms = as_mappings(
-        as_mapping(as_mapping(spec.get("nodeAffinity")).get("required")).get("nodeSelectorTerms")
-    )
-    expressions = (expression for term in terms for expression in as_mappings(term.get("matchExpressions")))
-    return {
-        value
-        for expression in expressions
-        if expression.get("key") == "kubernetes.io/hostname"
-        for value in as_strings(expression.get("values"))
-    }

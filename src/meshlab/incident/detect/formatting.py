@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from datetime import UTC, datetime
 
 from meshlab.incident.store.rows import EvidenceRow
+from meshlab.model.sanitize import format_count as format_count
+from meshlab.model.sanitize import join_names as join_names
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.units import humanize_duration
 
 MAX_UNCERTAINTY_S = 30.0
@@ -20,19 +23,8 @@ _REASON_PATTERN = re.compile(
 _MAX_WORD_LENGTH = 40
 
 
-def join_names(names: Iterable[str]) -> str:
-    """Join names as ``a, b and c``."""
-    *leading, last = list(names) or [""]
-    return f"{', '.join(leading)} and {last}" if leading else last
-
-
 def format_occurrences(count: int) -> str:
     return {1: "once", 2: "twice"}.get(count, f"{count} times")
-
-
-def format_count(count: int, noun: str) -> str:
-    """Return a count with its noun, such as ``1 voter`` or ``3 voters``."""
-    return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
 def format_time_of_day(seconds: float) -> str:
@@ -94,11 +86,7 @@ def _cut_at_spaces(line: str, start: int, end: int) -> str:
 
 def summarize_names(names: Sequence[str], limit: int = 4) -> str:
     """Join up to `limit` names and count the rest."""
-    return (
-        join_names(names)
-        if len(names) <= limit
-        else f"{', '.join(names[:limit])} and {len(names) - limit} more"
-    )
+    return join_names(names) if len(names) <= limit else join_truncated(names, limit)
 
 
 def get_first_clause(text: str) -> str:

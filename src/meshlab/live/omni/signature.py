@@ -29,10 +29,6 @@ SIGNED_HEADERS = (
 CLOCK_SKEW_S = 300.0
 """The maximum difference between a signature's timestamp and the verifier's clock."""
 SERVICE_ACCOUNT_DOMAIN = "serviceaccount.omni.sidero.dev"
-UNSIGNED_METHODS = frozenset(
-    f"/auth.AuthService/{name}"
-    for name in ("RegisterPublicKey", "ConfirmPublicKey", "AwaitPublicKeyConfirmation")
-)
 
 
 class OmniKeyError(MeshlabError, ValueError):

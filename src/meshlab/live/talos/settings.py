@@ -10,7 +10,6 @@ Role = Literal["controlplane", "worker"]
 
 TALOS_VERSION = "v1.13.9"
 KUBERNETES_VERSION = "v1.36.3"
-ETCD_VERSION = "v3.6.12"
 DISCOVERY_ENDPOINT = "https://discovery.talos.dev/"
 
 

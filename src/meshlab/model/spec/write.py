@@ -215,10 +215,6 @@ def _format_frequency(per_second: float) -> str:
     return _format_quantity(per_second, "frequency")
 
 
-def _format_seconds(value: float) -> str:
-    return _format_quantity(value, "duration")
-
-
 @lru_cache(maxsize=1024)
 def _format_quantity(value: float, dimension: Dimension) -> str:
     """Return a quantity in a readable unit from which it is parsed back without rounding."""
@@ -246,9 +242,10 @@ def _dump_distribution(distribution: Distribution) -> Any:
         "gamma": {"mean": distribution.a, "shape": distribution.b},
     }
     if distribution.kind == "constant":
-        return _format_seconds(distribution.a)
+        return _format_quantity(distribution.a, "duration")
     data: dict[str, Any] = {
-        k: (v if k in ("sigma", "shape") else _format_seconds(v)) for k, v in forms[distribution.kind].items()
+        k: (v if k in ("sigma", "shape") else _format_quantity(v, "duration"))
+        for k, v in forms[distribution.kind].items()
     }
     return data | ({"source": distribution.source} if distribution.source else {})
 
@@ -257,7 +254,7 @@ def dump_value(name: str, value: Any) -> Any:
     if isinstance(value, Distribution):
         return _dump_distribution(value)
     if name in _DURATION_FIELDS:
-        return _format_seconds(value)
+        return _format_quantity(value, "duration")
     if name in (
         "memory",
         "max_memory",

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 
 from meshlab.model import Topology
+from meshlab.model.sanitize import join_names
 from meshlab.planning.advise.advice import Advice
-from meshlab.planning.advise.formatting import join_names
 
 KEY_HOLDERS = "the holders of Vault's unseal keys"
 OPERATOR = "the control-plane operator (with an admin talosconfig)"

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
 from meshlab.model import RaftGroup, Topology
+from meshlab.model.sanitize import join_names
 from meshlab.provision.guard.membership import (
     RaftMembers,
     VoterPlacement,
@@ -16,7 +17,7 @@ from meshlab.provision.guard.membership import (
 )
 from meshlab.provision.guard.quorum_impact import QuorumImpact
 from meshlab.provision.guard.risk import compute_margin
-from meshlab.provision.guard.rule import GuardVerdict, Ruling, find_refusal, format_ruling, join_names
+from meshlab.provision.guard.rule import GuardVerdict, Ruling, find_refusal, format_ruling
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.operations import OPERATIONS

@@ -5,11 +5,12 @@ Enough voters must keep serving during a step, and the last copy of the group's 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any, Literal
 
 from meshlab.model import MeshlabError
+from meshlab.model.sanitize import join_names, join_truncated
 from meshlab.provision.guard.membership import VoterPlacement, get_disrupted_components
 from meshlab.provision.guard.quorum_impact import QuorumImpact
 from meshlab.provision.guard.risk import QuorumMargin
@@ -137,7 +138,6 @@ def _describe_outages(impact: QuorumImpact, stopped_voters: Collection[str]) -> 
 
 
 def _describe_consequences(membership: VoterPlacement, down_names: set[str]) -> str:
-    from meshlab.model.sanitize import join_truncated
     from meshlab.simulate import compute_steady_state
 
     topology = membership.topology
@@ -150,11 +150,3 @@ def _describe_consequences(membership: VoterPlacement, down_names: set[str]) -> 
 
 def _choose_verb(names: Collection[str]) -> str:
     return "is" if len(names) == 1 else "are"
-
-
-def join_names(names: Iterable[str]) -> str:
-    """Join names as in "a, b and c"."""
-    name_list = list(names)
-    return (
-        " and ".join(name_list) if len(name_list) < 3 else ", ".join(name_list[:-1]) + " and " + name_list[-1]
-    )

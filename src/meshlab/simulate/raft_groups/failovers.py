@@ -1,4 +1,4 @@
-"""Sample failover times and commit latencies of an etcd cluster with the compiled kernel (`kernels/raft.py`).
+"""Sample failover times of an etcd cluster with the compiled kernel (`kernels/raft.py`).
 
 Unlike `simulate`, this produces only durations, without causes, and is fast enough for tens of thousands of
 replicates. Each replicate is seeded from (seed, block, index in the block), so results do not depend on the
@@ -172,42 +172,6 @@ def sample_failovers(
     )
 
 
-def sample_commit_latencies(
-    group: GroupSettings,
-    clients: int = 1,
-    *,
-    seconds: float = 60.0,
-    seed: int = 0,
-    client_delay: Distribution | NDArray[np.float64] = Distribution.constant(0.00005),
-    apply: float = 0.0,
-) -> NDArray[np.float64]:
-    """Return the write latencies, in seconds, of closed-loop clients connected to the leader.
-
-    `client_delay` is the one-way delay between client and leader, and `apply` is the time from commit to reply.
-    The first second is discarded.
-    """
-    if not 1 <= clients <= 1000 or not seconds > 0:
-        raise _make_error(f"clients ({clients}) are 1 to 1000, seconds ({seconds}) positive")
-    max_delay, delay_tables = _build_delay_tables(group, client_delay)
-    settings = _build_kernel_settings(
-        group, max_delay, horizon=seconds + 1.0, measure_from=math.inf, stop_early=False, apply=apply
-    )
-    samples = 100_000
-    while True:
-        state = _allocate_group(delay_tables, [], clients=clients, samples=samples, capacity_factor=4)
-        _, counts = _run_kernel(
-            lambda _, state=state: state,  # type: ignore[misc]
-            settings,
-            _generate_keys(seed, 0, 1),
-        )
-        # Column 7 counts all latencies, including those that did not fit. If any did not, rerun with more
-        # space.
-        count = int(counts[0, 7])
-        if count <= samples:
-            return state.samples[:count].copy()
-        samples = count
-
-
 def warm_up_kernel() -> float:
     """Compile or load the kernel and return the elapsed seconds."""
     from meshlab.simulate.kernels.compiling import time_call
@@ -312,7 +276,6 @@ def _build_kernel_settings(
     horizon: float,
     measure_from: float,
     stop_early: bool,
-    apply: float = 0.0,
 ) -> KernelSettings:
     from meshlab.simulate.kernels.raft_state import KernelSettings
 
@@ -327,13 +290,13 @@ def _build_kernel_settings(
         horizon=float(horizon),
         measure_from=float(measure_from),
         stop_early=stop_early,
-        skip=is_leadership_stable and not apply and math.isfinite(measure_from),
+        skip=is_leadership_stable and math.isfinite(measure_from),
         max_delay=float(max_delay),
         initial_leader=-1,
         client_timeout=7.0,
         backoff=0.1,
         warm_up=1.0,
-        apply=float(apply),
+        apply=0.0,
     )
 
 

@@ -12,7 +12,7 @@ def dump_scenario(scenario: Scenario) -> str:
     import yaml
 
     leaders = {"leaders": dict(scenario.initial)} if scenario.initial else {}
-    header = {"meshlab": "v1", "name": scenario.name, "horizon": _format_seconds(scenario.horizon), **leaders}
+    header = {"meshlab": "v1", "name": scenario.name, "horizon": _dump_duration(scenario.horizon), **leaders}
     faults = [_dump_fault(fault) for fault in scenario.faults]
     text: str = yaml.safe_dump(
         {**header, "faults": faults}, sort_keys=False, default_flow_style=None, allow_unicode=True
@@ -25,24 +25,24 @@ def _dump_fault(fault: Fault) -> dict[str, Any]:
     target = list(fault.targets) if len(fault.targets) > 1 else target
     options = {
         "machine": fault.machine,
-        "for": fault.lasts not in (0.0, FOREVER) and _format_seconds(fault.lasts),
+        "for": fault.lasts not in (0.0, FOREVER) and _dump_duration(fault.lasts),
         "direction": fault.direction != "both" and fault.direction,
-        "latency": fault.latency and _format_seconds(fault.latency),
+        "latency": fault.latency and _dump_duration(fault.latency),
         "loss": fault.loss,
-        "by": fault.rewind_s and _format_seconds(fault.rewind_s),
-        "timeout": fault.timeout != FOREVER and _format_seconds(fault.timeout),
+        "by": fault.rewind_s and _dump_duration(fault.rewind_s),
+        "timeout": fault.timeout != FOREVER and _dump_duration(fault.timeout),
         "on-timeout": fault.on_timeout != "stop" and fault.on_timeout,
         "parallel": fault.parallel != 1 and fault.parallel,
-        "delay": fault.delay and _format_seconds(fault.delay),
+        "delay": fault.delay and _dump_duration(fault.delay),
     }
     # These kinds take two endpoints instead of two groups. "narrow" reduces a path's MTU.
     target = [group[0] for group in target] if fault.kind in ("degrade", "narrow") else target
     return {
-        "at": _format_seconds(fault.at),
+        "at": _dump_duration(fault.at),
         fault.kind: target,
         **{key: value for key, value in options.items() if value},
     }
 
 
-def _format_seconds(seconds: float) -> str:
+def _dump_duration(seconds: float) -> str:
     return f"{seconds:.6f}".rstrip("0").rstrip(".") + "s"

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.model import State, Timeline, Topology
-from meshlab.model.units import humanize_duration
+from meshlab.model.units import humanize_duration, humanize_rounded_duration
 from meshlab.reporting.html import html_table, render_message
 from meshlab.simulate import Prediction, Scenario, load_scenario, simulate
 from meshlab.views.panels.components.background import LatestRequestWorker
@@ -166,14 +166,14 @@ class ScenarioPanel(Panel):
         rows = []
         for name in most_affected(self.topology, get_simulated_impact(self.prediction)):
             outlook = self.prediction.services[name]
-            spread = f"{_format_duration(outlook.p05)} to {_format_duration(outlook.p95)}"
+            spread = f"{humanize_rounded_duration(outlook.p05)} to {humanize_rounded_duration(outlook.p95)}"
             recovered = "no: downtime is a lower bound" if outlook.truncated else "yes"
             rows.append(
                 (
                     name,
-                    _format_duration(outlook.p50),
+                    humanize_rounded_duration(outlook.p50),
                     spread,
-                    _format_duration(outlook.degraded_p50),
+                    humanize_rounded_duration(outlook.degraded_p50),
                     recovered,
                 )
             )
@@ -261,7 +261,3 @@ def _find_first_failure(timeline: Timeline) -> float:
     return min(
         (interval.start for interval in timeline.intervals if interval.state is not State.UP), default=0.0
     )
-
-
-def _format_duration(value: float) -> str:
-    return humanize_duration(round(value, 1) if value < 60 else round(value))

@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
 MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_MERGE_PATCH = "application/strategic-merge-patch+json"
-APPLY_PATCH = "application/apply-patch+yaml"
 _MAX_IDLE_PERIODS = 3
 """A watch is closed after this many consecutive `idle_timeout_s` periods without data."""
 

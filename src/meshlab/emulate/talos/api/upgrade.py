@@ -11,15 +11,12 @@ from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.api.tls import TalosCaller
 from meshlab.live._generated import lifecycle_pb2
 from meshlab.live.talos.config_schema.minors import UnknownTalos, get_minor
-from meshlab.live.talos.extensions import EMPTY_SCHEMATIC
 from meshlab.live.talos.extensions import parse_schematic_id as parse_schematic_id
 
 if TYPE_CHECKING:
     from meshlab.emulate.talos.environment import MachineProtocol
 
 pb: Any = lifecycle_pb2
-
-DEFAULT_SCHEMATIC_ID = EMPTY_SCHEMATIC
 
 
 def parse_installer_version(image: str) -> str:

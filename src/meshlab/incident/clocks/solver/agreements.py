@@ -105,7 +105,6 @@ class ClockAgreement:
         return self.low.bound if self.low.occasions else self.high.bound
 
 
-_NO_LOWER_BOUND = OneSidedBound(-math.inf, math.inf, 0, 0)
 _NO_UPPER_BOUND = OneSidedBound(math.inf, math.inf, 0, 0)
 
 

@@ -29,6 +29,17 @@ class Probe(Protocol):
     `kind` is the type of check, such as ``machine``, ``etcd`` or ``vault``, and `component` is its target.
     `ask` must finish within seconds. It returns a small JSON-compatible mapping or raises one of this module's
     errors. Any other exception is recorded as refused, with its message.
+
+    The main fields of a response, by kind:
+
+    - ``machine``: stage, ready, boot_id, unmet.
+    - ``etcd``: member_id, leader, term, index, applied, learner, errors.
+    - ``kubernetes-api``: the endpoint that accepted the write.
+    - ``vault``: initialized, sealed, standby.
+    - ``chain``: healthy, syncing, lag (in blocks), height.
+    - ``mesh``: peers, the state of each by machine.
+    - ``management``: reachable.
+    - ``observer``: late_s (how late the observing machine woke), load, cores.
     """
 
     @property
@@ -47,16 +58,3 @@ class CallProbe:
     kind: str
     component: str
     ask: Callable[[], Mapping[str, Any]]
-
-
-# The main response fields of each probe kind.
-RESPONSE_FIELDS = {
-    "machine": "stage: str, ready: bool, boot_id: str, unmet: [str]",
-    "etcd": "member_id: str, leader: str, term: int, index: int, applied: int, learner: bool, errors: [str]",
-    "kubernetes-api": "endpoint: str (who took the write)",
-    "vault": "initialized: bool, sealed: bool, standby: bool",
-    "chain": "healthy: bool, syncing: bool, lag: float | None (blocks), height: int | None, peers: int | None",
-    "mesh": "peers: {machine: 'up' | 'down' | 'unknown'}",
-    "management": "reachable: bool",
-    "observer": "late_s: float (the observing machine woke so late), load: float (of one minute), cores: int",
-}

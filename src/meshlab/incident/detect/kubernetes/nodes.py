@@ -60,7 +60,7 @@ def _report_deletion(evidence: Evidence, machine: str, rows: Sequence[EvidenceRo
     if collect_values(rows, "verb"):
         text += " (verb delete)"
     if registration_pair := _find_registration(evidence, machine, rows):
-        text += f", {_format_seconds(measure_gap(*registration_pair)[0])} after it had registered"
+        text += f", {_format_gap(measure_gap(*registration_pair)[0])} after it had registered"
     text += ", because the cloud provider did not find its instance" * by_cloud
     kubelet_rows = [
         row
@@ -82,7 +82,7 @@ def _report_deletion(evidence: Evidence, machine: str, rows: Sequence[EvidenceRo
     )
 
 
-def _format_seconds(seconds: float) -> str:
+def _format_gap(seconds: float) -> str:
     return f"{seconds:.2g} s" if seconds < 10 else humanize_duration(round(seconds))
 
 

@@ -105,11 +105,6 @@ class Replay:
         """The most typical replicate, for figures."""
         return self.prediction.typical()
 
-    def share_inside(self) -> float:
-        """Return the share of probed services whose downtime overlaps the predicted interval."""
-        verdicts = [outage.inside for outage in self.outages if outage.inside is not None]
-        return sum(verdicts) / len(verdicts) if verdicts else 1.0
-
 
 def replay(
     topology: Topology,
