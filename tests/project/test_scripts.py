@@ -26,6 +26,7 @@ ROOT = Path(__file__).parents[2]
 SMALL_RUN = {
     "bundle_accuracy": ("--help",),  # a real run needs a support bundle
     "busy": (sys.executable, "-c", ""),
+    "editor_image": ("--help",),  # a real run needs Chromium
     "faults": ("--check",),
     "growth": ("--small",),
     "incidents": ("--check",),
@@ -38,6 +39,7 @@ SMALL_RUN = {
     "protoc": ("--check",),
     "published": ("--count", "2"),
     "real_faults": ("incidents", "--list"),
+    "references": ("--help",),  # tests/project/documents/test_reference.py runs --check
     "import_graph": ("--check",),
     "sbom": (),
     "tcp_accuracy": ("--help",),  # a real run needs root and takes minutes

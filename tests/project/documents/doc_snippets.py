@@ -36,6 +36,17 @@ class ShellCommand:
     output: str = ""
 
 
+def read_written_part(document: Path) -> str:
+    """Return a page without its generated reference, whose examples run as doctests and help examples."""
+    return document.read_text().partition("<!-- The rest is generated")[0]
+
+
+def find_block(language: str, words: str) -> CodeBlock:
+    """Return the only block in `language` that contains `words`."""
+    [block] = [block for block in find_blocks(language) if words in block.text]
+    return block
+
+
 def find_blocks(language: str = "") -> list[CodeBlock]:
     """Return the fenced blocks of all documents, optionally filtered by language."""
     all_blocks = [block for document in DOCUMENTS for block in _parse_blocks(document)]
@@ -43,7 +54,7 @@ def find_blocks(language: str = "") -> list[CodeBlock]:
 
 
 def _parse_blocks(document: Path) -> Iterator[CodeBlock]:
-    text = document.read_text()
+    text = read_written_part(document)
     for match in re.finditer(r"^```(\w*)\n(.*?)^```$", text, re.M | re.S):
         line = text[: match.start()].count("\n") + 2
         yield CodeBlock(document.relative_to(ROOT).as_posix(), line, match[1], match[2])
@@ -52,7 +63,7 @@ def _parse_blocks(document: Path) -> Iterator[CodeBlock]:
 def iter_inline_code() -> Iterator[tuple[str, str]]:
     """Yield the document name and text of each inline code span."""
     for document in DOCUMENTS:
-        prose = re.sub(r"^```.*?^```$", "", document.read_text(), flags=re.M | re.S)
+        prose = re.sub(r"^```.*?^```$", "", read_written_part(document), flags=re.M | re.S)
         for code in re.findall(r"`([^`]+)`", prose):
             yield document.relative_to(ROOT).as_posix(), " ".join(code.split())
 

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import re
-import runpy
+import subprocess
+import sys
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -27,8 +30,34 @@ OTHER_PROGRAMS_OPTIONS = {"--bdd", "--probability", "-l", "--strict"}
 
 @pytest.fixture(scope="module")
 def pages() -> dict[str, str]:
-    expand = runpy.run_path(str(ROOT / "scripts" / "manual.py"))["on_page_markdown"]
-    return {page.stem: expand(page.read_text()) for page in (ROOT / "docs" / "reference").glob("*.md")}
+    return {page.stem: page.read_text() for page in (ROOT / "docs" / "reference").glob("*.md")}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("columns", "cpu_count"), [(40, 1), (200, 64)])
+def test_references_are_current_on_any_machine(columns: int, cpu_count: int, tmp_path: Path) -> None:
+    environment = {
+        **os.environ,
+        "COLUMNS": str(columns),
+        "HOME": str(tmp_path),
+        "MESHLAB_STATE": str(tmp_path / "state"),
+        "PYTHONHASHSEED": str(columns),
+    }
+    code = f"""
+import os, runpy
+os.cpu_count = lambda: {cpu_count}
+os.sched_getaffinity = lambda pid: set(range({cpu_count}))
+runpy.run_path({str(ROOT / "scripts" / "references.py")!r}, run_name="__main__")
+"""
+    command = [sys.executable, "-c", code, "--check"]
+    result = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout + result.stderr
+
+
+def test_references_contain_no_path_of_the_checkout(pages: dict[str, str]) -> None:
+    assert [
+        name for name, text in pages.items() if re.search(rf"{re.escape(str(ROOT))}/(src|data)", text)
+    ] == []
 
 
 def parse_tables(page: str, level: str) -> dict[str, list[list[str]]]:
@@ -86,7 +115,7 @@ def test_the_reference_describes_every_spec_key(pages: dict[str, str]) -> None:
 
 
 def test_reference_lists_exports_and_results(pages: dict[str, str]) -> None:
-    listed = set(re.findall(r"(?m)^::: [\w.]+\.(\w+)$", pages["python"]))
+    listed = set(re.findall(r"(?m)^### (\w+)$", pages["python"]))
     assert listed >= {*meshlab.__all__, "Simulation", "ClusterPlan", "Run", "Status"} - {"__version__"}
 
 
