@@ -23,27 +23,12 @@ markdown_extensions:
 
 plugins:
   - search
-  - mkdocstrings:
-      custom_templates: docs/templates
-      handlers:
-        python:
-          paths: [src]
-          options:
-            docstring_style: numpy
-            docstring_section_style: list
-            filters: ["!^_"]
-            heading_level: 3
-            line_length: 100
-            separate_signature: true
-            show_signature_annotations: true
-            show_root_heading: true
-            show_root_full_path: false
-            show_source: false
-            show_labels: false
 
 nav:
   - Overview: index.md
   - tutorial.md
+  - concepts.md
+  - troubleshooting.md
   - Model a cluster:
       - python.md
       - bind.md
@@ -57,10 +42,12 @@ nav:
       - maintenance.md
   - Bring up a cluster:
       - bring-up.md
+      - deploy.md
       - patches.md
       - existing-vpc.md
       - talos-versions.md
       - operations.md
+      - guards.md
   - Diagnose an incident:
       - triage.md
       - changes.md
@@ -76,6 +63,7 @@ nav:
       - reference/json.md
       - reference/models.md
       - reference/capacity.md
+      - reference/diagnosis.md
       - reference/emulator.md
       - faults.md
   - Evidence:

@@ -23,6 +23,7 @@ from __future__ import annotations
 import argparse
 import importlib.util
 import json
+import os
 import re
 import resource
 import shutil
@@ -43,7 +44,7 @@ from meshlab.availability.trees.circuit import CircuitBuilder
 from meshlab.availability.trees.open_psa.read import read_open_psa
 from meshlab.model.spec import reference
 
-DATA = Path(__file__).parents[2] / "shared" / "data" / "aralia"
+DATA = Path(os.environ.get("MESHLAB_TEST_DATA") or Path(__file__).parents[2] / "shared" / "data") / "aralia"
 ERRATA = {"das9204": 2.16942e-11}  # three engines agree on this; the published value differs
 REFERENCE_RUNS = 7
 PROCESS_RUNS = 3
@@ -234,7 +235,7 @@ def warm_up() -> None:
 def measure_aralia(args: argparse.Namespace) -> Document:
     """Run the selected models on every available solver."""
     if not DATA.is_dir():
-        return {"skipped": "no ../shared/data/aralia beside the project"}
+        return {"skipped": "no Aralia fault trees in $MESHLAB_TEST_DATA/aralia"}
     expected = read_published_results()
     baselines, missing = find_baselines(args.no_cudd)
     warm_up()

@@ -1,6 +1,6 @@
-"""Generate docs/validation.md from the result files, or rerun their simulations.
+"""Generate docs/validation.md and its CSV file from the result files, or rerun their simulations.
 
-    python scripts/validation.py write            # write docs/validation.md from data/validation/*.json
+    python scripts/validation.py write            # write both from data/validation/*.json
     python scripts/validation.py check            # exit with 1 if the page is outdated
     python scripts/validation.py simulate [NAME]  # recompute the simulated results with the current model
 
@@ -10,6 +10,8 @@ Result files come from `meshlab validate ... --output data/validation`.
 from __future__ import annotations
 
 import argparse
+import csv
+import io
 import json
 import sys
 from collections.abc import Callable, Iterable
@@ -28,27 +30,36 @@ from meshlab.validation.tables import PROPORTION_TITLES, TITLES
 ROOT = Path(__file__).resolve().parent.parent
 DATA = ROOT / "data" / "validation"
 PAGE = ROOT / "docs" / "validation.md"
+TABLE = PAGE.with_suffix(".csv")
 PROSE = DATA / "prose.md"
+COLUMNS = (
+    "experiment",
+    "configuration",
+    "quantity",
+    "samples",
+    "real",
+    "simulated",
+    "agreement",
+    "ks",
+    "p",
+    "load",
+)
 
 Document = dict[str, Any]
 
 
-def render_page() -> str:
-    """Return the page as Markdown."""
+def render_files() -> dict[Path, str]:
+    """Return the page as Markdown, and the table of all comparisons as CSV."""
     results = load_compared_results(DATA)
-    introduction, _, closing_text = PROSE.read_text().partition("<!-- tables -->\n")
-    lines = [introduction.rstrip(), "", "## Targets", "", *_render_targets(results), ""]
+    introduction, _, closing_text = PROSE.read_text().partition("<!-- targets -->\n")
+    lines = [*_render_targets(results), closing_text, *_render_machines(results.values()), ""]
+    table = io.StringIO()
+    writer = csv.DictWriter(table, COLUMNS, lineterminator="\n")
+    writer.writeheader()
     for title, documents in _group_sections(results):
-        lines += [f"## {title}", "", *_render_table(documents), ""]
-    lines += [
-        "## Machine and versions",
-        "",
-        *_render_machines(results.values()),
-        "",
-        closing_text.strip(),
-        "",
-    ]
-    return "\n".join(lines)
+        for document in sorted(documents, key=_build_sort_key):
+            writer.writerows({"experiment": title, **row} for row in _build_rows(document))
+    return {PAGE: introduction + "\n".join(lines), TABLE: table.getvalue()}
 
 
 def _group_sections(results: dict[str, Document]) -> Iterable[tuple[str, list[Document]]]:
@@ -69,30 +80,19 @@ def _group_sections(results: dict[str, Document]) -> Iterable[tuple[str, list[Do
     yield "WireGuard peers (KubeSpan)", select(lambda setting: setting["system"] == "mesh")
 
 
-def _render_table(documents: list[Document]) -> list[str]:
-    if not documents:
-        return ["Not measured yet."]
-    lines = [
-        "| configuration | quantity | real n | real p50 / p90 / p99, ms | simulated p50 / p90 / p99, ms "
-        "| errors, % | KS | p | load |",
-        "|---|---|---|---|---|---|---|---|---|",
-    ]
-    for document in sorted(documents, key=_build_sort_key):
-        for key, title in TITLES.items():
-            pair = document["comparison"].get(key)
-            if pair is not None:
-                lines.append(
-                    _render_quantile_row(
-                        describe_experiment(document["setting"]), title, pair, document["machine"]["load"]
-                    )
-                )
-        for key, title in PROPORTION_TITLES.items():
-            pair = document["comparison"].get(key)
-            if pair is not None and (
-                pair["real"]["count"] or pair["simulated"] > 0.005 or key == "leader_changed"
-            ):
-                lines.append(_render_proportion_row(describe_experiment(document["setting"]), title, pair))
-    return lines
+def _build_rows(document: Document) -> Iterable[Document]:
+    load = document["machine"]["load"]
+    common = {
+        "configuration": describe_experiment(document["setting"]),
+        "load": f"{min(load):.0f} to {max(load):.0f}",
+    }
+    for key, title in TITLES.items():
+        if pair := document["comparison"].get(key):
+            yield {**common, "quantity": f"{title}, p50 / p90 / p99 in ms", **_format_quantiles(pair)}
+    for key, title in PROPORTION_TITLES.items():
+        pair = document["comparison"].get(key)
+        if pair and (pair["real"]["count"] or pair["simulated"] > 0.005 or key == "leader_changed"):
+            yield {**common, "quantity": f"share: {title}", **_format_proportion(pair)}
 
 
 def _build_sort_key(document: Document) -> tuple[Any, ...]:
@@ -110,26 +110,26 @@ def _build_sort_key(document: Document) -> tuple[Any, ...]:
     )
 
 
-def _render_quantile_row(configuration: str, title: str, comparison: Document, load: list[float]) -> str:
-    real = " / ".join(f"{q['value']:.4g} [{q['low']:.4g}, {q['high']:.4g}]" for q in comparison["real"])
-    simulated = " / ".join(f"{q['value']:.4g}" for q in comparison["simulated"])
-    errors = " / ".join(f"{v:+.1f}" for v in comparison["error_percent"].values())
-    load_range = f"{min(load):.0f}-{max(load):.0f}"
-    test = f"{comparison['ks']:.3f} | {comparison['p_value']:.2g}"
-    return (
-        f"| {configuration} | {title} | {comparison['real_n']} |"
-        f" {real} | {simulated} | {errors} | {test} | {load_range} |"
-    )
+def _format_quantiles(comparison: Document) -> Document:
+    errors = " / ".join(f"{error:+.1f}" for error in comparison["error_percent"].values())
+    return {
+        "samples": comparison["real_n"],
+        "real": " / ".join(f"{q['value']:.4g} [{q['low']:.4g}, {q['high']:.4g}]" for q in comparison["real"]),
+        "simulated": " / ".join(f"{q['value']:.4g}" for q in comparison["simulated"]),
+        "agreement": f"error {errors} %",
+        "ks": f"{comparison['ks']:.3f}",
+        "p": f"{comparison['p_value']:.2g}",
+    }
 
 
-def _render_proportion_row(configuration: str, title: str, comparison: Document) -> str:
+def _format_proportion(comparison: Document) -> Document:
     real = comparison["real"]
-    verdict = "inside" if real["low"] <= comparison["simulated"] <= real["high"] else "outside"
-    shares = f"{real['count']} of {real['of']} [{real['low']:.3f}, {real['high']:.3f}]"
-    return (
-        f"| {configuration} | share: {title} | {real['of']} | {shares}"
-        f" | {comparison['simulated']:.4f} | {verdict} | | | |"
-    )
+    return {
+        "samples": real["of"],
+        "real": f"{real['count']} of {real['of']} [{real['low']:.3f}, {real['high']:.3f}]",
+        "simulated": f"{comparison['simulated']:.4f}",
+        "agreement": "inside" if real["low"] <= comparison["simulated"] <= real["high"] else "outside",
+    }
 
 
 def _render_targets(results: dict[str, Document]) -> list[str]:
@@ -176,8 +176,9 @@ def main() -> int:
     if options.do == "simulate":
         simulate(options.names)
     elif options.do == "write":
-        PAGE.write_text(render_page())
-    elif not PAGE.exists() or PAGE.read_text() != render_page():
+        for path, text in render_files().items():
+            path.write_text(text)
+    elif any(not path.exists() or path.read_text() != text for path, text in render_files().items()):
         print("docs/validation.md is outdated: python scripts/validation.py write")
         return 1
     return 0

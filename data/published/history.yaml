@@ -137,7 +137,7 @@ openai-api-overload-2024:
       counts: away
       lasted: [140m, 262m]
       known: to the minute, from "substantial" to full recovery
-      because: running pods survive an API outage; DNS is not modeled
+      because: running pods survive an API outage, and cluster DNS does not depend on the API in the model
 
 reddit-routes-lost-2023:
   who: Reddit, one cluster

@@ -20,7 +20,7 @@ import pytest
 os.environ["MESHLAB_OFFLINE"] = "1"
 
 NEEDS = {
-    "shared data": "published models and traces in ../shared/data",
+    "shared data": "published models and traces in $MESHLAB_TEST_DATA",
     "SCRAM": "apt install scram",
     "dd with CUDD": "pip install dd",
     "pyganak": "pip install pyganak",

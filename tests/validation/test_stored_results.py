@@ -49,7 +49,8 @@ def test_result_is_valid_and_named_by_slug(path: Path) -> None:
 
 
 def test_validation_page_is_up_to_date(script: ModuleType) -> None:
-    assert script.PAGE.read_text() == script.render_page(), "run: python scripts/validation.py write"
+    for path, text in script.render_files().items():
+        assert path.read_text() == text, "run: python scripts/validation.py write"
 
 
 def test_results_meet_leadership_targets(script: ModuleType) -> None:

@@ -5,9 +5,11 @@ from __future__ import annotations
 import re
 
 import pytest
+import yaml
 from doc_snippets import ROOT
 
 PAGE = (ROOT / "docs/conformance-live.md").read_text()
+CITED_TESTS = yaml.safe_load((ROOT / "tests/project/documents/cited_tests.yaml").read_text())
 TALOS_CLIENT = (ROOT / "src/meshlab/live/talos/client.py").read_text()
 
 
@@ -15,8 +17,10 @@ TALOS_CLIENT = (ROOT / "src/meshlab/live/talos/client.py").read_text()
 def test_cited_tests_exist(page: str) -> None:
     files = (ROOT / "tests").rglob("test_*.py")
     defined = {name for file in files for name in re.findall(r"def (test_\w+)", file.read_text())}
-    cited = set(re.findall(r"`(test_\w+)`", (ROOT / "docs" / page).read_text()))
+    text = (ROOT / "docs" / page).read_text()
+    cited = set(re.findall(r"`(test_\w+)`", text)).union(*CITED_TESTS[page].values())
     assert len(cited) > 10 and not cited - defined
+    assert [claim for claim in CITED_TESTS[page] if claim not in text.replace("`", "")] == []
 
 
 def test_each_call_to_talos_has_a_row() -> None:

@@ -36,7 +36,7 @@ directive matches if its logs, messages, writes and state are identical to the r
 reads or timing, and hashicorp/raft publishes none.
 
 `REWRITE_CONFORMANCE=1 pytest tests/simulate/raft/test_conformance.py` generates this page. It needs the traces in
-`../shared/data/etcd-raft-traces`, which are not distributed with meshlab.
+`$MESHLAB_TEST_DATA/etcd-raft-traces`, which are not distributed with meshlab.
 
 """
 
@@ -64,24 +64,21 @@ class TraceSummary:
     name: str
     directives: int
     matched: int
-    commands: str
 
 
 def summarize_trace(file: Path) -> TraceSummary:
     runs = list(replay(file))
-    counts = Counter(directive.command for directive, _ in runs)
-    commands = ", ".join(f"{name} {count}" for name, count in counts.most_common(4))
     matched = sum(text == directive.expected for directive, text in runs)
-    return TraceSummary(file.relative_to(TRACES).as_posix(), len(runs), matched, commands)
+    return TraceSummary(file.relative_to(TRACES).as_posix(), len(runs), matched)
 
 
 def render_page() -> str:
     rows = [summarize_trace(file) for file in FILES]
-    lines = ["| File | Directives | Matched | Not applicable | Most frequent |", "|---|---:|---:|---:|---|"]
-    lines += [f"| {row.name} | {row.directives} | {row.matched} | 0 | {row.commands} |" for row in rows]
+    lines = ["| File | Directives | Matched |", "|---|---:|---:|"]
+    lines += [f"| {row.name} | {row.directives} | {row.matched} |" for row in rows]
     total = sum(row.directives for row in rows)
     matched = sum(row.matched for row in rows)
-    lines.append(f"| **{len(rows)} files** | **{total}** | **{matched}** | **0** | |")
+    lines.append(f"| **{len(rows)} files** | **{total}** | **{matched}** |")
     return INTRODUCTION + "\n".join(lines) + "\n"
 
 
