@@ -21,6 +21,7 @@ from doc_snippets import (
     ROOT,
     CodeBlock,
     ShellCommand,
+    find_block,
     find_blocks,
     iter_inline_code,
     split_commands,
@@ -52,7 +53,10 @@ ONLY_PARSED = {
     "journal": "needs a cluster that was brought up; tests/provision/state/test_journal_chain.py",
     "observe": "watches live systems; tests/incident",
     "pause": "needs a run that is open; tests/provision/test_hold_command.py",
-    "incident": "needs a recorded incident and a minute of simulations; tests/incident",
+    "incident collect": "reads live systems; tests/incident/collect",
+    "incident watch": "watches live systems; tests/incident",
+    "incident serve": "starts a server that does not end",
+    "incident incident": "needs the tutorial's recording; tests/project/documents/test_tutorial.py",
     "calibrate": "needs a recorded incident; tests/parameters/calibration",
     "status": "needs the embedded cluster; tests/provision/guard/test_run_reporting.py",
     "demo": "the embedded cluster and minutes; `make demo`",
@@ -105,7 +109,8 @@ def add_fast_options(words: Sequence[str]) -> list[str]:
 
 def find_parse_only_words(words: Sequence[str]) -> set[str]:
     """Return the entries of `ONLY_PARSED` that apply to a command."""
-    return {word for word in words if word in ONLY_PARSED and (word == words[0] or word.startswith("--"))}
+    options = [word for word in words if word.startswith("--")]
+    return {*words[:1], " ".join(words[:2]), *options} & ONLY_PARSED.keys()
 
 
 def select_runnable(block: CodeBlock) -> list[ShellCommand]:
@@ -126,12 +131,6 @@ def select_runnable(block: CodeBlock) -> list[ShellCommand]:
 
 SHELL = find_blocks("sh")
 RUNNABLE = [block for block in SHELL if select_runnable(block)]
-
-
-def find_block(language: str, words: str) -> CodeBlock:
-    """Return the only block in `language` that contains `words`."""
-    [block] = [block for block in find_blocks(language) if words in block.text]
-    return block
 
 
 @pytest.fixture
@@ -236,6 +235,8 @@ def assert_command_exists(words: Sequence[str]) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("block", RUNNABLE, ids=lambda block: block.name)
 def test_every_command_runs(block: CodeBlock, folder: Path, run: Callable[[ShellCommand], str]) -> None:
+    if "incident cause" in block.text:
+        run(ShellCommand(("meshlab", "incident", "ingest", "saved", "-o", "night")))
     for shell_command in select_runnable(block):
         run(shell_command)
 
@@ -246,9 +247,11 @@ def find_help_examples(name: str) -> list[tuple[str, ...]]:
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    "name", [name for name in list_commands() if not find_parse_only_words(name.split())]
+    "name",
+    [name for name in list_commands() if not find_parse_only_words(name.split()) and "incident " not in name],
 )
 def test_help_examples_run(name: str, folder: Path, run: Callable[[ShellCommand], str]) -> None:
+    """The examples of `incident` need a recording; the guide's examples run those commands on saved logs."""
     for words in find_help_examples(name):
         run(ShellCommand(words))
 
@@ -324,6 +327,12 @@ def test_every_page_named_in_the_source_exists() -> None:
     named = {(path.name, page) for path in files for page in pattern.findall(path.read_text())}
     assert named
     assert [(file, page) for file, page in sorted(named) if not (ROOT / page).exists()] == []
+
+
+def test_no_page_refers_to_a_folder_beside_the_checkout() -> None:
+    assert [
+        page.name for page in (*DOCUMENTS, ROOT / "CHANGELOG.md") if "../shared" in page.read_text()
+    ] == []
 
 
 def test_example_target_file_shows_defaults(tmp_path: Path) -> None:

@@ -1,14 +1,23 @@
-"""Check the tutorial's figures against computed results."""
+"""Check the tutorial's figures against computed results, and follow its steps on the emulator."""
 
 from __future__ import annotations
 
+import json
+import os
 import re
+import subprocess
+import sys
+from collections.abc import Sequence
+from pathlib import Path
 
-from doc_snippets import ROOT, find_blocks
+import pytest
+from doc_snippets import ROOT, find_block, find_blocks, split_commands
 
 from meshlab import load_scenario, reference, review
 from meshlab.availability import availability
 from meshlab.simulate import simulate
+from support.clock import until
+from support.e2e_cluster import load_isolated_reference
 
 TEXT = (ROOT / "docs" / "tutorial.md").read_text()
 
@@ -53,3 +62,64 @@ def test_annual_downtime() -> None:
     assert f"{minutes['etcd']:.1f}" == "6.6"
     assert f"{minutes['mesh']:.0f} minutes for the mesh" in TEXT
     assert all(100 < minutes[chain] < 140 for chain in ("solana", "ethereum", "tron"))
+
+
+def read_step(number: int) -> list[tuple[str, ...]]:
+    """Return the commands of a numbered section."""
+    section = TEXT.partition(f"\n## {number}. ")[2].partition("\n## ")[0]
+    blocks = re.findall(r"```sh\n(.*?)```", section, re.S)
+    return [command.words for command in split_commands("".join(blocks))]
+
+
+def run(words: Sequence[str], *options: str) -> str:
+    """Run a documented command, and approve its plan if it has one."""
+    approval = ["--yes"] if words[1] in ("apply", "destroy") else []
+    result = subprocess.run([*words, *approval, *options], capture_output=True, text=True)
+    assert result.returncode == 0, f"{words}\n{result.stdout[-2000:]}{result.stderr[-2000:]}"
+    return result.stdout
+
+
+def record_outage() -> None:
+    observe, power_off = read_step(6)
+    samples = Path("incident/samples.jsonl")
+    with subprocess.Popen(observe) as recorder:
+        until(samples.exists, "the recording to start", pause_s=0.5)
+        started = samples.stat().st_mtime
+        until(lambda: samples.stat().st_mtime > started + 15, "samples of the healthy cluster", pause_s=0.5)
+        run(power_off)
+    assert recorder.returncode == 0
+
+
+def is_vault_pod_sealed(drift: Sequence[str]) -> bool:
+    output = subprocess.run([*drift, "--json"], capture_output=True, text=True).stdout
+    return any("sealed" in row["difference"] for row in json.loads(output).get("drift", []))
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+@pytest.mark.embedded
+def test_live_steps_run_on_the_emulator(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("MESHLAB_STATE", str(tmp_path / "state"))
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    Path(load_isolated_reference(tmp_path).origin).rename("cluster.yaml")
+    heal, drift, repair, destroy, stop_emulator = read_step(8)
+    try:
+        *_, nodes = map(run, read_step(5))
+        assert nodes.split().count("Ready") == 6
+
+        monkeypatch.setenv("KUBECONFIG", str(tmp_path / "kubeconfig"))
+        for command in split_commands(find_block("sh", "init prod --from-cluster").text):
+            run(command.words)
+
+        record_outage()
+        [diagnose] = read_step(7)
+        assert "master-1" in json.loads(run(diagnose, "--json"))["causes"][0]["components"]
+        assert Path("report.html").exists()
+
+        run(heal)
+        until(lambda: is_vault_pod_sealed(drift), "drift to report the sealed pod", pause_s=10)
+        run(repair)
+        run(destroy)
+    finally:
+        run(stop_emulator)

@@ -1,0 +1,79 @@
+"""The outputs that the README and the guides show are those of the product. `...` stands for omitted text."""
+
+from __future__ import annotations
+
+import copy
+import doctest
+import runpy
+from datetime import date
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+from doc_snippets import ROOT, CodeBlock, find_blocks
+
+import meshlab
+from meshlab import cli
+
+README_EXAMPLES = [
+    pytest.param(code, output, id=code.name)
+    for code, output in pairwise(block for block in find_blocks() if block.document == "README.md")
+    if (code.language, output.language) == ("python", "text")
+]
+
+
+def assert_matches(sample: str, printed: str) -> None:
+    flags = doctest.ELLIPSIS | doctest.NORMALIZE_WHITESPACE
+    assert doctest.OutputChecker().check_output(sample, printed, flags), f"the output is now:\n{printed}"
+
+
+@pytest.mark.parametrize(("code", "output"), README_EXAMPLES)
+def test_readme_output(code: CodeBlock, output: CodeBlock, capsys: pytest.CaptureFixture[str]) -> None:
+    exec(code.text, {})
+    assert_matches(output.text, capsys.readouterr().out)
+
+
+@pytest.mark.long
+def test_starter_needs_a_third_worker_in_eleven_months() -> None:
+    today = date(2026, 12, 31)
+    sizing = meshlab.starter().size_workers(on=today)
+    assert round((sizing.date - today).days / 30.4) == 11
+    assert [worker.monthly_cost for worker in sizing.fixed.workers] == [150] * 3
+    for page in ("README.md", "docs/tutorial.md"):
+        text = (ROOT / page).read_text()
+        assert "eleven months" in text and "for 150 USD per month" in text
+
+
+def save_failed_rollout(folder: Path) -> Path:
+    """Save a capture in which `cart` crashes after a change of one variable."""
+    small_shop = runpy.run_path(str(ROOT / "tests/incident/graph/small_shop.py"))
+    shop = small_shop["Shop"]()
+    shop.add_application("cart", "worker-2", env={"DB_SCHEMA": "new"})
+    spec = shop.objects["Deployment", "cart"]["spec"]
+    current = shop.objects["ReplicaSet", "cart-5d9c7b6f48"]
+    current["spec"] = spec
+    current["metadata"]["creationTimestamp"] = small_shop["ago"](910)
+    previous = shop.add(
+        "ReplicaSet", "cart-7c8d9f6b55", owner=("Deployment", "cart"), spec=copy.deepcopy(spec)
+    )
+    previous["spec"]["replicas"] = 0
+    previous["spec"]["template"]["spec"]["containers"][0]["env"][0]["value"] = "old"
+    for revision, replica_set in enumerate((previous, current), 7):
+        replica_set["metadata"]["annotations"] = {"deployment.kubernetes.io/revision": str(revision)}
+    shop.crash("cart")
+    shop.save(folder)
+    (folder / "cart-previous.log").write_text('2026-05-04T11:59:00Z FATAL relation "orders" does not exist\n')
+    return folder
+
+
+def test_triage_output(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("COLUMNS", "120")
+    monkeypatch.setattr("sys.argv", ["meshlab", "triage", str(save_failed_rollout(tmp_path / "saved"))])
+    with pytest.raises(SystemExit):
+        cli.main()
+    printed = capfd.readouterr().out
+    samples = {block.document: block.text for block in find_blocks("text")}
+    assert_matches(samples["docs/triage.md"], printed)
+    assert_matches(f"...{samples['docs/changes.md']}...", printed)
