@@ -46,7 +46,9 @@ def genesis_time(geth, real_cluster, tmp_path):
     lighthouse.chmod(0o755)
     node = real_cluster.nodes["w-1"]
     node.load_image(Image({"/usr/local/bin/geth": geth}, ("geth",), env=(*NO_PEERS, "GETH_CACHE=64")), image)
-    node.load_image(Image({"/usr/local/bin/lighthouse": lighthouse}), chains.CONSENSUS_IMAGE)
+    node.load_image(
+        Image({"/usr/local/bin/lighthouse": lighthouse}), chains.CHAINS["ethereum"].containers[1].image
+    )
 
     timestamp = int(time.time()) + 3600
     genesis = json.loads(node.run(geth, "--dev", "dumpgenesis")) | {"timestamp": hex(timestamp)}
