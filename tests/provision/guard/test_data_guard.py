@@ -15,6 +15,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from fakes.racks import HOSTS, start_bare_metal_site
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.talos.errors import TalosError
 from meshlab.provision.bringup import destroy
@@ -26,6 +27,7 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.approval import NotApproved, require_data_consent
 from meshlab.provision.state.connections import Connections
+from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.destruction import WHEN_PERFORMED, WHEN_UNDONE
 from meshlab.provision.systems.interface import Operation, WaitOperation
@@ -262,6 +264,36 @@ def test_destroy_asks_only_for_data_that_the_spec_does_not_define(mode, topology
     losses = disks.annotate(destroy(topology, target, mode, compare_live=False)).losses
     expected = {"app/vault": False, "app/on-ebs": True, "master-2:unlisted-data": False}
     assert {loss.name: loss.needs_consent for loss in losses} == expected
+
+
+@pytest.mark.parametrize(
+    ("started", "asks"), [("", True), ("aws/master-1", False), ("aws/master-1 omni/cluster", True)]
+)
+def test_aws_only_destroy_asks_about_instances_that_may_have_data(started, asks, topology, target):
+    rows = [SimpleNamespace(step=step, kind=RecordKind.INTENT) for step in started.split()]
+    context = SimpleNamespace(ownership=SimpleNamespace(current_rows=rows))  # It has no connections.
+    plan = with_data_losses(destroy(topology, target, aws_only=True, compare_live=False), topology, context)
+    assert ("master-1:unlisted-data" in plan.last_copies) == asks
+    assert not any(loss.machine.startswith("worker") for loss in plan.losses)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("mode", ["direct", "omni"])
+def test_destroy_stops_for_data_that_was_written_after_planning(mode, tmp_path):
+    with start_bare_metal_site(tmp_path, mode) as site:
+        _, worker = map(site.boot, HOSTS)
+        goals = ("omni/running", "omni/talosconfig") if mode == "omni" else ("talos/worker-1-config",)
+        assert site.run(site.plan(*goals)) is Outcome.DONE, site.text
+        plan = destroy(site.topology, site.target)
+        assert not plan.last_copies
+        file = next(tmp_path.rglob("worker-1/EPHEMERAL")) / "lib/shop/orders"
+        file.parent.mkdir(parents=True)
+        file.touch()
+        name = "worker-1:/var/lib/shop"
+        assert site.run(plan, topology=site.topology) is Outcome.NEEDS_YOU and f"wipe {name}" in site.text
+        assert file.exists() and worker.config is not None
+        assert site.run(plan, wipe=name, topology=site.topology) is Outcome.DONE, site.text
+        assert not file.exists()
 
 
 def draw_copies(rng, nodes):

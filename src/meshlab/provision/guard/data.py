@@ -1,12 +1,14 @@
 """The data guard: list the data that goes with a wiped or removed machine, and require consent for last copies.
 
-The list is made when planning, and again just before each wipe, because a replica can fail in between.
+The list is made when planning, and again just before each wipe, because a replica can fail in between. A destroy
+takes its own APIs down, so it lists all machines again before its first removal.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+import threading
+from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -15,6 +17,7 @@ from meshlab.model import MeshlabError, Topology
 from meshlab.provision.plan.data_loss import DataLoss, format_consent, list_last_copies
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.destruction import Destroys, get_destruction
 from meshlab.provision.systems.kubernetes.stored_data import (
@@ -23,7 +26,7 @@ from meshlab.provision.systems.kubernetes.stored_data import (
     StoredData,
     read_stored_data,
 )
-from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.outcome import Reaction, StepFailed
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S
 from meshlab.provision.systems.talos.maintenance.stored_files import (
     StoredFiles,
@@ -55,7 +58,7 @@ class _Wipe:
 
 
 def with_data_losses(plan: Plan, topology: Topology, context: OperationContext) -> Plan:
-    """Return the plan with the data that it destroys. An AWS-only destroy contacts no machine, and lists none."""
+    """Return the plan with the data that it destroys."""
     addresses = {machine.name: machine.address for machine in topology.machines}
     wipes: dict[str, _Wipe] = {}
     for step in plan.changes:
@@ -66,13 +69,26 @@ def with_data_losses(plan: Plan, topology: Topology, context: OperationContext) 
         for name in (name for name in names if name in addresses):
             wipe = wipes.get(name) or _Wipe(step, name, addresses[name], scope)
             wipes[name] = replace(wipe, scope=max(scope, wipe.scope, key=_MACHINE_SCOPES.index))
-    if not wipes or plan.aws_only:
+    if not wipes:
         return plan
+    if plan.aws_only:
+        return replace(plan, losses=tuple(_describe_uncontacted(list(wipes.values()), context)))
     losses = []
     for copy, loss in _Inventory(context, list(wipes.values())).iter_losses():
         is_covered = plan.purpose == "destroy" and _is_covered_by_destroy(copy, topology)
         losses.append(replace(loss, needs_consent=False) if is_covered else loss)
     return replace(plan, losses=tuple(dict.fromkeys(losses)))
+
+
+def _describe_uncontacted(wipes: Sequence[_Wipe], context: OperationContext) -> Iterator[DataLoss]:
+    """Ask about each instance of an AWS-only destroy, unless the journal shows that it never joined a cluster."""
+    rows = context.ownership.current_rows
+    was_bootstrapped = any(row.step in ("talos/bootstrap", "omni/cluster") for row in rows)
+    launches = {row.step for row in rows if row.kind is RecordKind.INTENT}
+    reason = "the data could not be listed with --aws-only"
+    for wipe in wipes:
+        if was_bootstrapped or f"aws/{wipe.machine}" not in launches:
+            yield DataLoss(wipe.step.id, wipe.machine, f"{wipe.machine}:{UNLISTED}", reason)
 
 
 def _is_covered_by_destroy(copy: DataCopy, topology: Topology) -> bool:
@@ -85,7 +101,7 @@ def _is_covered_by_destroy(copy: DataCopy, topology: Topology) -> bool:
 def guard_data(step: Step, context: OperationContext, *, attempted: bool = False) -> None:
     """Raise `StepFailed` if a step is about to wipe a last copy that no approval of the run names.
 
-    The steps that dismantle a cluster or an instance are not checked again: earlier steps have removed its APIs.
+    The steps that dismantle a cluster or an instance are not checked here: earlier steps have removed its APIs.
     """
     scope = get_destruction(step)
     if scope not in _MACHINE_SCOPES or not step.effects or step.id.startswith("remove/"):
@@ -97,13 +113,42 @@ def guard_data(step: Step, context: OperationContext, *, attempted: bool = False
     if attempted:
         approved.add(f"{machine}:{UNLISTED}")  # An earlier attempt may have reset the machine already.
     inventory = _Inventory(context, [_Wipe(step, machine, step.settings["address"], scope)])
-    losses = [loss for _, loss in inventory.iter_losses() if loss.needs_consent and loss.name not in approved]
-    if losses:
+    losses = [loss for _, loss in inventory.iter_losses()]
+    _require_consent(step, losses, approved, "needs-you" if inventory.is_complete else "retry")
+
+
+def _require_consent(
+    step: Step, losses: Sequence[DataLoss], approved: Collection[str], reaction: Reaction
+) -> None:
+    if missing := [loss for loss in losses if loss.needs_consent and loss.name not in approved]:
         raise StepFailed(
-            f"{step.title}: the approval does not cover {'; '.join(map(str, losses))}. Move the data and resume, or"
-            f" approve again with these words after the phrase: {format_consent(list_last_copies(losses))}",
-            "needs-you" if inventory.is_complete else "retry",
+            f"{step.title}: the approval does not cover {'; '.join(map(str, missing))}. Move the data and resume, or"
+            f" approve again with these words after the phrase: {format_consent(list_last_copies(missing))}",
+            reaction,
         )
+
+
+class DestroyGate:
+    """List a cluster's data once more when its destroy starts or resumes, unless a machine is already wiped."""
+
+    def __init__(self, plan: Plan, topology: Topology | None) -> None:
+        self._plan = plan
+        self._topology = topology
+        self._lock = threading.Lock()
+        self._losses: Sequence[DataLoss] | None = None
+
+    def check(self, step: Step, context: OperationContext) -> None:
+        """Raise `StepFailed` for every removal while there is a last copy that no approval of the run names."""
+        plan, journal = self._plan, context.journal
+        if self._topology is None or plan.purpose != "destroy" or plan.aws_only or step.intent != "remove":
+            return
+        assert journal is not None
+        with self._lock:
+            if self._losses is None:
+                started = {row.step for row in journal.records(plan.run) if row.kind is RecordKind.INTENT}
+                has_wiped = any(get_destruction(plan[name]) in _MACHINE_SCOPES for name in started)
+                self._losses = () if has_wiped else with_data_losses(plan, self._topology, context).losses
+        _require_consent(step, self._losses, journal.approved_wipes(), "needs-you")
 
 
 class _Inventory:

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from meshlab.model.errors import LiveError
-from meshlab.provision.guard.data import guard_data
+from meshlab.provision.guard.data import DestroyGate, guard_data
 from meshlab.provision.guard.gate import QuorumGate, StepRefused
 from meshlab.provision.ownership import check_step
 from meshlab.provision.plan.step import Step
@@ -57,7 +57,9 @@ class StepAttempt:
         boundary: BoundaryHook,
         gate: QuorumGate | None = None,
         application_gate: ApplicationGate | None = None,
+        destroy_gate: DestroyGate | None = None,
     ) -> None:
+        self._destroy_gate = destroy_gate
         self._application_gate = application_gate
         self._gate = gate
         self._run = run
@@ -199,6 +201,8 @@ class StepAttempt:
                 self._check_preconditions()
                 with self._enter_gate():
                     self._check_ownership(writing=True)
+                    if self._destroy_gate is not None:
+                        self._destroy_gate.check(self._step, self._make_context())
                     guard_data(self._step, self._make_context(), attempted=self._attempts > 0)
                     return self._perform_once()
             except StepFailed as error:

@@ -11,6 +11,7 @@ from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 
 from meshlab.live import permission
 from meshlab.model import MeshlabError, Topology
+from meshlab.provision.guard.data import DestroyGate
 from meshlab.provision.guard.gate import QuorumGate, StepRefused
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.plan.plan import Action, Plan
@@ -81,6 +82,7 @@ class Executor:
         self._topology = topology
         self._guard = guard
         self._gate = self._new_gate()
+        self._destroy_gate = DestroyGate(plan, topology)
         self._read_stop_points = stops
         self._on_pause = on_pause
         self._boundary = boundary
@@ -158,6 +160,7 @@ class Executor:
             # A voter lost during the pause must cause a refusal, not be awaited as if this run had restarted it.
             # A bring-up has no wait steps between its reboots and relies on the gate to wait.
             self._gate = self._new_gate()
+        self._destroy_gate = DestroyGate(self._plan, self._topology)
         self._journal.set_outcome(self._plan.run, Outcome.RUNNING)
 
     def _new_gate(self) -> QuorumGate | None:
@@ -206,7 +209,14 @@ class Executor:
             results=results, report_progress=report_progress, journal=self._journal
         )
         attempt = StepAttempt(
-            self._plan.run, step, context, self._journal, self._boundary, self._gate, self._application_gate
+            self._plan.run,
+            step,
+            context,
+            self._journal,
+            self._boundary,
+            self._gate,
+            self._application_gate,
+            self._destroy_gate,
         )
         with permission.guard_requests(self._ensure_lease):
             return (
