@@ -4,17 +4,28 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Iterator
+from pathlib import Path
 from typing import Any
 
 from meshlab.live import yaml_text
+from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.guard import live_membership
+from meshlab.provision.maintenance.rejoin_waits import (
+    add_drain_step,
+    add_recovery_waits,
+    add_workload_baseline,
+)
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Step
 from meshlab.provision.run import lease_backends
 from meshlab.provision.systems.aws.access.policy import build_lease_statement, split_policy
 from meshlab.provision.systems.aws.steps import build_plan_policy
+from meshlab.provision.systems.destruction import Destroys, get_destruction
 from meshlab.provision.systems.operations import create_operation
-from meshlab.provision.systems.permissions import Permission, allow_kubernetes
+from meshlab.provision.systems.permissions import DATA_READ_PERMISSIONS, Permission, allow_kubernetes
+from meshlab.provision.systems.vault.rollout import list_possible_updates
 
 IAM_FILE = "iam.json"
 RBAC_FILE = "rbac.yaml"
@@ -52,14 +63,33 @@ def export_policies(plan: Plan, topology: Topology, region: str) -> dict[str, st
 
 
 def collect_permissions(plan: Plan, topology: Topology) -> set[Permission]:
-    """Return the permissions for planning, the plan's steps, the quorum guard and the run lease."""
-    step_permissions = {permission for step in plan for permission in create_operation(step).permissions()}
+    """Return the permissions for planning, the plan's steps, the quorum guard and the run lease.
+
+    Policies are made without credentials, so they also cover the rollouts that only the live state can call for.
+    """
+    steps = (*plan, *list_possible_updates(plan), *_list_possible_drains(plan, topology))
+    step_permissions = {permission for step in steps for permission in create_operation(step).permissions()}
+    if any(get_destruction(step) in (Destroys.SYSTEM_VOLUMES, Destroys.MACHINE) for step in plan):
+        step_permissions |= DATA_READ_PERMISSIONS
     return (
         step_permissions
         | live_membership.get_guard_permissions(plan, topology)
         | lease_backends.LEASE_PERMISSIONS
         | _PLANNING_PERMISSIONS
     )
+
+
+def _list_possible_drains(plan: Plan, topology: Topology) -> list[Step]:
+    """Return the steps that would surround the reboots of a config rollout."""
+    if not any(
+        step.operation in ("talos.config", "omni.cluster") and step.intent == "ensure" for step in plan
+    ):
+        return []
+    builder = PlanBuilder(topology, Target(plan.target, Path()))
+    for machine in topology.machines:
+        drain = add_drain_step(builder, machine, add_workload_baseline(builder, [machine]))
+        add_recovery_waits(builder, machine, drain, drained=True)
+    return builder.steps
 
 
 def build_rbac_objects(permissions: Collection[Permission]) -> list[dict[str, Any]]:

@@ -148,6 +148,19 @@ def add_vault_rollout(builder: PlanBuilder, context: OperationContext) -> None:
         _add_updates(builder, servers, running)
 
 
+def list_possible_updates(plan: Plan) -> list[Step]:
+    """Return the steps that a plan could gain if Vault's pods were outdated, as far as permissions depend on them."""
+    step = next((step for step in plan if step.id == STATEFUL_SET_STEP), None)
+    if step is None:
+        return []
+    pods = list_pod_names(step.settings["manifest"]["spec"]["replicas"])
+    return [
+        replace(step, operation=operation.name, settings={"pods": pods, "pod": pod, "migrates": ""})
+        for operation in OPERATIONS
+        for pod in pods
+    ]
+
+
 def describe_deferred_rollout(plan: Plan) -> str:
     """Return which outdated pods a plan leaves alone, and why; empty if there are none."""
     return next((step.caution for step in plan if step.id == STATEFUL_SET_STEP), "")
