@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -10,6 +11,7 @@ import pytest
 
 from fakes.racks import start_bare_metal_site
 from meshlab.live.talos.patch import apply_patches
+from meshlab.live.talos.resources import NODENAME, SERVICE, STATIC_POD, STATIC_POD_STATUS
 from meshlab.live.target import TargetTimeouts
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.records import Outcome
@@ -46,6 +48,27 @@ def test_drain_leaves_a_replacement_that_tolerates_the_cordon(target):
     context = OperationContext(target, "lab", None, SimpleNamespace(kubernetes=api))
     make_operation("kubernetes.drain", node="a").perform(context)
     assert evictions == ["operator-0"]
+
+
+@pytest.mark.parametrize(("etcd_is_healthy", "is_defined"), [(True, True), (False, True), (True, False)])
+def test_ready_api_server_counts_only_if_talos_could_update_it(etcd_is_healthy, is_defined):
+    metadata = {"namespace": "kube-system", "name": "kube-apiserver"}
+    status = {
+        "conditions": [{"type": "Ready", "status": "True"}],
+        "containerStatuses": [{"state": {"running": {"startedAt": "2026-01-01T00:00:00Z"}}}],
+    }
+    resources = {
+        SERVICE: [SimpleNamespace(id="etcd", data={"healthy": etcd_is_healthy})],
+        NODENAME: [SimpleNamespace(data={"nodename": "a"})],
+        STATIC_POD: [SimpleNamespace(id="kube-apiserver", version="1", data={"metadata": metadata})]
+        * is_defined,
+        STATIC_POD_STATUS: [SimpleNamespace(id="kube-system/kube-apiserver-a", data=status)],
+    }
+    connections = SimpleNamespace(talos=lambda *_, **__: nullcontext(SimpleNamespace(list=resources.get)))
+    probe = make_operation("talos.components", address="a", kubelet=False).check(
+        SimpleNamespace(connections=connections)
+    )
+    assert isinstance(probe, Found) == (etcd_is_healthy and is_defined)
 
 
 @pytest.mark.long

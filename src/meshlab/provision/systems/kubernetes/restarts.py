@@ -53,9 +53,16 @@ class ComponentsRestarted(WaitOperation):
         ):
             if self.settings["kubelet"] and not _has_kubelet_restarted(client):
                 return Absent("the kubelet is not healthy with its new configuration yet", _HINT)
+            # Talos updates the control plane's definitions only while etcd is healthy (v1.13.9,
+            # ``control_plane_static_pod.go``).
+            etcd = next((service for service in client.list(SERVICE) if service.id == "etcd"), None)
+            if etcd is not None and not etcd.data.get("healthy"):
+                return Absent("etcd is not healthy, so Talos does not update the static pods", _HINT)
             node = next((resource.data["nodename"] for resource in client.list(NODENAME)), "")
             definitions = client.list(STATIC_POD)
             statuses = {resource.id: resource.data for resource in client.list(STATIC_POD_STATUS)}
+        if etcd is not None and not any(item.id == "kube-apiserver" for item in definitions):
+            return Absent(f"Talos has not defined kube-apiserver on {node} yet", _HINT)
         containers = []
         for definition in definitions:
             metadata = definition.data["metadata"]
