@@ -66,6 +66,13 @@ def skip_unsampled_crashes(plan: Plan, kill_markers: Path) -> None:
                 get_crash_marker(kill_markers, kill_point, step.id).touch()
 
 
+def is_up_to_date(topology: Topology, target: Target) -> bool:
+    """Print what is pending, which tells a busy host from a leftover."""
+    plan = plan_bringup(topology, target)
+    print({step.id: plan.reasons.get(step.id) for step in plan.changes})
+    return plan.empty
+
+
 @pytest.mark.timeout(7200)
 def test_runner_kills_leave_no_duplicates_or_leftovers(
     environment: tuple[Topology, Target],
@@ -102,7 +109,7 @@ def test_runner_kills_leave_no_duplicates_or_leftovers(
 
     checks = run.results()["verify/claims"]["claims"]
     assert isinstance(checks, list) and len(checks) >= 20 and all(check["holds"] for check in checks)
-    until(lambda: plan_bringup(topology, target).empty, "an empty plan")
+    until(lambda: is_up_to_date(topology, target), "an empty plan")
     with open_context(target, topology.name) as context:
         assert {
             kind: len(find_cluster_resources(context, kind)) for kind in EXPECTED_RESOURCE_COUNTS
