@@ -96,6 +96,7 @@ def plan_bringup(
     for_export: bool = False,
     report_only: bool = False,
     drain: bool | None = None,
+    omni_rollout: bool = False,
 ) -> Plan:
     """Return the plan that reconciles the target with the topology. An imported cluster is only checked.
 
@@ -117,6 +118,8 @@ def plan_bringup(
         The plan will not be run, so locked or unowned resources are not an error.
     drain
         Whether to drain a node before a config change reboots it. By default, if Kubernetes is bound.
+    omni_rollout
+        Let Omni roll out config changes itself, without drains or a test on one machine first.
     """
     created_by_meshlab = not is_adopted(topology, target)
 
@@ -163,7 +166,7 @@ def plan_bringup(
 
     plan = build(None)
     # Only the comparison shows which running machines get a new config, and so must take turns.
-    if not report_only and (rollout := find_rollout(plan)):
+    if not report_only and (rollout := find_rollout(plan, omni_rollout=omni_rollout)):
         plan = mark_recovery_steps(build(rollout))
     if created_by_meshlab and plan.mode == "direct":
         require_reachable_machines(PlanBuilder(topology, target), plan)

@@ -13,7 +13,6 @@ from contextlib import ExitStack
 from dataclasses import dataclass, replace
 
 from meshlab.live.clients import describe_unbound
-from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.client_requirements import get_required_systems
@@ -103,10 +102,7 @@ def compare_with_results(
     }
     # While a new machine has not joined Omni, the differences of the existing cluster are unknown.
     updated_steps = edits.keys() | ({"omni/cluster"} & missing_prerequisites.keys() & completed_steps)
-    steps = tuple(
-        _describe_as_update(step, edits.get(step.id, ())) if step.id in updated_steps else step
-        for step in plan
-    )
+    steps = tuple(_describe_as_update(step) if step.id in updated_steps else step for step in plan)
     compared_plan = replace(
         plan,
         steps=steps,
@@ -121,9 +117,9 @@ def compare_with_results(
     }
 
 
-def _describe_as_update(step: Step, edits: tuple[FieldDiff, ...]) -> Step:
+def _describe_as_update(step: Step) -> Step:
     title = re.sub(r"^Create(?: and attach)? ", "Update ", step.title)
-    return replace(step, title=title, caution=create_operation(step).describe_risk(edits))
+    return replace(step, title=title)
 
 
 def _probe_all(plan: Plan, context: OperationContext) -> dict[str, ProbeOutcome]:

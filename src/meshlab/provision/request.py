@@ -85,6 +85,8 @@ class PlanRequest:
         Whether to drain each node before its reboot. By default, if Kubernetes is bound.
     only
         Limits a bring-up, adoption or destroy to the workloads of a running cluster.
+    omni_rollout
+        Whether a bring-up lets Omni roll out config changes itself, without drains or a test on one machine first.
     """
 
     reboot: tuple[str, ...] = ()
@@ -109,6 +111,7 @@ class PlanRequest:
     adopt: bool = False
     drain: bool | None = None
     only: Literal["workloads"] | None = None
+    omni_rollout: bool = False
 
     def __post_init__(self) -> None:
         if not (self.recover or self.save) and str(self.snapshot) in get_args(RecoverySystem):
@@ -166,6 +169,7 @@ class PlanRequest:
         from meshlab.provision.bringup import list_skipped_machines
         from meshlab.provision.maintenance import (
             clocks,
+            config_rollout,
             defragment,
             disk_space,
             etcd_members,
@@ -191,6 +195,8 @@ class PlanRequest:
             if recovery := etcd.get_recovery_arguments(plan, topology):
                 return cls(recover="etcd", lost=recovery[0], snapshot=recovery[1])
             return cls(recover="vault", snapshot=vault_restore.get_restored_snapshot(plan))
+        if config_rollout.is_left_to_omni(plan):
+            return cls(omni_rollout=True)
         drain = rejoin_waits.get_drain_option(plan)
         if seal.get_target_seal(plan):
             return cls(reseal=True)
@@ -303,7 +309,14 @@ class PlanRequest:
                 compare_live=compare_live,
                 installer_images=self.installer_image,
             )
-        return plan_bringup(topology, target, mode, compare_live=compare_live, drain=self.drain)
+        return plan_bringup(
+            topology,
+            target,
+            mode,
+            compare_live=compare_live,
+            drain=self.drain,
+            omni_rollout=self.omni_rollout,
+        )
 
     def format_command(
         self,

@@ -17,7 +17,7 @@ from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.session import open_context
 from support.addresses import network
 from support.clock import until
-from support.e2e_cluster import start
+from support.e2e_cluster import kill_runner_at, start
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long]
 
@@ -41,12 +41,12 @@ raft-groups: [{name: etcd, engine: etcd, voters: [cp-1, cp-2, cp-3]}]
 """
 
 
-@pytest.fixture
-def site(tmp_path):
+@pytest.fixture(params=["direct", "omni"])
+def site(request, tmp_path):
     spec = tmp_path / "lab.yaml"
     spec.write_text(SPEC.replace("NET", network(7)).replace("PODS", network(8)))
     try:
-        cluster, target = load(spec), lifecycle.up(spec, state=tmp_path / "state", mode="direct")
+        cluster, target = load(spec), lifecycle.up(spec, state=tmp_path / "state", mode=request.param)
         run = start(plan_bringup(cluster, target), cluster, target)
         assert run.wait() is Outcome.DONE, run.text
         yield cluster, target
@@ -69,7 +69,7 @@ def plan_change(cluster, target):
         return not any(
             step.settings.get("unchecked") or step in plans[-1].unreachable_steps
             for step in plans[-1]
-            if step.operation == "talos.config"
+            if step.operation in ("talos.config", "omni.cluster", "omni.config")
         )
 
     until(is_complete, "an answer from every machine")
@@ -89,7 +89,10 @@ def check_invalid_flag_stops_at_the_first_node(cluster, target):
     for _ in range(2):  # Planning again must not move on to the second node.
         run = start(plan_change(broken, impatient), broken, impatient)
         assert run.wait() is Outcome.FAILED and "--feature-gates" in run.text, run.text
-        configs = read_control_plane(cluster, target, lambda client: client.machine_configuration().reveal())
+        files = (
+            target.directory / "machines" / node.name / "STATE/config.yaml" for node in cluster.control_plane
+        )
+        configs = [file.read_text() for file in files]
         assert ["Typo" in config for config in configs] == [True, False, False], (run.plan.run, run.text)
     run = start(plan_change(cluster, target), cluster, target)
     assert run.wait() is Outcome.DONE, run.text
@@ -103,6 +106,20 @@ def check_boot_time_change_reboots_one_node(cluster, target):
     after = read_control_plane(cluster, target, lambda client: client.boot_id())
     assert [boot_id not in before for boot_id in after] == [True, False, False]
     assert plan_bringup(changed, target).empty
+    return changed
+
+
+def check_reboot_by_omni_follows_a_drain(cluster, target):
+    patch = InlinePatch("machine: {files: [{path: /var/a, op: create, content: hunter2}]}")
+    changed = cluster.with_component(replace(cluster.machine("worker"), patches=(patch,)))
+    plan = plan_change(changed, target)
+    assert "kubernetes/drain-worker" in plan.ancestors("omni/worker-config")
+    assert list(plan.edits) == ["omni/worker-config"] and "hunter2" not in str(plan.to_dict())
+    kill_runner_at(start(plan, changed, target), "omni/worker-config")
+    assert plan_bringup(changed, target).hash == plan.hash
+    run = start_or_attach(plan, changed, target)
+    assert run.wait() is Outcome.DONE, run.text
+    assert "boot_id" not in run.results()["omni/worker-config"], "meshlab added a second reboot"
 
 
 def check_data_written_after_planning_stops_the_wipe(cluster, target, state):
@@ -123,5 +140,7 @@ def check_data_written_after_planning_stops_the_wipe(cluster, target, state):
 
 def test_unsafe_changes_stop_before_they_do_harm(site, tmp_path):
     check_invalid_flag_stops_at_the_first_node(*site)
-    check_boot_time_change_reboots_one_node(*site)
+    changed, target = check_boot_time_change_reboots_one_node(*site), site[1]
+    if target.mode == "omni":
+        check_reboot_by_omni_follows_a_drain(changed, target)
     check_data_written_after_planning_stops_the_wipe(*site, tmp_path / "state")

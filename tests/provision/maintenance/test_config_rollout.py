@@ -18,18 +18,23 @@ from meshlab.live.talos.machine_config import build_node_config
 from meshlab.live.talos.patch import apply_patches, parse_documents
 from meshlab.live.talos.setting_effects import get_setting_effect
 from meshlab.live.talos.volume_formats import read_volume_formats
+from meshlab.model.spec import load
 from meshlab.model.spec.inline_patch import InlinePatch
 from meshlab.provision import planner
-from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.compare import compare
+from meshlab.provision.export.policies import collect_permissions
 from meshlab.provision.maintenance.config_rollout import find_rollout
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Action
-from meshlab.provision.state.records import Outcome
+from meshlab.provision.request import PlanRequest
+from meshlab.provision.state.ownership import Ownership
+from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.permissions import DATA_READ_PERMISSIONS, allow_kubernetes, allow_vault
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.config_drift import applies_in_place, diff_machine_config, diff_patch
 from meshlab.provision.systems.talos.configuration import parse_node_settings
@@ -143,6 +148,43 @@ def test_machine_that_did_not_answer_is_not_changed_out_of_turn(roll, monkeypatc
         operation._reconfigure(None, diff_patch(API_FLAG, ""))
 
 
+@pytest.mark.parametrize(
+    ("history", "waits"),
+    [
+        ("master-1-config", True),
+        ("master-1-config master-1-config!", True),
+        ("master-1-config master-1-config! components-master-1", True),
+        ("master-1-config master-1-config! components-master-1 components-master-1!", False),
+        ("", False),
+    ],
+)
+def test_new_plan_waits_for_a_machine_whose_restart_was_never_seen(history, waits, roll, monkeypatch):
+    """`history` lists the steps that began after the installation. An exclamation mark is a result."""
+    rows = [
+        SimpleNamespace(
+            run="bring-up-0",
+            step=f"talos/{name.rstrip('!')}",
+            kind=RecordKind.RESULT if "!" in name else RecordKind.INTENT,
+        )
+        for name in f"master-1-config master-1-config! {history}".split()
+    ]
+    monkeypatch.setattr(Ownership, "current_rows", rows)
+    plan = roll(API_FLAG, MASTERS[1:])
+    assert ("talos/components-master-1" in plan.ancestors("talos/master-2-config")) == waits
+
+
+@pytest.mark.long
+def test_policies_cover_what_only_the_live_state_calls_for(roll, cluster, target):
+    granted = collect_permissions(plan_bringup(cluster, target, "direct", compare_live=False), cluster)
+    rollout = roll(FILE, ["master-1", "worker-1"])
+    assert all(create_operation(step).permissions() <= granted for step in rollout)
+    assert (
+        allow_vault("update sudo", "sys/step-down") | allow_kubernetes("delete", "pods", "vault", "vault-2")
+        <= granted
+    )
+    assert collect_permissions(destroy(cluster, target, compare_live=False), cluster) >= DATA_READ_PERMISSIONS
+
+
 def test_config_reboots_drain_unless_the_user_opts_out(roll):
     workers = ["worker-1", "worker-2"]
     plan = roll(FILE, workers)
@@ -249,9 +291,55 @@ def test_inserting_a_patch_in_omni_leaves_the_others_alone(tmp_path):
     with install(tmp_path, "omni", bond) as (site, machines):
         before = site.client.resources(types.CONFIG_PATCH)
         set_patches(site, "worker-1", FILE, bond)
-        with open_context(site.target, "lab") as context:
-            assert "not drained" in compare(site.plan_installation(), context)["omni/cluster"].caution
         assert site.run(site.plan_installation()) is Outcome.DONE, site.text
         after = site.client.resources(types.CONFIG_PATCH)
         assert len(after) == len(before) + 1 and all(patch in after for patch in before)
-        until(lambda: machines["worker-1"].config.get_value("machine.files"), "Omni to apply the patch")
+        worker = machines["worker-1"]
+        until(
+            lambda: (config := worker.config) and config.get_value("machine.files"), "Omni to apply the patch"
+        )
+
+
+@pytest.mark.long
+def test_omni_sync_that_was_planned_blindly_leaves_running_machines_alone(tmp_path):
+    with install(tmp_path, "omni") as (site, _):
+        worker = site.topology.machine("worker-1")
+        set_patches(site, "worker-1", FILE)
+        set_patches(site, "master-1", "machine: {sysctls: {harmless: '1'}}")
+        unjoined = replace(worker, name="worker-2", address=f"{worker.address}1")
+        assert plan_bringup(site.topology.with_component(unjoined), site.target)["omni/cluster"].settings[
+            "unchecked"
+        ]
+        plan = site.plan_installation()
+        sync = replace(plan.steps[-1], settings={**plan.steps[-1].settings, "unchecked": True})
+        assert site.run(replace(plan, steps=(*plan.steps[:-1], sync))) is Outcome.DONE, site.text
+        written = "".join(patch.spec.data for patch in site.client.resources(types.CONFIG_PATCH))
+        assert "harmless" in written and "/var/a" not in written
+
+
+@pytest.mark.long
+def test_change_to_a_shared_omni_patch_needs_the_opt_out(tmp_path):
+    with install(tmp_path, "omni") as (site, _):
+        site.spec.write_text(site.spec.read_text() + "networks: {pods: 10.200.0.0/16}\n")
+        changed = load(site.spec)
+        with pytest.raises(CannotPlan, match="--omni-rollout"):
+            plan_bringup(changed, site.target, drain=False)
+        request = PlanRequest(omni_rollout=True)
+        plan = request.plan(changed, site.target)
+        assert plan["omni/cluster"].caution and plan.edits["omni/cluster"]
+        assert PlanRequest.from_plan(plan, changed) == request
+
+
+@pytest.mark.long
+def test_config_that_talos_rejects_stops_its_omni_turn_also_on_resuming(tmp_path, monkeypatch):
+    def reject(text):
+        raise ValueError("not on this hardware")
+
+    with install(tmp_path, "omni") as (site, machines):
+        set_patches(site, "master-1", API_FLAG)
+        plan = plan_bringup(site.topology, site.target)
+        turn = plan["omni/master-1-config"]
+        plan = replace(plan, steps=(*(step for step in plan if step.id in plan.ancestors(turn.id)), turn))
+        monkeypatch.setattr(machines["master-1"], "validate_config", reject)
+        for _ in range(2):
+            assert site.run(plan) is Outcome.FAILED and "not on this hardware" in site.text

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -188,14 +189,23 @@ def test_secrets_are_masked_in_errors_from_talos(tmp_path: Path, target: Target)
     assert "hunte" not in shown and "/var/a" in shown
 
 
-def test_omni_gets_cluster_patches_once(tmp_path: Path, target: Target) -> None:
+def test_omni_gets_patches_per_machine_unless_they_are_already_shared(tmp_path: Path, target: Target) -> None:
     more = "patches: [all.yaml]\ngroups: [{name: g, machines: [wk], patches: [{machine: {sysctls: {c.d: 1.10}}}]}]"
     step = preview(write_spec(tmp_path, "machine: {sysctls: {a.b: 0644}}", more), target, "omni")[
         "omni/cluster"
     ]
     with open_context(target, "lab") as context:
         patches = build_patches(context, step.settings, {"cp": "1", "wk": "2"})
+        shared = SimpleNamespace(
+            **vars(patches[0]) | {"id": "300-cluster-lab-user-meshlab", "phase": "running"}
+        )
+        continued = build_patches(context, step.settings, {"cp": "1", "wk": "2"}, [shared])
     assert [(patch.id, patch.spec.data.split()[-1]) for patch in patches] == [
+        ("500-cm-1-user-meshlab", "0644"),
+        ("500-cm-2-user-meshlab", "0644"),
+        ("501-cm-2-user-meshlab", "1.10"),
+    ]
+    assert [(patch.id, patch.spec.data.split()[-1]) for patch in continued] == [
         ("300-cluster-lab-user-meshlab", "0644"),
         ("500-cm-2-user-meshlab", "1.10"),
     ]

@@ -515,6 +515,12 @@ class ClusterMachineStatusSpec(_message.Message):
     is_removed: bool
     def __init__(self, ready: _Optional[bool] = ..., stage: _Optional[_Union[ClusterMachineStatusSpec.Stage, str]] = ..., config_up_to_date: _Optional[bool] = ..., last_config_error: _Optional[str] = ..., management_address: _Optional[str] = ..., config_apply_status: _Optional[_Union[ConfigApplyStatus, str]] = ..., is_removed: _Optional[bool] = ...) -> None: ...
 
+class ClusterMachineConfigStatusSpec(_message.Message):
+    __slots__ = ("cluster_machine_config_sha256",)
+    CLUSTER_MACHINE_CONFIG_SHA256_FIELD_NUMBER: _ClassVar[int]
+    cluster_machine_config_sha256: str
+    def __init__(self, cluster_machine_config_sha256: _Optional[str] = ...) -> None: ...
+
 class ClusterMachineIdentitySpec(_message.Message):
     __slots__ = ("node_identity", "etcd_member_id", "nodename", "node_ips", "discovery_service_endpoint", "discovery_service_endpoints")
     NODE_IDENTITY_FIELD_NUMBER: _ClassVar[int]

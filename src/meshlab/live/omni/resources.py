@@ -46,6 +46,8 @@ MACHINE_STATUS = _define_type("MachineStatuses", "MachineStatusSpec")
 MACHINE_SET_STATUS = _define_type("MachineSetStatuses", "MachineSetStatusSpec")
 CLUSTER_STATUS = _define_type("ClusterStatuses", "ClusterStatusSpec")
 CLUSTER_MACHINE_STATUS = _define_type("ClusterMachineStatuses", "ClusterMachineStatusSpec")
+CONFIG_STATUS = _define_type("ClusterMachineConfigStatuses", "ClusterMachineConfigStatusSpec")
+"""Has the hash of the config that a machine runs. If a config needs a reboot, the hash changes after it."""
 TALOS_UPGRADE_STATUS = _define_type("TalosUpgradeStatuses", "TalosUpgradeStatusSpec")
 KUBERNETES_UPGRADE_STATUS = _define_type("KubernetesUpgradeStatuses", "KubernetesUpgradeStatusSpec")
 CLUSTER_BOOTSTRAP_STATUS = _define_type("ClusterBootstrapStatuses", "ClusterBootstrapStatusSpec")
@@ -93,6 +95,7 @@ OMNI_TYPES: Mapping[str, ResourceType] = {
         MACHINE_SET_STATUS,
         CLUSTER_STATUS,
         CLUSTER_MACHINE_STATUS,
+        CONFIG_STATUS,
         CLUSTER_BOOTSTRAP_STATUS,
         TALOS_UPGRADE_STATUS,
         KUBERNETES_UPGRADE_STATUS,

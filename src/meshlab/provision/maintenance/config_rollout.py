@@ -1,4 +1,4 @@
-"""Order the config changes of a bring-up in direct mode, so that running machines change one at a time."""
+"""Order the config changes of a bring-up, so that running machines change one at a time."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from meshlab.live.talos.setting_effects import SettingEffect
-from meshlab.model import Machine
+from meshlab.model import Machine, State
+from meshlab.model.sanitize import join_truncated
 from meshlab.provision.compare import is_wait_step
 from meshlab.provision.maintenance.rejoin_waits import (
     add_drain_step,
@@ -21,15 +22,33 @@ from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.plan import Action, Plan
-from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
+from meshlab.provision.plan.step import Effect
+from meshlab.provision.state.records import COMPLETION_KINDS, Record, RecordKind
+from meshlab.provision.systems.outcome import Found
 from meshlab.provision.systems.talos.config_drift import applies_in_place, changes_network, needs_boot_test
 from meshlab.provision.systems.talos.volume_changes import list_impossible
 from meshlab.provision.systems.verify import VERIFY_STEP_ID
 
 RESTART_DURATION = StepDuration(60.0, 0.4, 4.0)
+OMNI_TURN_DURATION = StepDuration(90.0, 0.6, 5.0)
 _RESTART_EFFECTS = (SettingEffect.RESTARTS, SettingEffect.RESTARTS_KUBELET, SettingEffect.UNKNOWN)
 _SATISFIED = (Action.UNCHANGED, Action.ADOPT)
 _RECOVERY_REASON = "runs if the config change has made it necessary"
+_OMNI_STEP = "omni/cluster"
+_ROLLOUT_SETTINGS = {"may_reboot", "unchecked", "omni_rollout"}
+_OMNI_ROLLOUT_CAUTION = (
+    "Omni rolls out config changes itself (--omni-rollout): pods are not drained, no boot is tested, and a failing"
+    " component does not stop it. Afterwards, `--reboot` one machine as a test"
+)
+_NO_TRIAL_CAUTION = (
+    "Omni has no try mode, so a machine that loses its network must be repaired at its console"
+)
+_UNCHECKED_CAUTION = "config changes that can interrupt running machines are left for the next `apply`"
+_SHARED_PATCH_MESSAGE = (
+    "{} share a patch in Omni, which would change them all without a drain or a test on one machine first ({})."
+    " Undo this change and put it in a new patch at the end of `patches`, which reaches one machine at a time. If a"
+    " patch cannot express it, accept the risk with --omni-rollout (Python: omni_rollout=True)"
+)
 
 
 @dataclass(frozen=True)
@@ -45,35 +64,63 @@ class Rollout:
     installations: frozenset[str] = frozenset()
     """The config steps of the machines that are not configured yet."""
     unchecked: frozenset[str] = frozenset()
-    """The config steps of the machines that did not answer, and so have no turn."""
+    """The config steps whose differences are unknown, and which therefore have no turn."""
+    by_omni: bool = False
+    """Whether the user has left the rollout to Omni."""
 
 
-def find_rollout(plan: Plan) -> Rollout | None:
+def find_rollout(plan: Plan, *, omni_rollout: bool = False) -> Rollout | None:
     """Return the rollout that a compared bring-up needs; None if no config changes or the plan has one.
 
     Raises
     ------
     CannotPlan
-        A machine could not boot or mount a volume with its new config, in either mode.
+        A machine could not boot or mount a volume with its new config. Or Omni cannot change one machine at a
+        time, and `omni_rollout` does not accept that.
     """
     if problems := list_impossible([edit for edits in plan.edits.values() for edit in edits]):
         others = f" ({len(problems) - 1} more; `meshlab drift` lists them)" if problems[1:] else ""
         raise CannotPlan(f"{problems[0]}{others}")
-    steps = [step for step in plan if step.operation == "talos.config" and step.id in plan.edits]
+    if omni_rollout and plan.mode != "omni":
+        raise CannotPlan(f"{plan.cluster} is not managed through Omni: remove --omni-rollout")
+    if any(step.settings.keys() & _ROLLOUT_SETTINGS for step in plan):
+        return None
+    healthy = plan.actions.get("kubernetes/nodes") in _SATISFIED
+    if omni_rollout:
+        return Rollout({}, healthy, by_omni=True)
+    return _find_omni_rollout(plan, healthy) if plan.mode == "omni" else _find_direct_rollout(plan, healthy)
+
+
+def _find_direct_rollout(plan: Plan, healthy: bool) -> Rollout | None:
+    steps = [step for step in plan if step.operation == "talos.config"]
+    edits = {
+        step.settings["node"]["hostname"]: plan.edits[step.id] for step in steps if step.id in plan.edits
+    }
+    installations = frozenset(step.id for step in steps if plan.actions.get(step.id) is Action.CREATE)
     unchecked = frozenset(
         step.id
-        for step in plan.unreachable_steps
-        if step.operation == "talos.config" and (steps or step.settings["node"].get("patches"))
+        for step in steps
+        if (step in plan.unreachable_steps and (edits or step.settings["node"].get("patches")))
+        or (step.id in installations and edits)  # A machine that is booting can look unconfigured.
     )
-    if not (steps or unchecked) or any(step.settings.keys() & {"may_reboot", "unchecked"} for step in plan):
-        return None
-    edits = {step.settings["node"]["hostname"]: plan.edits[step.id] for step in steps}
-    installations = frozenset(
-        step.id
-        for step in plan
-        if step.operation == "talos.config" and plan.actions[step.id] is Action.CREATE
-    )
-    return Rollout(edits, plan.actions.get("kubernetes/nodes") in _SATISFIED, installations, unchecked)
+    return Rollout(edits, healthy, installations, unchecked) if edits or unchecked else None
+
+
+def _find_omni_rollout(plan: Plan, healthy: bool) -> Rollout | None:
+    if _OMNI_STEP in plan.unlooked or plan.actions.get(_OMNI_STEP) is Action.UNREACHABLE:
+        return Rollout({}, healthy, unchecked=frozenset({_OMNI_STEP}))
+    edits: dict[str, list[FieldDiff]] = {}
+    for edit in plan.edits.get(_OMNI_STEP, ()):
+        if len(edit.machines) > 1:
+            raise CannotPlan(_SHARED_PATCH_MESSAGE.format(join_truncated(edit.machines, 3), edit))
+        for name in edit.machines:
+            edits.setdefault(name, []).append(edit)
+    return Rollout(edits, healthy) if edits else None
+
+
+def is_left_to_omni(plan: Plan) -> bool:
+    """Return whether a plan was made with `omni_rollout`."""
+    return any("omni_rollout" in step.settings for step in plan)
 
 
 def add_rollout(
@@ -83,14 +130,13 @@ def add_rollout(
 
     A node that a failed rollout has left cordoned is uncordoned, also if no config changes.
     """
-    if rollout:
-        _add_turns(builder, observed, rollout, drain)
-        builder.steps = [
-            replace(step, settings={**step.settings, "unchecked": True})
-            if step.id in rollout.unchecked & builder.completed_steps
-            else step
-            for step in builder.steps
-        ]
+    if rollout and rollout.by_omni:
+        _mark_step(builder, _OMNI_STEP, "omni_rollout", _OMNI_ROLLOUT_CAUTION)
+    elif rollout:
+        if rollout.edits:
+            _add_turns(builder, observed, rollout, drain)
+        for step_id in rollout.unchecked & builder.completed_steps:
+            _mark_step(builder, step_id, "unchecked", _UNCHECKED_CAUTION if step_id == _OMNI_STEP else "")
     cordoned = set()
     for record in observed.context.ownership.current_rows:
         if record.run.startswith("bring-up") and record.kind is RecordKind.INTENT:
@@ -100,17 +146,52 @@ def add_rollout(
     cordoned -= {step.id for step in builder.steps}
     for machine in builder.topology.machines:
         if f"kubernetes/drain-{machine.name}" in cordoned:
-            add_uncordon_step(builder, machine, f"talos/{machine.name}-config")
+            configured = _OMNI_STEP if builder.mode == "omni" else _get_config_step(builder, machine)
+            add_uncordon_step(builder, machine, configured)
 
 
-def _select_reboots(machines: Sequence[Machine], rollout: Rollout) -> set[str]:
+def _mark_step(builder: PlanBuilder, step_id: str, setting: str, caution: str) -> None:
+    builder.steps = [
+        replace(step, settings={**step.settings, setting: True}, caution=caution or step.caution)
+        if step.id == step_id
+        else step
+        for step in builder.steps
+    ]
+
+
+def _get_config_step(builder: PlanBuilder, machine: Machine) -> str:
+    return f"{'omni' if builder.mode == 'omni' else 'talos'}/{machine.name}-config"
+
+
+def _add_omni_turn(builder: PlanBuilder, machine: Machine) -> str:
+    cluster_step = next(step for step in builder.steps if step.id == _OMNI_STEP)
+    return builder.add(
+        _get_config_step(builder, machine),
+        "omni.config",
+        f"Confirm the config of {machine.name}",
+        "An earlier run changed its patches in Omni, and stopped before the machine had accepted them.",
+        OMNI_TURN_DURATION,
+        *cluster_step.reads,
+        reads=cluster_step.reads,
+        settings={
+            **cluster_step.settings,
+            "machine": machine.name,
+            "address": machine.address,
+            "may_reboot": False,
+        },
+        natural_key=f"the config patches of {machine.name} in Omni",
+        effects=(Effect(machine.name, during=State.BOOTING),),
+    )
+
+
+def _select_reboots(machines: Sequence[Machine], rollout: Rollout, can_stage: bool) -> set[str]:
     """Return the machines that need a reboot, and the first to get each setting that only a boot can test."""
     selected = set()
     tested: set[str] = set()
     for machine in machines:
         edits = rollout.edits[machine.name]
         paths = {edit.path for edit in edits if needs_boot_test(edit)}
-        if rollout.healthy or machine.role == "control-plane":
+        if rollout.healthy or machine.role == "control-plane" or not can_stage:
             reboots = bool(paths - tested) or any(edit.reboots for edit in edits)
         else:
             reboots = bool(paths - tested) and machine is not machines[-1]
@@ -123,12 +204,12 @@ def _select_reboots(machines: Sequence[Machine], rollout: Rollout) -> set[str]:
 def _add_turns(builder: PlanBuilder, observed: ObservedState, rollout: Rollout, drain: bool | None) -> None:
     topology = builder.topology
     machines = [node for node in (*topology.control_plane, *topology.workers) if node.name in rollout.edits]
-    reboots = _select_reboots(machines, rollout)
+    is_direct = builder.mode == "direct"
+    reboots = _select_reboots(machines, rollout, can_stage=is_direct)
     interrupted = reboots | {name for name, edits in rollout.edits.items() if not applies_in_place(edits)}
     previous = _add_waits_for_earlier_turns(builder, observed, rollout)
     for machine in machines:
         edits = rollout.edits[machine.name]
-        last_step = f"talos/{machine.name}-config"
         may_reboot = machine.name in reboots
         caution = explain_skipped_drain(observed, machine, drain) if may_reboot else ""
         drained = may_reboot and not caution
@@ -137,7 +218,14 @@ def _add_turns(builder: PlanBuilder, observed: ObservedState, rollout: Rollout, 
             previous = (add_workload_baseline(builder, [machine], *previous),)
         if drained:
             previous = (add_drain_step(builder, machine, *previous),)
-        title = f"Reconfigure {machine.name} {_describe_method(edits, may_reboot)}"
+        last_step = _get_config_step(builder, machine) if is_direct else _add_omni_turn(builder, machine)
+        method = _describe_method(edits, may_reboot)
+        if any(map(changes_network, edits)):
+            if is_direct:
+                method = f"in try mode, {method}"
+            else:
+                caution = "; ".join(filter(None, (caution, _NO_TRIAL_CAUTION)))
+        title = f"Reconfigure {machine.name} {method}"
         _update_step(builder, last_step, previous, title=title, may_reboot=may_reboot, caution=caution)
         if any(edit.effect in _RESTART_EFFECTS for edit in edits):
             kubelet = not may_reboot and any("kubelet" in edit.path.lower() for edit in edits)
@@ -151,13 +239,12 @@ def _add_turns(builder: PlanBuilder, observed: ObservedState, rollout: Rollout, 
                 builder, machine, last_step, is_only_machine=True, kubernetes=rollout.healthy
             )
         previous = (last_step,)
-    if rollout.healthy:  # The rest of the bring-up then starts from a settled cluster.
-        builder.steps = [
-            replace(step, needs=(*step.needs, *previous))
-            if step.id in ("talos/ready", "talos/mesh")
-            else step
-            for step in builder.steps
-        ]
+    # The sync would write the patches of all machines. A healthy cluster also settles before the bring-up goes on.
+    later_steps = (_OMNI_STEP, "talos/ready", "talos/mesh") if rollout.healthy else (_OMNI_STEP,)
+    builder.steps = [
+        replace(step, needs=(*step.needs, *previous)) if step.id in later_steps else step
+        for step in builder.steps
+    ]
 
 
 def _add_waits_for_earlier_turns(
@@ -167,25 +254,32 @@ def _add_waits_for_earlier_turns(
 
     Their config no longer differs, so planning again would otherwise pass the same mistake on to the next machine.
     """
-    unfinished = set()
-    for record in observed.context.ownership.current_rows:
-        if record.kind in COMPLETION_KINDS:
-            unfinished.discard(record.step)
-        elif record.kind is RecordKind.INTENT and record.run.startswith("bring-up"):
-            unfinished.add(record.step)
-    waits = []
+    records = [row for row in observed.context.ownership.current_rows if row.run.startswith("bring-up")]
+    waits: tuple[str, ...] = ()
     for machine in builder.topology.machines:
-        config_step = f"talos/{machine.name}-config"
-        if (
-            machine.name in rollout.edits
-            or config_step not in builder.completed_steps - rollout.installations
-        ):
+        config_step = _get_config_step(builder, machine)
+        if machine.name in rollout.edits or config_step in rollout.installations:
             continue
-        if f"talos/components-{machine.name}" in unfinished:
-            waits.append(_add_restart_wait(builder, machine, kubelet=True))
-        if unfinished & {config_step, f"talos/ready-{machine.name}"}:
-            waits.append(add_machine_wait(builder, machine, is_only_machine=True, kubernetes=False))
-    return tuple(waits)
+        if not _has_unfinished_turn(records, machine, config_step):
+            continue
+        confirmation = (_add_omni_turn(builder, machine),) if builder.mode == "omni" else ()
+        restarted = _add_restart_wait(builder, machine, *confirmation, kubelet=True)
+        waits += (add_machine_wait(builder, machine, restarted, is_only_machine=True, kubernetes=False),)
+    return waits
+
+
+def _has_unfinished_turn(records: Sequence[Record], machine: Machine, config_step: str) -> bool:
+    """Return whether a running machine got a new config, and no later wait or verification saw it working."""
+    proofs = (f"talos/components-{machine.name}", f"talos/ready-{machine.name}")
+    is_installed = config_step.startswith("omni/")  # In direct mode, the same step also installs Talos.
+    is_unfinished = False
+    for record in records:
+        if record.kind in COMPLETION_KINDS:
+            is_installed |= record.step == config_step
+            is_unfinished &= record.step not in (*proofs, VERIFY_STEP_ID)
+        elif record.kind is RecordKind.INTENT and record.step in (config_step, *proofs):
+            is_unfinished = is_installed
+    return is_unfinished
 
 
 def _add_restart_wait(builder: PlanBuilder, machine: Machine, *prerequisites: str, kubelet: bool) -> str:
@@ -202,11 +296,10 @@ def _add_restart_wait(builder: PlanBuilder, machine: Machine, *prerequisites: st
 
 
 def _describe_method(edits: Sequence[FieldDiff], may_reboot: bool) -> str:
-    trial = "in try mode, " if any(map(changes_network, edits)) else ""
     if may_reboot:
         purpose = "" if any(edit.reboots for edit in edits) else ", to test that it boots"
-        return f"{trial}with a reboot{purpose}"
-    return f"{trial}for its next reboot" if any(map(needs_boot_test, edits)) else f"{trial}without a reboot"
+        return f"with a reboot{purpose}"
+    return "for its next reboot" if any(map(needs_boot_test, edits)) else "without a reboot"
 
 
 def _update_step(
@@ -232,6 +325,7 @@ def mark_recovery_steps(plan: Plan) -> Plan:
     changed = [step.id for step in plan if "may_reboot" in step.settings]
     if not changed:
         return plan
+    plan = _without_edits_of_turns(plan)
     after_changes = {step for step_id in changed for step in plan.descendants(step_id)}
     last_waits = [step.id for step in plan if step.operation == "kubernetes.recovered"]
     recovery = after_changes & {step for wait in last_waits for step in plan.ancestors(wait)}
@@ -257,3 +351,16 @@ def mark_recovery_steps(plan: Plan) -> Plan:
         actions={**plan.actions, **dict.fromkeys(repairs, Action.CHANGE)},
         reasons={**plan.reasons, **dict.fromkeys(repairs, _RECOVERY_REASON)},
     )
+
+
+def _without_edits_of_turns(plan: Plan) -> Plan:
+    """Show each change to Omni's patches once. The sync follows the turns, and so finds theirs already made."""
+    if _OMNI_STEP not in plan.edits:
+        return plan
+    edits = dict(plan.edits)
+    in_turns = [edit for step in plan if step.operation == "omni.config" for edit in edits.get(step.id, ())]
+    remaining = tuple(edit for edit in edits.pop(_OMNI_STEP) if edit not in in_turns)
+    reasons = {**plan.reasons, _OMNI_STEP: Found({}, remaining).reason}
+    if remaining:
+        return replace(plan, edits={**edits, _OMNI_STEP: remaining}, reasons=reasons)
+    return replace(plan, edits=edits, reasons=reasons, actions={**plan.actions, _OMNI_STEP: Action.UNCHANGED})

@@ -32,6 +32,8 @@ class FieldDiff:
         For a setting of a machine config, whether it takes effect only after a reboot.
     effect
         For a setting of a machine config, its `SettingEffect`.
+    machines
+        For a config patch in Omni whose change can harm running machines, the machines that it reaches.
     """
 
     path: str
@@ -41,6 +43,7 @@ class FieldDiff:
     interrupts: tuple[str, ...] | None = None
     reboots: bool | None = None
     effect: str = ""
+    machines: tuple[str, ...] = ()
 
     def __str__(self) -> str:
         if self.description:
@@ -75,6 +78,8 @@ class FieldDiff:
             plain["reboots"] = self.reboots
         if self.effect:
             plain["effect"] = str(self.effect)
+        if self.machines:
+            plain["machines"] = list(self.machines)
         return {"place": self.path, **plain, "words": str(self)}
 
     @classmethod
@@ -89,6 +94,7 @@ class FieldDiff:
             interrupts,
             data.get("reboots"),
             data.get("effect", ""),
+            tuple(data.get("machines", ())),
         )
 
     def masked(self) -> FieldDiff:

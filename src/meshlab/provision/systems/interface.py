@@ -91,10 +91,6 @@ class Operation(ABC):
         """Return the step's pending changes, if they decide which effects the quorum guard must admit."""
         return ()
 
-    def describe_risk(self, edits: Sequence[FieldDiff]) -> str:
-        """Return the step's caution if it makes these changes to an existing resource."""
-        return self.step.caution
-
     def wait_until(self, context: OperationContext, check: Callable[[], Probe], deadline_s: float) -> Result:
         """Wait for a state. Subclasses override this to stop early when it can no longer be reached."""
         return context.wait_until(check, deadline_s, self.step.title)

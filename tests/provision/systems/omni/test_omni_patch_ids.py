@@ -20,7 +20,7 @@ def build(patches):
     texts = [json.dumps({"machine": {"sysctls": dict.fromkeys(keys, "1")}}) for keys in patches]
     references = [{"source": f"patch {n}", "digest": text, "shared": True} for n, text in enumerate(texts)]
     settings = {"cluster": {"name": "lab"}, "nodes": {"cp": {"patches": references}}}
-    return build_patch_resources(settings, {"cp": "1"}, {"cp": texts})
+    return build_patch_resources(settings, {"cp": "1"}, {"cp": texts}, len(texts))
 
 
 def store(patches):

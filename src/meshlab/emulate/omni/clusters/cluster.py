@@ -7,6 +7,7 @@ A cluster's nodes are grouped in machine sets. A Link is the resource for a mach
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
@@ -18,6 +19,7 @@ from meshlab.emulate.omni.clusters.talos_upgrade import TalosUpgradeController
 from meshlab.emulate.omni.kubernetes_proxy import KubernetesBackend
 from meshlab.emulate.omni.machine_classes import allocate
 from meshlab.emulate.omni.machines import FINALIZER, MachineRegistry
+from meshlab.emulate.talos.api.config_calls import list_changes_needing_reboot
 from meshlab.emulate.talos.request import LifecycleRequest
 from meshlab.live import yaml_text
 from meshlab.live._generated import omni_specs_pb2
@@ -231,6 +233,7 @@ class OmniCluster:
         self._initial_kubernetes_versions.pop(uuid, None)
         self.kubernetes_upgrade.forget(uuid)
         self._store.remove(types.CLUSTER_MACHINE_STATUS, uuid)
+        self._store.remove(types.CONFIG_STATUS, uuid)
         self._machines.former_clusters.pop(uuid, None)
         self._release_deadlines.pop(uuid, None)
         del self._former_machine_sets[uuid]
@@ -277,11 +280,31 @@ class OmniCluster:
             if not _accepts_config(machine):
                 return
             if self._applied_configs.get(uuid) != text or machine.config is None:
-                machine.configure(text)
-                self._applied_configs[uuid] = text
+                self._apply_config(machine, text)
             self._errors.pop(uuid, None)
         except (ConfigError, ValueError) as error:
             self._errors[uuid] = str(error)
+
+    def _apply_config(self, machine: MachineProtocol, text: str) -> None:
+        """Apply a config in auto mode, without a drain. After a reboot, applying it again confirms it.
+
+        Source: Omni b1ea5df2, ``machineconfig/status.go``.
+        """
+        uuid = machine.hardware.uuid
+        if (
+            machine.config is not None
+            and get_nearest_minor(machine.talos_version).reboots_to_apply
+            and list_changes_needing_reboot(machine.config, machine.validate_config(text))
+        ):
+            self._applied_configs.pop(uuid, None)
+            machine.save_config(text)
+            machine.request(LifecycleRequest("reboot", "omni"))
+            return
+        machine.configure(text)
+        self._applied_configs[uuid] = text
+        digest = hashlib.sha256(text.encode()).hexdigest()
+        status = pb.ClusterMachineConfigStatusSpec(cluster_machine_config_sha256=digest)
+        self._store.put(types.CONFIG_STATUS, uuid, status, labels={types.LABEL_CLUSTER: self.name})
 
     async def _get_config(self, uuid: str, settings: ClusterSettings, node: NodeSettings) -> str:
         """Return a machine's configuration, regenerating it in a thread when its inputs change.

@@ -7,7 +7,6 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
-from meshlab.live.talos.setting_effects import SettingEffect
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
 from meshlab.provision.state.ownership import LiveResource
@@ -25,7 +24,13 @@ from meshlab.provision.systems.omni.checks import check_backups
 from meshlab.provision.systems.omni.differences import diff_resource
 from meshlab.provision.systems.omni.extensions import build_machine_resources, diff_extensions
 from meshlab.provision.systems.omni.inspection import guard_installation
-from meshlab.provision.systems.omni.interruptions import affects, find_interrupted_nodes, list_running_nodes
+from meshlab.provision.systems.omni.interruptions import (
+    affects,
+    diff_by_machine,
+    list_running_nodes,
+    needs_turn,
+    without_turns,
+)
 from meshlab.provision.systems.omni.ownership import (
     OWNED_TYPES,
     add_owner_annotation,
@@ -40,7 +45,7 @@ from meshlab.provision.systems.omni.rendering import (
 )
 from meshlab.provision.systems.omni.volume_encryption import check_volume_changes, with_volume_encryption
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.talos.config_drift import needs_boot_test
+from meshlab.provision.systems.talos.config_drift import applies_in_place
 from meshlab.provision.systems.talos.patches.references import hide_patch_secrets
 from meshlab.provision.systems.talos.volume_changes import list_impossible
 
@@ -77,7 +82,8 @@ class SyncOmniCluster(Operation):
     """Sync the cluster template to Omni, which then configures the machines and bootstraps etcd.
 
     Settings: those of `render_template`; `joined_by`, each machine's join step by name; `cloud`, the EC2
-    addresses; and for a removal `left_out`, the addresses of machines that are not wiped.
+    addresses; and for a removal `left_out`, the addresses of machines that are not wiped. With `unchecked`, the
+    differences were unknown when planning, so those that need a rollout are left for the next plan.
     """
 
     name = "omni.cluster"
@@ -110,6 +116,17 @@ class SyncOmniCluster(Operation):
         return {name: get_machine_uuid(context, step) for name, step in self.settings["joined_by"].items()}
 
     def _compute_changes(self, context: OperationContext, omni: OmniClient) -> list[TemplateChange]:
+        changes = self._diff_template(context, omni)
+        if not self.settings.get("unchecked"):
+            return changes
+        allowed = without_turns(changes, list_running_nodes(omni, context.cluster, self._get_uuids(context)))
+        if len(allowed) < len(changes):
+            context.report_progress(
+                "config changes of running machines are left out: apply again after this run"
+            )
+        return allowed
+
+    def _diff_template(self, context: OperationContext, omni: OmniClient) -> list[TemplateChange]:
         from meshlab.live.omni import clusters
         from meshlab.live.omni import resources as types
 
@@ -119,13 +136,11 @@ class SyncOmniCluster(Operation):
         initial_version = {"initial_talos_version": status.spec.initial_talos_version if status else ""}
         settings = {**self.settings, "cluster": {**self.settings["cluster"], **initial_version}}
         settings = with_volume_encryption(context, omni, settings, machines)
+        live_patches = omni.resources(types.CONFIG_PATCH, {types.LABEL_CLUSTER: context.cluster})
         extra_resources = [
             *build_extra_resources(settings, machines),
             *build_machine_resources(context.cluster, settings, machines),
-            *user_patches.keep_live_ids(
-                user_patches.build_patches(context, settings, machines),
-                omni.resources(types.CONFIG_PATCH, {types.LABEL_CLUSTER: context.cluster}),
-            ),
+            *user_patches.build_patches(context, settings, machines, live_patches),
             *registries.build_patches(context, machines.values()),
         ]
         changes = clusters.diff_template(omni, render_template(settings, machines), extra_resources)
@@ -148,29 +163,14 @@ class SyncOmniCluster(Operation):
             changes = self._compute_changes(context, omni)
             if any(change.kind.plural == "Clusters" and change.verb == "create" for change in changes):
                 return Absent()
-            authors_by_resource = read_authors(omni) if changes else {}
+            authors_by_resource = (
+                context.get_cached("Omni authors", lambda: read_authors(omni)) if changes else {}
+            )
             nodes = list_running_nodes(omni, context.cluster, self._get_uuids(context)) if changes else {}
             impossible = tuple(check_volume_changes(context, omni, changes, nodes))
         return Found(
             {"cluster": context.cluster},
             (*_describe_changes(changes, authors_by_resource, nodes), *impossible),
-        )
-
-    def describe_risk(self, edits: Sequence[FieldDiff]) -> str:
-        risks = []
-        if any(
-            edit.interrupts and edit.effect in (SettingEffect.RESTARTS, SettingEffect.UNKNOWN)
-            for edit in edits
-        ):
-            risks.append("meshlab cannot stop it if a restarted component fails")
-        if any(edit.interrupts and edit.reboots for edit in edits):
-            risks.append("pods are not drained if it reboots a machine")
-        if any(map(needs_boot_test, edits)):
-            risks.append("only a boot tests it, so `--reboot` a machine that Omni has not rebooted")
-        if not risks:
-            return ""
-        return (
-            f"Omni rolls out this change itself: {'; '.join(risks)}. Give such a patch to one machine first"
         )
 
     def pending_edits(self, context: OperationContext) -> tuple[FieldDiff, ...]:
@@ -412,11 +412,16 @@ def _describe_changes(
 ) -> Iterator[FieldDiff]:
     """Yield the differences from the template, with their author if Omni records one."""
     for change in changes:
-        edits = diff_resource(change)
+        diffs = diff_by_machine(change, nodes)
+        machines = tuple(diffs) if any(map(needs_turn, diffs.values())) else ()
+        if len(machines) == 1:  # A rollout compares machines by the paths of their settings.
+            edits = [replace(edit, description=f"{machines[0]}: {edit}") for edit in diffs[machines[0]]]
+        else:
+            edits = diff_resource(change)
         if author := authors.get((change.kind.name, change.id)):
             edits[-1] = replace(edits[-1], description=f"{edits[-1]}: {author}")
-        interrupts = find_interrupted_nodes(change, nodes)
-        yield from (replace(edit, interrupts=interrupts) for edit in edits)
+        interrupts = tuple(name for name, diff in diffs.items() if diff and not applies_in_place(diff))
+        yield from (replace(edit, interrupts=interrupts, machines=machines) for edit in edits)
 
 
 class OmniClusterReady(WaitOperation):

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.live.omni import install_disks
 from meshlab.live.omni import resources as types
-from meshlab.provision.systems.talos.config_drift import applies_in_place, diff_patch
+from meshlab.live.talos.setting_effects import SettingEffect
+from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.systems.talos.config_drift import diff_patch
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
@@ -45,10 +47,12 @@ def applies_to(patch: DesiredResource | Resource, node: Resource) -> bool:
     return in_set and install_disks.get_patch_machine(patch) in ("", node.id)
 
 
-def find_interrupted_nodes(change: TemplateChange, nodes: Mapping[str, Resource]) -> tuple[str, ...]:
-    """Return the names of the `nodes` that a change can reboot or disconnect."""
+def diff_by_machine(
+    change: TemplateChange, nodes: Mapping[str, Resource]
+) -> dict[str, tuple[FieldDiff, ...]]:
+    """Return the Talos settings that a change alters on each of the `nodes` that it reaches."""
     if change.kind is not types.CONFIG_PATCH:
-        return ()
+        return {}
 
     def get_patch_text(patch: DesiredResource | Resource | None, node: Resource) -> str | None:
         """Return a patch's text; empty if it does not apply to the node, and None if it is compressed."""
@@ -59,10 +63,25 @@ def find_interrupted_nodes(change: TemplateChange, nodes: Mapping[str, Resource]
     by_node = {
         name: (get_patch_text(change.desired, node), get_patch_text(change.existing, node))
         for name, node in nodes.items()
+        if affects(change, node)
     }
-    disruptive = {
-        (new, old)
+    unreadable = (
+        FieldDiff("compressed patch", description="its content is compressed", effect=SettingEffect.UNKNOWN),
+    )
+    edits = {
+        (new, old): unreadable if new is None or old is None else diff_patch(new, old)
         for new, old in set(by_node.values())
-        if new is None or old is None or ((edits := diff_patch(new, old)) and not applies_in_place(edits))
     }
-    return tuple(name for name, pair in by_node.items() if pair in disruptive)
+    return {name: edits[pair] for name, pair in by_node.items()}
+
+
+def needs_turn(edits: Iterable[FieldDiff]) -> bool:
+    """Return whether these differences must prove harmless on one machine before they reach the next."""
+    return any(edit.effect not in (SettingEffect.IMMEDIATE, SettingEffect.NEXT_INSTALL) for edit in edits)
+
+
+def without_turns(changes: Sequence[TemplateChange], nodes: Mapping[str, Resource]) -> list[TemplateChange]:
+    """Leave out the changes that need turns, and the patch changes that could take a setting from those machines."""
+    diffs = [diff_by_machine(change, nodes) for change in changes]
+    waiting = {name for diff in diffs for name, edits in diff.items() if needs_turn(edits)}
+    return [change for change, diff in zip(changes, diffs, strict=True) if waiting.isdisjoint(diff)]

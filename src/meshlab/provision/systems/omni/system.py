@@ -10,6 +10,7 @@ from meshlab.provision.systems.omni import (
     inspection,
     joining,
     machine_removal,
+    reconfiguring,
     upgrading,
 )
 from meshlab.provision.systems.omni.steps import add_omni_cleanup, add_omni_removal, add_omni_steps
@@ -22,6 +23,7 @@ SYSTEM = System(
         *inspection.OPERATIONS,
         *clusters.OPERATIONS,
         *machine_removal.OPERATIONS,
+        *reconfiguring.OPERATIONS,
         *upgrading.OPERATIONS,
         *ca_rotation.OPERATIONS,
     ),

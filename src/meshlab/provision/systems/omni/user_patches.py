@@ -1,7 +1,9 @@
 """The user's patches as Omni config patches. They are kept out of the cluster template, which holds no secret.
 
 Omni reconfigures machines after every single write (b1ea5df2, ``clustermachine/patches.go``). A patch therefore keeps
-its id for life, and settings are added before any is removed.
+its id for life, and settings are added before any is removed. Each machine has its own copy of a patch, so that
+machines can change one at a time. The cluster-wide patches of version 0.2.0 stay cluster-wide: while one existed in
+both scopes, its lists would be appended twice.
 """
 
 from __future__ import annotations
@@ -32,20 +34,28 @@ _MACHINE_WEIGHT = 500
 
 
 def build_patches(
-    context: OperationContext, settings: Mapping[str, Any], machines: Mapping[str, str]
+    context: OperationContext,
+    settings: Mapping[str, Any],
+    machines: Mapping[str, str],
+    live: Sequence[Resource] = (),
 ) -> list[DesiredResource]:
-    """Return the patches of a cluster step. `machines` has the UUID of each machine, by name."""
+    """Return the patches of a cluster step, continuing the `live` ones. `machines` has the UUIDs by name."""
     texts = {name: read_patch_texts(node, context.secret_store) for name, node in settings["nodes"].items()}
-    return build_patch_resources(settings, machines, texts)
+    count = _count_shared([node.get("patches", ()) for node in settings["nodes"].values()])
+    shared = build_patch_resources(settings, machines, texts, count)[:count]
+    kept = _match_patches(shared, _list_in_scope(live, _get_scope(shared[0]))) if shared else {}
+    return keep_live_ids(build_patch_resources(settings, machines, texts, max(kept, default=-1) + 1), live)
 
 
 def build_patch_resources(
-    settings: Mapping[str, Any], machines: Mapping[str, str], texts: Mapping[str, Sequence[str]]
+    settings: Mapping[str, Any],
+    machines: Mapping[str, str],
+    texts: Mapping[str, Sequence[str]],
+    shared_count: int = 0,
 ) -> list[DesiredResource]:
-    """Return cluster patches for those that all machines start with, and machine patches for the rest."""
+    """Return cluster patches for the first `shared_count` of each machine, and machine patches for the rest."""
     cluster = settings["cluster"]["name"]
     references = {name: node.get("patches", ()) for name, node in settings["nodes"].items()}
-    shared_count = _count_shared(list(references.values()))
     patches = {}
     for name, uuid in machines.items():
         for index, (reference, text) in enumerate(zip(references[name], texts[name], strict=True)):
@@ -79,8 +89,8 @@ def keep_live_ids(patches: Sequence[DesiredResource], live: Sequence[Resource]) 
     result = []
     for scope in dict.fromkeys(_get_scope(patch) for patch in patches):
         desired = [patch for patch in patches if _get_scope(patch) == scope]
-        existing = [patch for patch in live if _ID_PATTERN.fullmatch(patch.id) and _get_scope(patch) == scope]
-        kept = _match_patches(desired, sorted(existing, key=_get_weight))
+        existing = _list_in_scope(live, scope)
+        kept = _match_patches(desired, existing)
         taken = set(map(_get_weight, existing))
         weight = _get_weight(desired[0]) - 1
         end = weight + 100
@@ -89,6 +99,11 @@ def keep_live_ids(patches: Sequence[DesiredResource], live: Sequence[Resource]) 
             weight = kept[index] if index in kept else _choose_weight(weight, limit, taken)
             result.append(replace(patch, id=f"{weight}-{scope}"))
     return result
+
+
+def _list_in_scope(live: Sequence[Resource], scope: str) -> list[Resource]:
+    patches = (patch for patch in live if _ID_PATTERN.fullmatch(patch.id) and _get_scope(patch) == scope)
+    return sorted(patches, key=_get_weight)
 
 
 def _get_scope(patch: DesiredResource | Resource) -> str:

@@ -68,9 +68,14 @@ class RebootMachine(Operation):
     def trigger_reboot(self, client: Any) -> None:
         client.reboot()
 
+    def record_boot_id(self, context: OperationContext) -> str:
+        """Journal and return the current boot ID, so that `probe` can detect a later reboot."""
+        boot_id = self._read_boot_id(context)
+        context.report_progress(f"{self.BOOT_ID_PREFIX}{boot_id}")
+        return boot_id
+
     def perform(self, context: OperationContext) -> Result:
-        old_boot_id = self._read_boot_id(context)
-        context.report_progress(f"{self.BOOT_ID_PREFIX}{old_boot_id}")
+        old_boot_id = self.record_boot_id(context)
         with translate_talos_errors(self.step.title, mutating=True), self._connect(context) as client:
             self.trigger_reboot(client)
         started_at = time.monotonic()
