@@ -51,7 +51,9 @@ class ComponentsRestarted(WaitOperation):
             translate_talos_errors(self.step.title),
             context.connections.talos(self.settings["address"], timeout_s=PROBE_TIMEOUT_S) as client,
         ):
-            if self.settings["kubelet"] and not _has_kubelet_restarted(client):
+            if self.settings["kubelet"] and not _has_kubelet_restarted(
+                client, context.connections.through_omni
+            ):
                 return Absent("the kubelet is not healthy with its new configuration yet", _HINT)
             # Talos updates the control plane's definitions only while etcd is healthy (v1.13.9,
             # ``control_plane_static_pod.go``).
@@ -93,10 +95,14 @@ class ComponentsRestarted(WaitOperation):
         )
 
 
-def _has_kubelet_restarted(client: TalosClient) -> bool:
+def _has_kubelet_restarted(client: TalosClient, through_omni: bool) -> bool:
     service = next((resource for resource in client.list(SERVICE) if resource.id == "kubelet"), None)
     if service is None or not (service.data["running"] and service.data["healthy"]):
         return False
+    if through_omni:
+        # Omni does not grant the role that can read KubeletSpec. Talos stops the kubelet as soon as that changes,
+        # and the machine's turn ends only some time after it has confirmed the config.
+        return True
     return not any(_changed_after(spec, service.updated) for spec in client.list(KUBELET_SPEC))
 
 
