@@ -112,7 +112,7 @@ damaged-chain:
   persistent: true
   leads-to: [chain-stands, chain-behind, bad-block, crash, unhealthy, timeout]
   signatures:
-    - program: [solana, tron, java-tron, ethereum, geth, erigon, reth, besu, nethermind, lighthouse, prysm, teku, nimbus, lodestar]
+    - program: [chain-client]  # any program of a registered chain
       event: [corrupt]
       fallback: true
       matches: 'thread ''main'' panicked at ''Failed to open ledger: Corruption: SST file is ahead'', core/src/validator.rs:599:9'

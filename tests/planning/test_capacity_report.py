@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import csv
+import io
 import re
 from dataclasses import replace
 
@@ -12,7 +13,8 @@ from report_page import find_markdown_numbers, find_numbers, parse_page
 from meshlab import UnknownComponent
 from meshlab.availability import availability
 from meshlab.model import Topology
-from meshlab.model.spec import data_file, reference
+from meshlab.model.data_files import read_bundled_csv
+from meshlab.model.spec import reference
 from meshlab.planning import monthly_cost
 from meshlab.planning.explore import Limits, explore, parse_limits
 from meshlab.planning.report import (
@@ -85,7 +87,7 @@ def test_sources_resolve_to_tables_or_spec(report: Report) -> None:
         "needs.csv": [],
         "parameters.csv": ["name"],
     }.items():
-        with data_file(name).open(newline="", encoding="utf-8") as file:
+        with io.StringIO(read_bundled_csv(name)) as file:
             tables[f"data/{name}"] = {
                 ", ".join(row[key] for key in keys) or format_row_label(row): row["source"]
                 for row in csv.DictReader(file)

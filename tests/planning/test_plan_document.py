@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import csv
+import io
 import re
 from dataclasses import replace
 from datetime import date
@@ -11,6 +12,7 @@ from pathlib import Path
 import pytest
 from report_page import parse_page
 
+from meshlab.model.data_files import read_bundled_csv
 from meshlab.model.spec import data_file, reference
 from meshlab.planning.explore import Exploration, Limits, explore
 from meshlab.planning.provenance import describe, split_source
@@ -120,7 +122,7 @@ def test_every_source_key_has_document() -> None:
     code = re.compile(r"\b[A-Z]\.[a-z0-9]{2,}(?: [a-z][a-z0-9_]*_[a-z0-9_]+)?")
     texts = []
     for name in ("prices", "growth", "latency", "traffic", "explore", "parameters", "regions"):
-        with data_file(f"{name}.csv").open(newline="", encoding="utf-8") as file:
+        with io.StringIO(read_bundled_csv(f"{name}.csv")) as file:
             texts += [row["source"] for row in csv.DictReader(file)]
     texts.append(data_file("reference.yaml").read_text(encoding="utf-8"))
     cited = {key for text in texts for key in code.findall(text)}

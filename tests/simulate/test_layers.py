@@ -15,7 +15,7 @@ from meshlab.model.distribution import Distribution
 from meshlab.model.spec import reference as read_reference
 from meshlab.parameters import Parameters
 from meshlab.simulate import Fault, Scenario, compute_steady_state, simulate
-from meshlab.simulate.layers.chains import HEALTH_CHECKS, compute_catch_up_time, count_blocks
+from meshlab.simulate.layers.chains import compute_catch_up_time, count_blocks
 from meshlab.simulate.layers.faults import apply_faults
 from meshlab.simulate.layers.nodes import simulate_node_lifecycle
 from meshlab.simulate.layers.overlay import OverlayHistory, build_overlay
@@ -344,9 +344,6 @@ def test_node_catches_up_faster_during_halt() -> None:
     )
     assert compute_catch_up_time(128.0 + 100.0, 2500.0, "solana", parameters, 2.0, halted) == float("inf")
     assert compute_catch_up_time(100.0, 0.0, "tron", parameters, 4.0) == pytest.approx(80 / (4 - 1 / 3))
-    assert set(HEALTH_CHECKS) == {"solana", "ethereum", "tron"} and not any(
-        h.restart_safe for h in HEALTH_CHECKS.values()
-    )
 
 
 def test_only_blockchains_can_halt() -> None:

@@ -6,6 +6,7 @@ from functools import cache
 from pathlib import Path
 
 from meshlab.model.errors import InputError
+from meshlab.model.profiles import CHAINS
 
 _PACKAGE = Path(__file__).parents[1]
 
@@ -24,3 +25,23 @@ def data_file(name: str) -> Path:
     if path is None:
         raise InputError.single(name, "no such bundled data file")
     return path
+
+
+@cache
+def read_bundled_csv(name: str) -> str:
+    """Return the text of a bundled table. The chains' rows replace its line ``# include chains/*/NAME``.
+
+    Raises
+    ------
+    InputError
+        The header of a chain's file differs from the table's.
+    """
+    text = data_file(name).read_text(encoding="utf-8")
+    header = text.partition("\n")[0]
+    rows = []
+    for path in filter(None, (bundled_path(f"data/chains/{role}/{name}") for role in CHAINS)):
+        lines = path.read_text(encoding="utf-8").splitlines()
+        if lines[:1] != [header]:
+            raise InputError.single(str(path), f"the header differs from data/{name}", f"start with {header}")
+        rows += lines[1:]
+    return text.replace(f"# include chains/*/{name}", "\n".join(rows))

@@ -14,6 +14,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from meshlab.aliases import replacement
+from meshlab.model.data_files import read_bundled_csv
 from meshlab.model.distribution import Distribution
 from meshlab.model.errors import MeshlabError, Problem
 from meshlab.model.parsing import cells
@@ -304,6 +305,4 @@ def _get_expected_unit(name: str, known_parameters: Mapping[str, Parameter]) -> 
 
 @lru_cache
 def _load_bundled_table(name: str) -> dict[str, Parameter]:
-    from meshlab.model.spec import data_file
-
-    return read_csv(data_file(name).read_text(encoding="utf-8"), name)
+    return read_csv(read_bundled_csv(name), name)

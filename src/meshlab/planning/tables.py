@@ -12,9 +12,10 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from meshlab.model import Topology
+from meshlab.model.data_files import read_bundled_csv
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import YAML_LIMITS, cells, parse_yaml, read_text
-from meshlab.model.parsing.table import CsvTable, read_table, table_from_rows
+from meshlab.model.parsing.table import CsvTable, parse_table, read_table, table_from_rows
 from meshlab.model.spec import data_file
 from meshlab.planning.table_validation import (
     COLUMNS,
@@ -218,7 +219,7 @@ class ClientSoftware:
 
 def load_clients() -> tuple[ClientSoftware, ...]:
     """Return the clients in ``data/clients.csv``."""
-    return _parse_clients(_load_table(data_file("clients.csv")))
+    return _parse_clients(_read_bundled("clients.csv"))
 
 
 @lru_cache
@@ -239,7 +240,7 @@ class SourceDocument:
 
 def load_source_documents() -> dict[str, SourceDocument]:
     """Return the documents in ``data/sources.csv`` by source key."""
-    return _parse_documents(_load_table(data_file("sources.csv")))
+    return _parse_documents(_read_bundled("sources.csv"))
 
 
 @lru_cache
@@ -248,7 +249,7 @@ def _parse_documents(table: CsvTable) -> dict[str, SourceDocument]:
 
 
 def _load_range_rows(name: str) -> tuple[tuple[Mapping[str, str], RangeRow], ...]:
-    return _parse_range_rows(_load_table(data_file(name)))
+    return _parse_range_rows(_read_bundled(name))
 
 
 @lru_cache
@@ -273,7 +274,14 @@ def _parse_range_rows(table: CsvTable) -> tuple[tuple[Mapping[str, str], RangeRo
 
 
 def _load_bundled_table(kind: str) -> CsvTable:
-    return _load_table(data_file(BUNDLED_FILES[kind]), kind)
+    return _read_bundled(BUNDLED_FILES[kind], kind)
+
+
+@lru_cache
+def _read_bundled(name: str, kind: str = "") -> CsvTable:
+    return parse_table(
+        read_bundled_csv(name), str(data_file(name)), COLUMNS.get(kind), REQUIRED_COLUMNS.get(kind, ())
+    )
 
 
 def _load_table(path: Path, kind: str = "") -> CsvTable:

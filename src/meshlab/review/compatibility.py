@@ -6,8 +6,8 @@ import re
 from dataclasses import dataclass
 from functools import cache
 
-from meshlab.model.parsing.table import read_table
-from meshlab.model.spec import data_file
+from meshlab.model.data_files import read_bundled_csv
+from meshlab.model.parsing.table import parse_table
 
 Version = tuple[int, ...]
 
@@ -47,7 +47,7 @@ def load_compatibility_ranges() -> tuple[CompatibilityRange, ...]:
             row["since"],
             row["source"],
         )
-        for row in read_table(data_file("versions.csv")).rows
+        for row in parse_table(read_bundled_csv("versions.csv"), "versions.csv").rows
     )
 
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from meshlab.model.components import Machine
 from meshlab.model.instances import get_instance_size, instance_type
+from meshlab.model.profiles import CHAINS
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
 from meshlab.model.units import humanize_bytes, humanize_duration
@@ -24,7 +25,6 @@ MEMORY_TOLERANCE = 0.93
 """The ratio of GB to GiB: a spec that gives 2GB of memory means 2 GiB."""
 MAX_PLAUSIBLE_REPAIR_S = 2 * 31_557_600.0  # Two years
 MAX_PLAUSIBLE_UNAVAILABILITY = 0.5
-SOLANA_SYSCTLS = {"net.core.rmem_max": 134217728, "net.core.wmem_max": 134217728, "vm.max_map_count": 1000000}
 
 
 @review_rule(
@@ -148,13 +148,14 @@ def check_machine_overcommitted(topology: Topology) -> Iterator[Finding]:
 @review_rule("solana-sysctls", sources=["https://docs.anza.xyz/operations/setup-a-validator"])
 def check_solana_sysctls(topology: Topology) -> Iterator[Finding]:
     """Flag sysctl limits that are too low for the Solana validator to start, as the Linux defaults are."""
-    for workload in (w for w in topology.workloads if w.role == "solana"):
+    for workload in (w for w in topology.workloads if w.role in CHAINS):
+        chain = CHAINS[workload.role]
         for name in (name for name in workload.machines if name in topology):
             machine = topology.machine(name)
             sysctls = dict(line.replace(" ", "").partition("=")[::2] for line in machine.sysctls)
             required_sysctls = [
                 f"{key}={minimum}"
-                for key, minimum in SOLANA_SYSCTLS.items()
+                for key, minimum in chain.deployment.required_sysctls.items()
                 if not sysctls.get(key, "0").isdecimal() or int(sysctls.get(key, "0")) < minimum
             ]
             if not machine.sysctls or not required_sysctls or not is_specified(machine, "sysctls"):
@@ -164,7 +165,7 @@ def check_solana_sysctls(topology: Topology) -> Iterator[Finding]:
                 "error",
                 (workload.name, name),
                 f"{workload.name} will not start on {name}: sysctl limits are too low",
-                "The Solana validator exits at startup if the kernel limits on network buffers or "
+                f"The {chain.title} validator exits at startup if the kernel limits on network buffers or "
                 "memory-mapped files are too low.",
                 f"machines {name}: sysctls {', '.join(machine.sysctls)}",
                 f"Set machine.sysctls: {', '.join(required_sysctls)}.",

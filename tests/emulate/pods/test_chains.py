@@ -17,10 +17,15 @@ from typing import Any
 import pytest
 
 from meshlab.emulate.network.ports import free_port
-from meshlab.emulate.pods.chain.calls import handle_request
-from meshlab.emulate.pods.chain.head import CHAINS, HeadTracker, SyncState
+from meshlab.emulate.pods.chain.head import HeadTracker, SyncState
+from meshlab.emulate.pods.chain.table import (
+    EMULATED_CHAINS,
+    handle_request,
+)
 from support.addresses import network, to_loopback_prefix
 from support.clock import WAIT_TIMEOUT_S, until
+
+CHAINS = {name: chain.parameters for name, chain in EMULATED_CHAINS.items()}
 
 HOST = f"{to_loopback_prefix(network(0))}.40.1"
 

@@ -476,15 +476,15 @@ def test_power_loss_kills_pods(tmp_path: Path) -> None:
         ("openbao/openbao:2.7.2", ContainerKind.VAULT),
         ("hashicorp/vault:2.0.4", ContainerKind.VAULT),
         ("hashicorp/vault-k8s:1.7", ContainerKind.PLACEHOLDER),
-        ("anzaxyz/agave:v3.0.0", ContainerKind.SOLANA),
-        ("ethereum/client-go:v1.17.0", ContainerKind.ETHEREUM),
-        ("sigp/lighthouse@sha256:0", ContainerKind.BEACON),
-        ("registry.local:5000/tronprotocol/java-tron:GreatVoyage-v4.8.1", ContainerKind.TRON),
+        ("anzaxyz/agave:v3.0.0", "solana"),
+        ("ethereum/client-go:v1.17.0", "ethereum"),
+        ("sigp/lighthouse@sha256:0", "beacon"),
+        ("registry.local:5000/tronprotocol/java-tron:GreatVoyage-v4.8.1", "tron"),
         ("nginx", ContainerKind.PLACEHOLDER),
     ],
 )
-def test_image_is_classified_by_base_name(image: str, kind: ContainerKind) -> None:
-    assert classify_image(image) is kind
+def test_image_is_classified_by_base_name(image: str, kind: str) -> None:
+    assert classify_image(image) == kind
 
 
 def test_pod_address_is_independent_of_order() -> None:

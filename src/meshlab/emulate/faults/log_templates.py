@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from datetime import datetime, timedelta
 from string import Template
 
+from meshlab.emulate.pods.chain.table import EMULATED_CHAINS
 from meshlab.incident.catalogue.interface import InjectedLog
 from meshlab.incident.catalogue.table import FAULTS
 
@@ -29,7 +30,9 @@ def _format_timestamps(now: datetime) -> dict[str, str]:
         "iso": f"{now:%Y-%m-%d}T{clock}Z",
         "nanos": f"{now:%Y-%m-%dT%H:%M:%S.%f}000Z",
         "klog": f"{now:%m%d %H:%M:%S.%f}       1",
-        "geth": f"{now:%m-%d}|{clock}",
-        "lighthouse": f"{now:%b %d} {clock}",
-        "tron": clock,
+        **{
+            name: now.strftime(date) + clock
+            for chain in EMULATED_CHAINS.values()
+            for name, date in chain.log_dates.items()
+        },
     }

@@ -232,7 +232,7 @@ def get_component_process(cluster: EmulatedCluster, component: str, machine: str
     else:
         kind = spec.role if isinstance(spec, Workload) else "vault"
         containers = (
-            container for _, container in cluster.pods.containers(machine) if container.kind.value == kind
+            container for _, container in cluster.pods.containers(machine) if container.kind == kind
         )
         name = next((container.process_name for container in containers), "")
     child = cluster.processes.get(name)

@@ -96,7 +96,7 @@ def _find_container_log(cluster: EmulatedCluster, program: str, machines: list[s
     """Return the pod name and log path of the first container that runs `program` on the given machines."""
     for machine in machines:
         for key, container in cluster.pods.containers(machine):
-            if program in (container.name, container.kind.value):
+            if program in (container.name, container.kind):
                 return key.partition("/")[2], container.log
     raise MeshlabError(f"this message comes from {program}, which does not run on {' or '.join(machines)}")
 

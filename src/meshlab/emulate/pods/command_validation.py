@@ -11,8 +11,9 @@ from functools import cache
 from pathlib import PurePosixPath
 from typing import Any
 
-from meshlab.model.parsing.table import TableRow, read_table
-from meshlab.model.spec import data_file
+from meshlab.emulate.pods.chain.table import CLIENT_BY_PROGRAM
+from meshlab.model.data_files import read_bundled_csv
+from meshlab.model.parsing.table import TableRow, parse_table
 
 
 @dataclass(frozen=True)
@@ -69,10 +70,10 @@ _JAVA_ERRORS = UsageErrorFormat(
     1, "Unknown option: {0}", "{0} is required", "Expected a value after parameter {0}"
 )
 _USAGE_ERROR_FORMATS = {
-    "agave-validator": _CLAP_2_ERRORS,
-    "geth": _GO_ERRORS,
-    "lighthouse": _CLAP_4_ERRORS,
-    "FullNode": _JAVA_ERRORS,
+    "clap-2": _CLAP_2_ERRORS,
+    "go": _GO_ERRORS,
+    "clap-4": _CLAP_4_ERRORS,
+    "java": _JAVA_ERRORS,
 }
 
 
@@ -142,9 +143,9 @@ def check_arguments(program: str, argv: Sequence[str]) -> StartupFailure | None:
 def _parse_arguments(program: str, argv: Sequence[str], values: dict[str, str]) -> StartupFailure | None:
     """Store option values in `values`, and return the first usage error, if any."""
     options = _load_options().get(program)
-    if options is None:
+    if options is None or program not in CLIENT_BY_PROGRAM:
         return None
-    messages = _USAGE_ERROR_FORMATS[program]
+    messages = _USAGE_ERROR_FORMATS[CLIENT_BY_PROGRAM[program].option_parser]
     options_by_name = {name: option for option in options for name in option.names}
     remaining_args = list(argv)
     while remaining_args:
@@ -197,4 +198,4 @@ def _load_options() -> dict[str, list[ProgramOption]]:
 
 
 def _read_rows(name: str) -> Iterable[TableRow]:
-    return read_table(data_file(name)).rows
+    return parse_table(read_bundled_csv(name), name).rows

@@ -8,34 +8,12 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import PurePosixPath
 
+from meshlab.emulate.pods.chain.table import CLIENT_BY_PROGRAM
 from meshlab.emulate.pods.command_validation import StartupFailure, parse_command
 from meshlab.emulate.pods.pod_spec import Spec
 from meshlab.emulate.pods.vault import expand
-
-
-@dataclass(frozen=True)
-class _ServerOptions:
-    """A blockchain client's default RPC port, and the names of its data directory and RPC options."""
-
-    data_option: str
-    default_port: int
-    enable_option: str = ""
-    """The option that turns RPC on. Empty if it is always on."""
-    port_option: str = ""
-    address_option: str = ""
-
-
-# Defaults come from each program's help at the version in `data/programs.csv`, and for java-tron from the
-# configuration file in its image.
-_SERVERS = {
-    "agave-validator": _ServerOptions("--ledger", 0, "--rpc-port", "--rpc-port", "--rpc-bind-address"),
-    "geth": _ServerOptions("--datadir", 8545, "--http", "--http.port", "--http.addr"),
-    "lighthouse": _ServerOptions("--datadir", 5052, "--http", "--http-port", "--http-address"),
-    "FullNode": _ServerOptions("--output-directory", 8090),
-}
 
 
 def check_volume_permissions(pod: Spec, container: Spec) -> None:
@@ -65,41 +43,35 @@ def check_volume_permissions(pod: Spec, container: Spec) -> None:
 
 
 def check_seccomp(pod: Spec, container: Spec) -> StartupFailure | None:
-    """Return how Agave panics under the default seccomp profile; None for a container that would start.
+    """Return how a client fails under the default seccomp profile; None for a container that would start.
 
     Talos makes ``RuntimeDefault`` the default, and containerd 2.2 allows no io_uring call in it
     (``contrib/seccomp/seccomp_default.go``). Agave asserts that it has io_uring (``fs/src/dirs.rs``).
     """
     context = (pod["spec"].get("securityContext") or {}) | (container.get("securityContext") or {})
     profile = (context.get("seccompProfile") or {}).get("type", "RuntimeDefault")
-    if (
-        parse_command(container)[0] != "agave-validator"
-        or profile != "RuntimeDefault"
-        or context.get("privileged")
-    ):
+    client = CLIENT_BY_PROGRAM.get(parse_command(container)[0])
+    if client is None or not client.seccomp_error or profile != "RuntimeDefault" or context.get("privileged"):
         return None
-    return StartupFailure(
-        1, "thread 'main' panicked at fs/src/dirs.rs:12:9:\nassertion failed: io_uring_supported()"
-    )
+    return StartupFailure(1, client.seccomp_error)
 
 
 def require_data_volume(container: Spec) -> None:
     """Raise `ValueError` if a blockchain node's data directory is not on a writable volume."""
     program, options = parse_command(container)
-    if program not in _SERVERS:
+    if program not in CLIENT_BY_PROGRAM:
         return
-    folder = PurePosixPath(options.get(_SERVERS[program].data_option, "."))
+    data_option = CLIENT_BY_PROGRAM[program].data_option
+    folder = PurePosixPath(options.get(data_option, "."))
     mounts = [entry["mountPath"] for entry in container.get("volumeMounts", []) if not entry.get("readOnly")]
     if not any(folder.is_relative_to(mount) for mount in mounts):
-        raise ValueError(
-            f"{_SERVERS[program].data_option} of {program} is not on a volume: a restart would lose its data"
-        )
+        raise ValueError(f"{data_option} of {program} is not on a volume: a restart would lose its data")
 
 
 def list_exposed_ports(container: Spec, variables: Mapping[str, str]) -> list[int] | None:
     """Return the RPC ports that other pods can reach, or None for an unknown program."""
     program, options = parse_command(container)
-    server = _SERVERS.get(program)
+    server = CLIENT_BY_PROGRAM.get(program)
     if server is None:
         return None
     address = (
@@ -109,7 +81,7 @@ def list_exposed_ports(container: Spec, variables: Mapping[str, str]) -> list[in
     )
     if (server.enable_option and server.enable_option not in options) or _is_local_only(address):
         return []
-    return [int(options.get(server.port_option, server.default_port))]
+    return [int(options.get(server.port_option, server.rpc_port))]
 
 
 def _is_local_only(address: str) -> bool:

@@ -10,22 +10,23 @@ import hashlib
 from collections.abc import Sequence
 from pathlib import Path
 
-from meshlab.emulate.pods.pod_spec import ContainerKind, Spec, resolve_host_path
+from meshlab.emulate.pods.chain.table import CLIENT_BY_KIND
+from meshlab.emulate.pods.pod_spec import Spec, resolve_host_path
 
 
 def build_engine_args(
-    kind: ContainerKind, container: Spec, mounts: list[tuple[str, Path]], shared_dir: Path
+    kind: str, container: Spec, mounts: list[tuple[str, Path]], shared_dir: Path
 ) -> list[str]:
     """Return the chain node argument that emulates the Engine API, or nothing for other kinds of container.
 
     The argument names a file in `shared_dir`, which all containers of the pod share. Both clients get the same
     file only if their JWT secrets match.
     """
-    option = {ContainerKind.ETHEREUM: "--led-by", ContainerKind.BEACON: "--leads"}.get(kind)
-    if option is None:
+    option = CLIENT_BY_KIND[kind].engine_option
+    if not option:
         return []
     secret = _read_jwt_secret([*container.get("command", []), *container.get("args", [])], mounts)
-    file_name = hashlib.sha256(secret).hexdigest()[:16] if secret else f"none-of-{kind.value}"
+    file_name = hashlib.sha256(secret).hexdigest()[:16] if secret else f"none-of-{kind}"
     shared_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
     return [f"{option}={shared_dir / file_name}"]
 

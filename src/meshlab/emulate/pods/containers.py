@@ -18,11 +18,11 @@ from pathlib import Path
 from meshlab.emulate.image_catalog import is_discontinued
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.pods import commands, confinement, vault_limits
+from meshlab.emulate.pods.chain.table import CHAIN_BY_KIND, CLIENT_BY_KIND
 from meshlab.emulate.pods.command_validation import NoSuchProgram, StartupFailure, check_command
 from meshlab.emulate.pods.commands import ExecResult, build_maintenance_command
 from meshlab.emulate.pods.consensus import build_engine_args
 from meshlab.emulate.pods.pod_spec import (
-    RPC_PORTS,
     ContainerKind,
     Spec,
     classify_image,
@@ -292,15 +292,17 @@ class Container:
         if _SOURCE_ROOT.name not in ("site-packages", "dist-packages"):
             env["PYTHONPATH"] = str(_SOURCE_ROOT)
         confinement.require_data_volume(self._spec)
-        data = self._find_data_dir() / self.kind.value
+        data = self._find_data_dir() / self.kind
         internal_port = free_port()
         ports = confinement.list_exposed_ports(self._spec, self._context.variables)
         if ports is None:
-            ports = [port for _, port in list_declared_ports(self._spec)] or [RPC_PORTS[self.kind]]
+            ports = [port for _, port in list_declared_ports(self._spec)] or [
+                CLIENT_BY_KIND[self.kind].rpc_port
+            ]
         # -P prevents imports from the working directory.
         argv = [sys.executable, "-P", "-s", "-m", "meshlab.emulate.pods.chain.node"]
-        chain = ContainerKind.ETHEREUM if self.kind is ContainerKind.BEACON else self.kind
-        argv += [f"--chain={chain.value}", f"--data={data}", f"--listen=127.0.0.1:{internal_port}"]
+        chain = CHAIN_BY_KIND[self.kind]
+        argv += [f"--chain={chain}", f"--data={data}", f"--listen=127.0.0.1:{internal_port}"]
         argv += [f"--speed={self._context.chain_speed}"]
         argv += build_engine_args(
             self.kind,

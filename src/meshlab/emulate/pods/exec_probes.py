@@ -13,14 +13,13 @@ import operator
 import re
 import shlex
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
+from meshlab.emulate.pods.chain.interface import HttpSender
+from meshlab.emulate.pods.chain.table import CLIENT_BY_PROGRAM
 from meshlab.emulate.pods.command_validation import ImageContents, require_program
-
-HttpSender = Callable[[int, str, str, str], Awaitable[tuple[int, str]]]
-"""Takes (pod port, method, path, body) and returns (HTTP status, body). Status 0 means no response."""
 
 
 class ProbeCommandError(Exception):
@@ -76,8 +75,9 @@ def _parse_pipelines(
 async def _run(program: str, words: Sequence[str], text: str, send: HttpSender) -> str:
     if program == "curl":
         return await _run_curl(words, send)
-    if program == "geth" and tuple(words[:2]) == ("attach", "--exec") and len(words) in (3, 4):
-        return await _run_geth(words[2], send)
+    client = CLIENT_BY_PROGRAM.get(program)
+    if client and client.run_probe and (output := await client.run_probe(words, send)) is not None:
+        return output
     if program == "grep":
         return _run_grep(words, text)
     if program == "jq" and len(words) == 2 and words[0] == "-e":
@@ -105,22 +105,6 @@ async def _run_curl(words: Sequence[str], send: HttpSender) -> str:
     if status >= 400 and any(re.fullmatch(r"-s?f\w*", word) for word in words):
         raise ProbeCommandError(f"curl: (22) The requested URL returned error: {status}")
     return text
-
-
-_HEAD_AGE_PATTERN = re.compile(r'Date\.now\(\) / 1000 - eth\.getBlock\("latest"\)\.timestamp < (\d+)')
-
-
-async def _run_geth(script: str, send: HttpSender) -> str:
-    """Evaluate a check of the latest block's age, using the same RPC as geth's console."""
-    match = _HEAD_AGE_PATTERN.fullmatch(script.strip())
-    if match is None:
-        raise ProbeCommandError(f"the emulator does not support {script[:100]!r} in geth's console")
-    request = {"jsonrpc": "2.0", "id": 1, "method": "eth_getBlockByNumber", "params": ["latest", False]}
-    status, text = await send(8545, "POST", "/", json.dumps(request))
-    if not status:
-        raise ProbeCommandError("Fatal: Unable to attach to remote geth: connection refused")
-    timestamp = _get_path(json.loads(text), ["result", "timestamp"])
-    return "true" if timestamp is not None and time.time() - int(timestamp, 16) < int(match[1]) else "false"
 
 
 def _run_grep(words: Sequence[str], text: str) -> str:

@@ -7,10 +7,11 @@ import ipaddress
 import math
 import re
 from collections.abc import Iterable, Mapping
-from enum import Enum
+from enum import StrEnum
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from meshlab.emulate.pods.chain.table import CLIENT_BY_KIND
 from meshlab.emulate.pods.vault import expand
 from meshlab.model.units import parse_kubernetes_quantity
 
@@ -18,37 +19,23 @@ Spec = dict[str, Any]
 """A Kubernetes object or a part of one, as JSON."""
 
 
-class ContainerKind(Enum):
-    """The implementation that the emulator runs for a container."""
+class ContainerKind(StrEnum):
+    """The implementation that the emulator runs for a container. Each chain client adds a kind of its own."""
 
     VAULT = "vault"
-    SOLANA = "solana"
-    ETHEREUM = "ethereum"
-    BEACON = "beacon"
-    TRON = "tron"
     PLACEHOLDER = "placeholder"
 
 
-_IMAGES = (
-    (ContainerKind.VAULT, ("vault", "vault-enterprise", "openbao", "openbao-ubi", "bao")),
-    (ContainerKind.SOLANA, ("agave", "jito-solana", "solana", "firedancer")),
-    (ContainerKind.ETHEREUM, ("client-go", "geth", "besu", "nethermind", "reth", "erigon")),
-    (ContainerKind.BEACON, ("lighthouse", "prysm", "teku", "nimbus", "lodestar")),
-    (ContainerKind.TRON, ("java-tron", "tron")),
-)
-RPC_PORTS = {
-    ContainerKind.SOLANA: 8899,
-    ContainerKind.ETHEREUM: 8545,
-    ContainerKind.BEACON: 5052,
-    ContainerKind.TRON: 8090,
+_IMAGES: dict[str, tuple[str, ...]] = {
+    ContainerKind.VAULT: ("vault", "vault-enterprise", "openbao", "openbao-ubi", "bao"),
+    **{kind: client.images for kind, client in CLIENT_BY_KIND.items()},
 }
-"""The default RPC port for a container that declares no ports."""
 
 
-def classify_image(image: str) -> ContainerKind:
+def classify_image(image: str) -> str:
     """Return the container kind, based on the last component of the image name."""
     name = image.rpartition("/")[2].partition("@")[0].partition(":")[0].lower()
-    for kind, names in _IMAGES:
+    for kind, names in _IMAGES.items():
         if name in names:
             return kind
     return ContainerKind.PLACEHOLDER

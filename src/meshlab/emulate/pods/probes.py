@@ -25,7 +25,7 @@ class ProbeTarget:
     `named_ports` maps port names to pod ports. `internal_ports` maps pod ports to ports on 127.0.0.1.
     """
 
-    kind: ContainerKind
+    kind: str
     image: str
     variables: Mapping[str, str]
     named_ports: Mapping[str, int]

@@ -6,6 +6,8 @@ import re
 from dataclasses import dataclass
 from typing import Literal
 
+from meshlab.model.profiles import CHAINS
+
 Role = Literal["control-plane", "worker", ""]
 
 
@@ -81,11 +83,12 @@ _ROLE_LINE = re.compile(
 """A line that contains only roles, such as "Control Plane + Worker"."""
 _MAX_MACHINES_PER_LABEL = 1000
 _MAX_WORDS_BEFORE_ROLE = 3
+_CHAIN_MENTIONS = "|".join(chain.mentions for chain in CHAINS.values())
 SOFTWARE = re.compile(
     r"etcd|vault|openbao|kube(?!rnetes)-?\w+|scheduler|controller(?!s?[-_ ]?\d)|"
     r"postgres|mysql|maria|mongo|redis|kafka|rabbit|nats|minio|ceph|longhorn|"
     r"prometheus|grafana|loki|argo|flux\b|nginx|traefik|ingress|envoy|istio|cert-manager|core-?dns|metallb|haproxy|"
-    r"keycloak|gitlab|jenkins|harbor|registry|elastic|kibana|solana|ethereum|\bgeth\b|\btron\b|web ?server|exporter|"
+    rf"keycloak|gitlab|jenkins|harbor|registry|elastic|kibana|{_CHAIN_MENTIONS}|web ?server|exporter|"
     r"\bapi\b|\bapps?\b|\bpods?\b|deployment|statefulset|daemonset|\bdb\b|database|\bdns\b|\bproxy\b|\bntp\b|\bnfs\b",
     re.IGNORECASE,
 )

@@ -13,6 +13,7 @@ from meshlab.incident.catalogue.interface import LEVELS, PRIORS, FaultDefinition
 from meshlab.incident.catalogue.schema import RuleReader
 from meshlab.incident.parse.kinds import KINDS
 from meshlab.model.errors import InputError, Problem
+from meshlab.model.profiles import CHAIN_BY_PROGRAM, CHAINS
 from meshlab.model.spec import data_file
 
 GROUPS = ("etcd", "vault", "talos", "kubernetes", "objects", "machines", "network", "chains", "harmless")
@@ -37,6 +38,8 @@ class Matcher:
         if signature.level and level not in LEVELS[LEVELS.index(signature.level) :]:
             return False
         if not signature.program or program in signature.program:
+            return True
+        if "chain-client" in signature.program and (program in CHAINS or program in CHAIN_BY_PROGRAM):
             return True
         # A user's program is unknown to the parsers, so the path of its log identifies it.
         if not self.fault.group and any(

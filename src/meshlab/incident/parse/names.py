@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from meshlab.incident.parse.parsers.interface import LogRecord, as_object_list
+from meshlab.model.profiles import CHAIN_BY_PROGRAM
 
 if TYPE_CHECKING:
     from meshlab.model import Topology
@@ -47,17 +48,7 @@ _LOCAL_MEMBER_KINDS = ("election", "campaign", "follower", "leader-known", "lead
 _SELF_NAME_FIELDS = ("local-member-id", "self", "cluster_address")
 """Fields in which a program identifies itself."""
 _COMPONENT_BY_PROGRAM = {
-    "geth": "ethereum",
-    "erigon": "ethereum",
-    "reth": "ethereum",
-    "besu": "ethereum",
-    "nethermind": "ethereum",
-    "lighthouse": "ethereum",
-    "prysm": "ethereum",
-    "teku": "ethereum",
-    "nimbus": "ethereum",
-    "agave": "solana",
-    "java-tron": "tron",
+    **CHAIN_BY_PROGRAM,
     "vault": "vault",
     "vault-audit": "vault",
     "openbao": "vault",

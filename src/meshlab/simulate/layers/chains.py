@@ -6,7 +6,6 @@ restarting a pod does not help.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from meshlab.simulate.scenario.scenario import FOREVER
@@ -15,36 +14,6 @@ from meshlab.simulate.tracks import Track
 if TYPE_CHECKING:
     from meshlab.parameters import Parameters
 
-
-@dataclass(frozen=True)
-class ChainHealthCheck:
-    """A blockchain's health check: the RPC call, what it compares and its result during a network halt."""
-
-    call: str
-    compares: str
-    during_halt: str
-    restart_safe: bool = False
-    """Whether the pod may be restarted during a network halt."""
-
-
-HEALTH_CHECKS = {
-    "solana": ChainHealthCheck(
-        "getHealth",
-        "the node's slot with the cluster's highest known slot; unhealthy 128 slots behind",
-        "healthy: no peer is ahead of the node",
-    ),
-    "ethereum": ChainHealthCheck(
-        "eth_syncing, and the head block number of the node and its peers",
-        "the node's head with its peers' heads; unhealthy three slots behind",
-        "not syncing; a probe that checks only the age of the head block would fail",
-    ),
-    "tron": ChainHealthCheck(
-        "wallet/getnodeinfo: head block, solidified block and peers' heads",
-        "the node's head with its peers' heads; unhealthy 20 blocks behind (the solidification distance)",
-        "in sync; a probe that checks only the age of the head block would fail",
-    ),
-}
-"""Health checks by chain. During a halt the pod is healthy and must not be restarted."""
 
 _NEVER_HALTED: Track[bool] = Track(False)
 

@@ -3,7 +3,7 @@
 The tip is the newest block of the network. The head is the newest block that this node has processed.
 
 The tip depends only on wall time, so a stopped node falls behind. Values that the protocols do not fix come
-from the parameter table (group H.*). In the comments, ``[S name]`` marks a documented value.
+from the parameter table (group H.*).
 """
 
 from __future__ import annotations
@@ -60,21 +60,6 @@ class ChainParameters:
     def get_block_time(self, height: int) -> float:
         """Return the Unix time of a block."""
         return self.anchor_time + (height - self.anchor_height) * self.block_s
-
-
-CHAINS = {
-    chain.name: chain
-    for chain in (
-        # slot 398 664 619 on 2026-02-07 [S H.solana observed slot]; replay 5 slots/s, warm start 10 min (estimated);
-        # unhealthy at 128 slots [S health_behind_slots]
-        ChainParameters("solana", 0.4, 398_664_619, 1_770_422_400, 5.0, 600.0, 600.0, 0, 128),
-        # first block after the Merge; catch-up 20 blocks/s, warm start 2 min (estimated); geth keeps dirty state
-        # in memory and rewinds up to 128 blocks after an unclean shutdown
-        ChainParameters("ethereum", 12.0, 15_537_394, 1_663_224_179, 20.0, 120.0, 600.0, 128, 8),
-        # genesis of the main network; catch-up 30 blocks/s (estimated), warm start 3 min (estimated)
-        ChainParameters("tron", 3.0, 0, 1_529_891_469, 30.0, 180.0, 600.0, 0, 20),
-    )
-}
 
 
 @dataclass(frozen=True)

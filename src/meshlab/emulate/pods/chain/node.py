@@ -16,8 +16,11 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from meshlab.emulate.network.sockets import create_listening_socket
-from meshlab.emulate.pods.chain.calls import handle_request
-from meshlab.emulate.pods.chain.head import CHAINS, HeadTracker
+from meshlab.emulate.pods.chain.head import HeadTracker
+from meshlab.emulate.pods.chain.table import (
+    EMULATED_CHAINS,
+    handle_request,
+)
 
 _SAVE_INTERVAL_S = 0.5
 _CONSENSUS_TIMEOUT_S = 30.0
@@ -75,16 +78,8 @@ class _ChainRequestHandler(BaseHTTPRequestHandler):
         """Requests are not logged: probes would fill the log."""
 
 
-LOG_PREFIXES = {
-    "solana": "[%Y-%m-%dT%H:%M:%S.000000000Z INFO  meshlab] ",
-    "ethereum": "INFO [%m-%d|%H:%M:%S.000] ",
-    "tron": "%H:%M:%S.000 INFO  [main] [app](StandIn.java:1) ",
-}
-"""Each real client's log prefix, so that the same parsers can read the emulator's logs."""
-
-
 def _log(chain: str, text: str) -> None:
-    print(time.strftime(LOG_PREFIXES[chain], time.gmtime()) + text, flush=True)
+    print(time.strftime(EMULATED_CHAINS[chain].log_prefix, time.gmtime()) + text, flush=True)
 
 
 def _is_consensus_alive(file: Path | None) -> bool:
@@ -111,7 +106,12 @@ def run(
     SIGUSR1 halts block production and SIGUSR2 resumes it. A heartbeat file emulates the Engine API: a consensus
     client touches `leads`, and an execution client watches `led_by`.
     """
-    head = HeadTracker(CHAINS[chain], data, speed=speed, has_consensus=lambda: _is_consensus_alive(led_by))
+    head = HeadTracker(
+        EMULATED_CHAINS[chain].parameters,
+        data,
+        speed=speed,
+        has_consensus=lambda: _is_consensus_alive(led_by),
+    )
     node = _ChainServer(listen, head)
     stop = threading.Event()
     for signum in (signal.SIGTERM, signal.SIGINT):
@@ -151,7 +151,7 @@ def run(
 def main(argv: list[str] | None = None) -> int:
     """Parse the command line, run a node and return the exit status."""
     parser = argparse.ArgumentParser(prog="python -m meshlab.emulate.pods.chain.node", description=__doc__)
-    parser.add_argument("--chain", choices=sorted(CHAINS), required=True)
+    parser.add_argument("--chain", choices=sorted(EMULATED_CHAINS), required=True)
     parser.add_argument("--data", type=Path, required=True, help="data directory; created if missing")
     parser.add_argument("--listen", default="127.0.0.1:0", metavar="HOST:PORT")
     parser.add_argument("--speed", type=float, default=1.0, help="speed-up factor for startup and sync")

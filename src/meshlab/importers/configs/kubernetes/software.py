@@ -14,13 +14,10 @@ from meshlab.model.profiles import MAIN_NETWORKS, PROFILES
 _CNIS = {"cilium": "cilium", "calico-node": "calico", "kube-flannel": "flannel", "kube-flannel-ds": "flannel"}
 _SNAPSHOT_SCRIPT = re.compile(r"/keeper\.sh \w+ 1 \d+ \d+ (\d{1,9}) ")
 _FLAGS = {"--cluster-cidr": "pods", "--service-cluster-ip-range": "services"}
-_SERVER_COMMAND_PATTERN = re.compile(
-    r"(?:^|(?:vault|bao) +)server\b|(?:agave|solana)-validator\b|--datadir\b"
-)
-_TOOL_COMMAND_PATTERN = re.compile(
-    r"(?:^|(?:vault|bao|geth) +)(?:agent|proxy|operator|login|attach)\b"
-    r"|watchtower|test-validator|^(?:sleep|solana) |sleep infinity"
-)
+_SERVER_COMMANDS = [pattern for profile in PROFILES.values() for pattern in profile.server_commands]
+_TOOL_COMMANDS = [pattern for profile in PROFILES.values() for pattern in profile.tool_commands]
+_SERVER_COMMAND_PATTERN = re.compile("|".join(_SERVER_COMMANDS))
+_TOOL_COMMAND_PATTERN = re.compile("|".join([*_TOOL_COMMANDS, "^sleep ", "sleep infinity"]))
 _TOOL_NAME = re.compile(r"(?:^|-)(?:agent|exporter|unseal\w*|backup|cli|toolbox)(?:-|$)")
 
 

@@ -13,6 +13,8 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
+from meshlab.model.profiles import CHAIN_BY_PROGRAM, CHAINS
+
 
 class BundleLayout(NamedTuple):
     """A path pattern for one kind of file in a bundle.
@@ -49,9 +51,9 @@ _GENERATED_NAME_CHAR = "[bcdfghjklmnpqrstvwxz2456789]"
 _PROGRAMS = (
     "etcd|kube-apiserver|kube-controller-manager|kube-scheduler|kube-proxy|kubelet|containerd|crio?|"
     "cloud-controller-manager|vault|openbao|omni|journal|journalctl|journald|syslog|messages|kern|dmesg|talos|machined|"
-    "apid|trustd|controller-runtime|solana|agave|geth|erigon|reth|lighthouse|prysm|tron|java-tron"
+    f"apid|trustd|controller-runtime|{'|'.join(CHAIN_BY_PROGRAM)}"
 )
-_STATEFUL_SETS = "vault|openbao|solana|agave|ethereum|geth|erigon|reth|lighthouse|prysm|tron|java-tron"
+_STATEFUL_SETS = "|".join(("vault", "openbao", *CHAINS, *CHAIN_BY_PROGRAM))
 _NON_HOST_WORDS = r"v\d|member|endpoint|status|health|alarm|snapshot|log"
 _HOST = rf"\d{{1,3}}(?:\.\d{{1,3}}){{3}}|(?!{_NON_HOST_WORDS})(?=[a-z\d.-]*\d)[a-z][a-z\d]*(?:[.-][a-z\d]+)*?"
 """An IP address, or a name that contains a digit. This excludes words such as ``members``."""

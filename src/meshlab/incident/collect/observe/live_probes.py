@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import threading
 import time
 from collections.abc import Callable, Mapping
@@ -14,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.incident.collect.observe.api_client import ApiProbeClient, ApiProbeResponse
 from meshlab.incident.collect.observe.probes import NoResponseError, ProbePathError, ProbeRefusedError
 from meshlab.live.errors import NoRouteError
-from meshlab.model.profiles import PROFILES
+from meshlab.model.profiles import CHAINS
 
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
@@ -342,12 +341,7 @@ class ChainProbe:
     def __init__(self, workload: str, role: str, connection: PodProxyClient) -> None:
         self.component = workload
         self._connection = connection
-        self._check_health = {
-            "solana": self._check_solana,
-            "ethereum": self._check_ethereum,
-            "tron": self._check_tron,
-        }[role]
-        self._role = role
+        self._chain = CHAINS[role]
         self._probe_count = 0
 
     def ask(self) -> Mapping[str, Any]:
@@ -355,66 +349,30 @@ class ChainProbe:
         answer = {
             **self._check_health(),
             "waited_s": round(time.monotonic() - started_at, 4),
-            "block_s": BLOCK_INTERVALS_S[self._role],
+            "block_s": self._chain.block_interval,
         }
         self._probe_count += 1
-        if self._role in _HEIGHT_METHODS and self._probe_count % PROBES_PER_HEIGHT_CHECK == 1:
+        if self._chain.height_call and self._probe_count % PROBES_PER_HEIGHT_CHECK == 1:
             with suppress(NoResponseError, ProbeRefusedError, ProbePathError, KeyError, ValueError):
-                answer["height"] = int(str(self._call(_HEIGHT_METHODS[self._role])["result"]), 0)
+                answer["height"] = int(str(self._call(self._chain.height_call).data["result"]), 0)
         return answer
 
-    def _call(self, method: str) -> dict[str, Any]:
-        reply = self._connection.request(
-            "POST", "/", {"jsonrpc": "2.0", "id": 1, "method": method, "params": []}
-        )
-        if not reply.data:
+    def _call(self, name: str) -> ApiProbeResponse:
+        path, body = self._chain.build_request(name)
+        reply = self._connection.request(self._chain.rpc_method, path, body)
+        if body and not reply.data:
             raise ProbeRefusedError(f"HTTP {reply.status} without a JSON-RPC answer")
-        return reply.data
+        return reply
 
-    def _check_solana(self) -> Mapping[str, Any]:
-        data = self._call("getHealth")
-        if data.get("result") == "ok":
-            return {"healthy": True, "syncing": False, "lag": 0.0}
-        slots_behind = ((data.get("error") or {}).get("data") or {}).get("numSlotsBehind")
-        return {
-            "healthy": False,
-            "syncing": True,
-            "lag": None if slots_behind is None else float(slots_behind),
-        }
-
-    def _check_ethereum(self) -> Mapping[str, Any]:
-        data = self._call("eth_syncing")
-        if "error" in data:
-            raise ProbeRefusedError(json.dumps(data["error"])[:200])
-        result = data.get("result")
-        if not isinstance(result, dict):
-            return {"healthy": True, "syncing": False, "lag": 0.0}
-        highest_block = int(str(result.get("highestBlock", "0x0")), 16)
-        current_block = int(str(result.get("currentBlock", "0x0")), 16)
-        lag = highest_block - current_block
-        return {"healthy": False, "syncing": True, "lag": float(lag)}
-
-    def _check_tron(self) -> Mapping[str, Any]:
-        reply = self._connection.request("GET", "/wallet/getnowblock")
-        block_header = (reply.data.get("block_header") or {}).get("raw_data") or {}
-        if "timestamp" not in block_header:
+    def _check_health(self) -> Mapping[str, Any]:
+        reply = self._call(self._chain.health_call)
+        try:
+            health = self._chain.parse_health(reply.data)
+        except ValueError as error:
+            raise ProbeRefusedError(str(error)) from None
+        if health is None:
             raise ProbeRefusedError(f"HTTP {reply.status} without a block")
-        lag = max(0.0, (time.time() - float(block_header["timestamp"]) / 1000) / BLOCK_INTERVALS_S["tron"])
-        is_behind = lag > TRON_MAX_LAG_BLOCKS
-        return {
-            "healthy": not is_behind,
-            "syncing": is_behind,
-            "lag": round(lag, 1),
-            "height": block_header.get("number", 0),
-        }
-
-
-BLOCK_INTERVALS_S = {
-    name: profile.block_interval for name, profile in PROFILES.items() if profile.block_interval
-}
-_HEIGHT_METHODS = {"solana": "getSlot", "ethereum": "eth_blockNumber"}
-TRON_MAX_LAG_BLOCKS = 20
-"""A Tron node further behind counts as syncing. This is about the distance to the solidified block."""
+        return health
 
 
 def probe_omni(ping: Callable[[], object]) -> Mapping[str, Any]:

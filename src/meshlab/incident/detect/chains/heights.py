@@ -1,4 +1,4 @@
-"""Detect blockchain nodes (Solana, Ethereum, Tron) that respond but are stuck at one block height."""
+"""Detect blockchain nodes that respond but are stuck at one block height."""
 
 from __future__ import annotations
 
@@ -19,18 +19,13 @@ from meshlab.incident.detect.formatting import format_time_suffix
 from meshlab.incident.detect.interface import Evidence, IncidentFinding
 from meshlab.incident.detect.row_fields import get_int
 from meshlab.incident.store.rows import EvidenceRow
+from meshlab.model.profiles import CHAINS
 from meshlab.model.units import humanize_duration
 
 MIN_STALL_S = 300.0
-"""All three chains produce a block at least every 12 s, so a height that lasts this long is a stall."""
-HEIGHT_METRICS = {
-    "chain_head_block": "ethereum",
-    "ethereum_blockchain_height": "ethereum",
-    "nethermind_blocks": "ethereum",
-    "beacon_head_slot": "ethereum",
-    "tron:header_height": "tron",
-}
-"""The height metrics of go-ethereum, Besu, Nethermind, beacon nodes and java-tron, with their chains."""
+"""The registered chains produce a block at least every 12 s, so a height that lasts this long is a stall."""
+HEIGHT_METRICS = {metric: role for role, chain in CHAINS.items() for metric in chain.height_metrics}
+"""The chain of each metric that holds a block height."""
 
 
 def detect_stalled_heights(evidence: Evidence) -> Iterator[IncidentFinding]:

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 
 from meshlab.incident.detect.bursts import build_finding, group_bursts
 from meshlab.incident.detect.chains.nodes import (
-    ETHEREUM_SLOT_S,
     describe_node,
     get_chain_program,
     get_workload_name,
@@ -16,6 +15,7 @@ from meshlab.incident.detect.formatting import format_occurrences, format_time_s
 from meshlab.incident.detect.interface import Evidence, IncidentFinding
 from meshlab.incident.detect.row_fields import collect_values, get_int
 from meshlab.incident.store.rows import EvidenceRow
+from meshlab.model.profiles import CHAINS
 
 MAX_REPEAT_GAP_S = 700.0
 """geth repeats its waiting message every 5 minutes."""
@@ -24,7 +24,7 @@ MIN_UNDATED_REPORTS = 3
 MIN_STALL_S = 300.0
 """Clients report a missing counterpart for minutes after startup. A line that states its wait is exempt."""
 _EXIT_KINDS = ("oom-kill", "killed", "crash", "stopped")
-_CONSENSUS_CLIENTS = ("lighthouse", "prysm", "teku", "nimbus", "lodestar")
+_CONSENSUS_CLIENTS = tuple(program for chain in CHAINS.values() for program in chain.consensus_programs)
 
 
 def detect_missing_peers(evidence: Evidence) -> Iterator[IncidentFinding]:
@@ -39,7 +39,7 @@ def detect_missing_peers(evidence: Evidence) -> Iterator[IncidentFinding]:
         # "too_old" means that the client does not support an active fork or protocol rule.
         if any(row.keys.get("too_old") for row in rows):
             continue
-        behind_s = max(get_int(row, "behind") for row in rows) * ETHEREUM_SLOT_S
+        behind_s = max(get_int(row, "behind") for row in rows) * CHAINS[node.chain].block_interval
         # "lacks" names the missing dependency: peers, the execution client or the consensus client.
         for dependency, burst in group_bursts(
             rows, lambda row: str(row.keys.get("lacks") or ""), MAX_REPEAT_GAP_S

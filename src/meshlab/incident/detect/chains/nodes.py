@@ -1,6 +1,6 @@
 """Assign log rows to blockchain nodes, whose programs, units and containers have many different names.
 
-"Chain" means the blockchain that a node follows: Solana, Ethereum or Tron.
+"Chain" means the blockchain that a node follows, such as Solana.
 """
 
 from __future__ import annotations
@@ -13,15 +13,10 @@ from typing import NamedTuple
 from meshlab.incident.detect.bursts import RowBurst, group_by, split_bursts
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.store.rows import EvidenceRow
+from meshlab.model.profiles import CHAINS
 
-ETHEREUM_SLOT_S = 12.0
-_NAME_PATTERNS = {
-    "solana": r"solana|sol(?![a-z])|agave|jito|firedancer|fdctl",
-    "ethereum": r"ethereum|geth|erigon|reth|besu|nethermind|lighthouse|prysm|beacon-chain|teku|nimbus|lodestar",
-    "tron": r"tron(?![a-z])|fullnode",
-}
 _CHAIN_PATTERN = re.compile(
-    "|".join(rf"(?P<{chain}>(?<![a-z])(?:{names}))" for chain, names in _NAME_PATTERNS.items()), re.I
+    "|".join(rf"(?P<{role}>(?<![a-z])(?:{chain.process_pattern}))" for role, chain in CHAINS.items()), re.I
 )
 _PROGRAM_FIELDS = ("process", "unit", "container", "service")
 """Fields in which one program's log names another program."""
@@ -49,9 +44,10 @@ def identify_chain(name: str) -> str:
 
 def identify_process_chain(evidence: Evidence, process: str, host: str) -> str:
     """Return the chain of a process on a machine. The kernel reports java-tron as just ``java``."""
-    tron = (workload for workload in evidence.topology.workloads if workload.role == "tron")
-    if process == "java" and any(host in workload.machines for workload in tron):
-        return "tron"
+    for role, chain in CHAINS.items():
+        workloads = (workload for workload in evidence.topology.workloads if workload.role == role)
+        if process == chain.runtime_process and any(host in workload.machines for workload in workloads):
+            return role
     return identify_chain(process)
 
 

@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from meshlab.incident.detect.bursts import RowBurst, build_finding, group_by, split_bursts
 from meshlab.incident.detect.chains.nodes import (
-    ETHEREUM_SLOT_S,
     ChainNodeKey,
     describe_node,
     get_chain_program,
@@ -28,11 +27,14 @@ from meshlab.incident.detect.interface import (
 )
 from meshlab.incident.detect.row_fields import collect_values, get_int
 from meshlab.incident.store.rows import EvidenceRow
+from meshlab.model.profiles import CHAINS
 from meshlab.model.states import State
 
 MIN_RETRY_GAP_S = 60.0
 """A second rejection after this long is a retry, not the same block arriving from two peers."""
-_EXECUTION_CLIENTS = ("geth", "erigon", "reth", "nethermind", "besu")
+_EXECUTION_CLIENTS = {
+    program for chain in CHAINS.values() if chain.consensus_programs for program in chain.programs
+}
 _STATE_MISMATCH_PATTERN = re.compile(
     r"resultCode|invalid (?:merkle root|gas used|receipt root|bloom)|state root mismatch|mismatched block state root"
     r"|^Processed block .* is not valid|insufficient (?:bandwidth|balance|energy)|is not sufficient"
@@ -84,7 +86,7 @@ def detect_missed_upgrades(evidence: Evidence) -> Iterator[IncidentFinding]:
         feature = "the network's current fork" if is_fork else "an active protocol rule"
         error = unsupported_rows[0].keys.get("error") or unsupported_rows[0].keys.get("cause")
         label = describe_node(unsupported_rows[0], node)
-        text = f"{label} {_describe_stall(rejection, rows) if rejection else _describe_lag(lag_rows)}"
+        text = f"{label} {_describe_stall(rejection, rows) if rejection else _describe_lag(lag_rows, node)}"
         versions = collect_values((row for row in rows if row.actor == unsupported_rows[-1].actor), "version")
         version = f" {versions[0]}" if len(versions) == 1 else ""
         text += f"; {get_chain_program(unsupported_rows[0])}{version} does not support {feature}"
@@ -196,10 +198,11 @@ def _describe_stall(rejection: _BlockRejection, rows: Sequence[EvidenceRow]) -> 
     )
 
 
-def _describe_lag(lag_rows: Sequence[EvidenceRow]) -> str:
+def _describe_lag(lag_rows: Sequence[EvidenceRow], node: ChainNodeKey) -> str:
+    block_s = CHAINS[node.chain].block_interval
     slots = max((get_int(row, "behind") for row in lag_rows), default=0)
     return "is out of sync" + (
-        f", {slots:,} slots ({format_long_duration(slots * ETHEREUM_SLOT_S)}) behind" if slots else ""
+        f", {slots:,} slots ({format_long_duration(slots * block_s)}) behind" if slots else ""
     )
 
 

@@ -29,6 +29,7 @@ from meshlab.incident.detect.interface import (
 )
 from meshlab.incident.detect.row_fields import get_float, get_int
 from meshlab.incident.store.rows import EvidenceRow
+from meshlab.model.profiles import CHAINS
 from meshlab.model.states import State
 from meshlab.model.units import humanize_bytes, humanize_duration
 
@@ -72,7 +73,7 @@ def detect_oom_kills(evidence: Evidence) -> Iterator[IncidentFinding]:
         starts = _find_process_starts(evidence, host, chain_name, process)
         lifetimes = _describe_lifetimes(kills, starts)
         text += f"; it had run for {lifetimes}" if lifetimes else ""
-        text += _describe_missing_account_cleanup(evidence, process, kills, starts)
+        text += _describe_missing_cleanup(evidence, process, kills, starts)
         text += _describe_uptime(evidence, host, first_kill, last_kill)
         start, end = get_time_span([first_kill, last_kill])
         state = None
@@ -279,17 +280,16 @@ def _describe_lifetimes(kills: Sequence[Kill], starts: Sequence[EvidenceRow]) ->
     return f"{join_names(texts)}" if texts else ""
 
 
-def _describe_missing_account_cleanup(
+def _describe_missing_cleanup(
     evidence: Evidence, process: str, kills: Sequence[Kill], starts: Sequence[EvidenceRow]
 ) -> str:
-    """Return a clause if a Solana validator did not clean its accounts before it was killed.
+    """Return a clause if a chain client did not log its periodic memory cleanup before it was killed.
 
-    It normally logs a ``clean_accounts`` datapoint about once a minute. Without cleanup, its memory grows until
-    it is killed (anza-xyz/agave#2126). The absence counts only if the log has other datapoints from that
-    period.
+    The absence counts only if the log has other datapoints from that period.
     """
+    chain = CHAINS.get(identify_chain(process))
     points = [row for row in evidence.select("sample") if row.keys.get("point")]
-    if identify_chain(process) != "solana" or not points:
+    if chain is None or not chain.cleanup_datapoint or not points:
         return ""
     for kill in kills:
         prior_starts = [row for row in starts if row.time < kill[0].time]
@@ -298,10 +298,10 @@ def _describe_missing_account_cleanup(
             for row in points
             if prior_starts and prior_starts[-1].time < row.time < kill[0].time
         }
-        if "clean_accounts" in logged_points:
+        if chain.cleanup_datapoint in logged_points:
             return ""
         if logged_points:
-            return "; its log has no clean_accounts in between"
+            return f"; its log has no {chain.cleanup_datapoint} in between"
     return ""
 
 

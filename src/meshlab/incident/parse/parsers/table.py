@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 from meshlab.incident.parse.parsers.aws import AwsParser
-from meshlab.incident.parse.parsers.chains.ethereum import EthereumParser
-from meshlab.incident.parse.parsers.chains.solana import SolanaParser
-from meshlab.incident.parse.parsers.chains.tron import TronParser
 from meshlab.incident.parse.parsers.commands.reader import CommandOutputParser
 from meshlab.incident.parse.parsers.containers import ContainerParser
 from meshlab.incident.parse.parsers.etcd import EtcdParser
@@ -18,15 +15,17 @@ from meshlab.incident.parse.parsers.prometheus import PrometheusParser
 from meshlab.incident.parse.parsers.snapshot import SnapshotParser
 from meshlab.incident.parse.parsers.talos import TalosParser
 from meshlab.incident.parse.parsers.vault import VaultParser
+from meshlab.model.profiles import CHAINS, import_chain_modules
+
+_CHAIN_MODULES = import_chain_modules("meshlab.incident.parse.parsers.chains")
 
 READERS: tuple[Reader, ...] = (
-    EthereumParser(),
+    *(module.PARSER for role, module in _CHAIN_MODULES.items() if CHAINS[role].parse_logs_first),
     EtcdParser(),
     VaultParser(),
     TalosParser(),
     OmniParser(),
-    SolanaParser(),
-    TronParser(),
+    *(module.PARSER for role, module in _CHAIN_MODULES.items() if not CHAINS[role].parse_logs_first),
     AwsParser(),
     PrometheusParser(),
     MeshlabFileParser(),
@@ -36,7 +35,4 @@ READERS: tuple[Reader, ...] = (
     KubernetesParser(),
     SnapshotParser(),
 )
-"""Ethereum precedes etcd because Lighthouse's JSON has the same keys and differs only in its level names.
-
-Talos precedes the host parser because its lines appear in the kernel log.
-"""
+"""Talos precedes the host parser because its lines appear in the kernel log."""

@@ -3,19 +3,11 @@
 from __future__ import annotations
 
 from meshlab.model import Topology
-from meshlab.model.profiles import PROFILES
+from meshlab.model.profiles import CHAINS
 from meshlab.model.units import humanize_duration
 from meshlab.parameters import Parameters
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
-
-_RESYNC_BY_ROLE = {
-    name: (profile.resync_parameter, profile.resync_method)
-    for name, profile in PROFILES.items()
-    # Only blockchain profiles have a block interval.
-    if profile.block_interval
-}
-"""The name of the parameter for the sync time from an empty disk, and a description of the sync method."""
 
 
 def describe_resyncs(plan: Plan, topology: Topology) -> list[str]:
@@ -25,10 +17,10 @@ def describe_resyncs(plan: Plan, topology: Topology) -> list[str]:
     parameters = Parameters.defaults()
     warnings = []
     for chain in topology.workloads:
-        if chain.role not in _RESYNC_BY_ROLE:
+        if chain.role not in CHAINS:
             continue
-        parameter_name, method = _RESYNC_BY_ROLE[chain.role]
-        sync_time = parameters[parameter_name]
+        method = CHAINS[chain.role].resync_method
+        sync_time = parameters[CHAINS[chain.role].resync_parameter]
         for name, machine in get_machines_by_stateful_set(chain).items():
             if _is_joining(plan, machine):
                 median = humanize_duration(sync_time.value.quantile(0.5))

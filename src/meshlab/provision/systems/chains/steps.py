@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from meshlab.model import State, Workload
-from meshlab.model.profiles import PROFILES
+from meshlab.model.profiles import CHAINS
+from meshlab.model.sanitize import join_names
 from meshlab.provision.manifests import chains, policies, storage
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
@@ -22,10 +23,7 @@ from meshlab.provision.systems.talos.steps import find_volume_wait_steps
 from meshlab.review.compatibility import parse_image
 
 STARTUP_DURATIONS = {
-    name: StepDuration(profile.first_start, 0.6, profile.emulated_start)
-    for name, profile in PROFILES.items()
-    # Only blockchain profiles have a block interval.
-    if profile.block_interval
+    name: StepDuration(profile.first_start, 0.6, profile.emulated_start) for name, profile in CHAINS.items()
 }
 """By role, the time from applying the manifests to serving RPC. The initial sync takes days longer."""
 
@@ -112,47 +110,47 @@ def _add_local_volume(builder: PlanBuilder, workload: Workload, name: str, machi
 
 
 def add_chain_secret_steps(builder: PlanBuilder, role: str, name: str, prerequisite: str) -> list[str]:
-    """Add the step that creates a node's JWT or identity Secret. Tron needs neither."""
-    definition = {
-        "ethereum": (
-            chains.JWT_SECRET,
-            "kubernetes.jwt",
-            "Create the Ethereum Engine API JWT Secret",
-            "The JWT secret is generated for this cluster instead of using a chart's public default.",
-            "ethereum jwt",
-        ),
-        "solana": (
-            chains.get_identity_secret_name(name),
-            "kubernetes.solana-identity",
-            f"Create the identity Secret for {name}",
-            "This key pair identifies the Solana node. It is generated once and kept in the secret store.",
-            f"solana identity {name}",
-        ),
-    }.get(role)
-    if definition is None:
+    """Add the step that creates a node's Secret, if its chain needs one."""
+    secret = CHAINS[role].deployment.secret
+    if secret is None:
         return []
-    secret, operation, title, reason, stored_name = definition
     # `kept` lists the secret store entries that hold the Secret's content.
-    settings = {"name": secret, "namespace": chains.NAMESPACE, "kept": [stored_name]}
-    step = f"kubernetes/{name}-{'jwt' if role == 'ethereum' else 'identity'}"
-    return [builder.add(step, operation, title, reason, APPLY_DURATION, prerequisite, settings=settings)]
+    settings = {
+        "name": secret.name.format(node=name),
+        "namespace": chains.NAMESPACE,
+        "kept": [secret.stored_name.format(node=name)],
+    }
+    step = builder.add(
+        f"kubernetes/{name}-{secret.volume}",
+        secret.operation,
+        secret.title.format(node=name),
+        secret.reason,
+        APPLY_DURATION,
+        prerequisite,
+        settings=settings,
+    )
+    return [step]
 
 
 def _require_supported_client(workload: Workload) -> None:
     name = workload.image.rpartition("/")[2].partition("@")[0].partition(":")[0]
-    supported = chains.CHAINS[workload.role].images
+    deployment = CHAINS[workload.role].deployment
+    supported = deployment.images
     if name and name not in supported:
         raise CannotPlan(
             f"{workload.name}: unsupported {workload.role} image {workload.image}; use an image named"
             f" {' or '.join(supported)}"
         )
-    if workload.consensus_image and workload.role != "ethereum":
-        raise CannotPlan(f"{workload.name}: only Ethereum has a consensus client; remove `consensus-image`")
-    if parse_image(workload.consensus_image)[0] not in ("", "lighthouse"):
+    consensus_client = parse_image(deployment.consensus_image)[0]
+    if workload.consensus_image and not consensus_client:
+        titles = join_names((chain.title for chain in CHAINS.values() if chain.consensus_programs), "or")
+        raise CannotPlan(f"{workload.name}: only {titles} has a consensus client; remove `consensus-image`")
+    if parse_image(workload.consensus_image)[0] not in ("", consensus_client):
         raise CannotPlan(
-            f"{workload.name}: unsupported consensus image {workload.consensus_image}; use an image named lighthouse"
+            f"{workload.name}: unsupported consensus image {workload.consensus_image}; use an image named"
+            f" {consensus_client}"
         )
-    mode = chains.CHAINS[workload.role].mode
+    mode = deployment.mode
     if workload.mode not in ("", mode):
         raise CannotPlan(
             f"{workload.name}: {workload.role} nodes can only be provisioned in mode {mode}, not"
@@ -161,7 +159,9 @@ def _require_supported_client(workload: Workload) -> None:
 
 
 def _describe_port_forwarding(builder: PlanBuilder, role: str, machine: str) -> str:
-    """Return a warning for a Solana node behind NAT, which exits at startup unless its peers can reach it."""
-    if role != "solana" or not builder.topology.machine(machine).nat:
+    """Return a warning for a node behind NAT whose client exits at startup unless its peers can reach it."""
+    chain = CHAINS[role]
+    ports = chain.deployment.inbound_ports
+    if not ports or not builder.topology.machine(machine).nat:
         return ""
-    return f" {machine} is behind NAT: forward TCP and UDP 8000-8030 to it, or Solana exits at startup."
+    return f" {machine} is behind NAT: forward {ports} to it, or {chain.title} exits at startup."

@@ -7,15 +7,15 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from meshlab.model.profiles import CHAINS
+from meshlab.model.profiles.deployment import MAX_HEAD_AGE_S
 from meshlab.model.units import humanize_duration
-from meshlab.provision.manifests.chains import CHAINS, MAX_HEAD_AGE_S, NAMESPACE
+from meshlab.provision.manifests.chains import NAMESPACE
 
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi
 
 SAMPLE_INTERVAL_S = 5.0
-_ETHEREUM_SLOT_S = 12.0
-_SOLANA_CLOCK_SYSVAR = "SysvarC1ock11111111111111111111111111111111"
 _MAX_ATTEMPTS = 3
 
 
@@ -99,28 +99,16 @@ def _measure_lag_s(kubernetes: KubernetesApi, pod: str, role: str) -> float | No
 
 def get_proxy_name(pod: str, role: str) -> str:
     """Return the resource name of a node's RPC port in the pod proxy API, which RBAC rules also use."""
-    return f"http:{pod}:{CHAINS[role].port}"
+    return f"http:{pod}:{CHAINS[role].deployment.port}"
 
 
 def _fetch_latest_block_time(kubernetes: KubernetesApi, pod: str, role: str) -> float:
     """Return the Unix time of a node's latest block, queried through the Kubernetes API proxy."""
-    path = f"/api/v1/namespaces/{NAMESPACE}/pods/{get_proxy_name(pod, role)}/proxy/"
+    chain = CHAINS[role]
+    proxy = f"/api/v1/namespaces/{NAMESPACE}/pods/{get_proxy_name(pod, role)}/proxy"
 
-    def call(method: str, *parameters: object) -> Any:
-        request = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}
-        return kubernetes.request("POST", path, body=request)["result"]
+    def call(name: str, *parameters: object) -> Any:
+        path, body = chain.build_request(name, *parameters)
+        return kubernetes.request(chain.rpc_method, proxy + path, body=body)
 
-    if role == "tron":
-        block = kubernetes.request("GET", path + "wallet/getnowblock")
-        return float(block["block_header"]["raw_data"]["timestamp"]) / 1000
-    if role == "solana":
-        clock = call("getAccountInfo", _SOLANA_CLOCK_SYSVAR, {"encoding": "jsonParsed"})
-        return float(clock["value"]["data"]["parsed"]["info"]["unixTimestamp"])
-    syncing = call("eth_syncing")
-    latest_block_time = float(int(call("eth_getBlockByNumber", "latest", False)["timestamp"], 16))
-    # geth 1.17.10 reports progress even at the head, until it has indexed all transactions.
-    if isinstance(syncing, dict) and time.time() - latest_block_time >= MAX_HEAD_AGE_S:
-        # The latest block is the genesis block until the state is complete.
-        missing_blocks = int(syncing["highestBlock"], 16) - int(syncing["currentBlock"], 16)
-        return time.time() - max(missing_blocks * _ETHEREUM_SLOT_S, float(MAX_HEAD_AGE_S))
-    return latest_block_time
+    return chain.fetch_block_time(call)

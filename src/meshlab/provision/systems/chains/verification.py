@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from meshlab.model.profiles import PROFILES
+from meshlab.model.profiles import CHAINS
 from meshlab.provision.manifests.chains import NAMESPACE as CHAINS_NAMESPACE
 from meshlab.provision.systems.chains.pods import POD_STATUS_PERMISSIONS, find_pod_problems
 from meshlab.provision.systems.chains.sync_status import get_proxy_name, measure_sync_status
@@ -74,7 +74,7 @@ def get_check_permissions(nodes: list[dict[str, str]]) -> set[Permission]:
         return set()
     proxy_access = (
         allow_kubernetes(
-            "get" if PROFILES[node["role"]].rpc_method == "GET" else "create",
+            "get" if CHAINS[node["role"]].rpc_method == "GET" else "create",
             "pods/proxy",
             CHAINS_NAMESPACE,
             get_proxy_name(node["pod"], node["role"]),

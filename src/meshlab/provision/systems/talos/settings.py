@@ -124,18 +124,13 @@ def build_node_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any
         "topology.kubernetes.io/zone": machine.zone or site.name,
     }
     taints = select_taints(machine, builder.topology)
-    sysctls = {}
-    if any(
-        workload.role == "solana" and machine.name in workload.machines
-        for workload in builder.topology.workloads
-    ):
-        # The documented minimums for a Solana validator.
-        sysctls = {
-            "net.core.rmem_max": "134217728",
-            "net.core.wmem_max": "134217728",
-            "vm.max_map_count": "1000000",
-            "fs.nr_open": "1000000",
-        }
+    limits: dict[str, int] = {}
+    for workload in builder.topology.workloads:
+        if workload.role in CHAINS and machine.name in workload.machines:
+            chain = CHAINS[workload.role]
+            for key, minimum in {**chain.required_sysctls, **chain.recommended_sysctls}.items():
+                limits[key] = max(minimum, limits.get(key, 0))
+    sysctls = {key: str(limit) for key, limit in limits.items()}
     sysctls |= dict(assignment.split("=", 1) for assignment in machine.sysctls)
     node = {
         "role": "controlplane" if machine.role == "control-plane" else "worker",

@@ -1,1 +1,1 @@
-"""Parsers for blockchain nodes: `ethereum`, `solana` and `tron`. They share `pairs` and `limits`."""
+"""Parsers for blockchain nodes. A module named after a chain defines its `PARSER`; all share `pairs` and `limits`."""

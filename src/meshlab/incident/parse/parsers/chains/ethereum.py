@@ -417,3 +417,6 @@ def _parse_beacon_response(data: Mapping[str, Any]) -> LogRecord | None:
         kind = "state" if peers else "chain-stands"
         return LogRecord(f"the beacon node has {peers} peers", None, "info", "", "", kind, {"peers": peers})
     return None
+
+
+PARSER = EthereumParser()

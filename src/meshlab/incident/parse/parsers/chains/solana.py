@@ -197,3 +197,6 @@ def _parse_rpc_result(result: Mapping[str, Any]) -> LogRecord | None:
         text = f"response at slot {context['slot']}"
         return LogRecord(text, None, "info", "solana", "", "state", {"slot": context["slot"]})
     return None
+
+
+PARSER = SolanaParser()

@@ -146,3 +146,6 @@ def _parse_head_block(block: Mapping[str, Any]) -> LogRecord:
 def _parse_block_number(block: object) -> int:
     match = re.match(r"Num:(\d+)", str(block))
     return int(match[1]) if match else 0
+
+
+PARSER = TronParser()

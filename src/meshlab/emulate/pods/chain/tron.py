@@ -1,0 +1,76 @@
+"""The emulated Tron node: its RPCs, timing and command-line behaviour."""
+
+from __future__ import annotations
+
+import hashlib
+
+from meshlab.emulate.pods.chain.calls import (
+    HttpReply,
+    reply_json,
+)
+from meshlab.emulate.pods.chain.head import ChainParameters, SyncState
+from meshlab.emulate.pods.chain.interface import EmulatedChain, EmulatedClient
+
+_TRON_FINALITY_BLOCKS = 19
+"""A block is final when 19 of the 27 witnesses have built on it."""
+
+
+def _handle_tron(state: SyncState, method: str, path: str, body: bytes) -> HttpReply:
+    if path == "/wallet/getnowblock":
+        return reply_json(_get_tron_block(state))
+    if path == "/wallet/getnodeinfo":
+        return reply_json(_get_tron_node_info(state))
+    return reply_json({"Error": f"no such call: {path}"}, 404)
+
+
+def _compute_tron_block_id(state: SyncState, number: int) -> str:
+    return f"{number:016x}" + _digest(state, number)[16:]
+
+
+def _get_tron_block(state: SyncState) -> dict[str, object]:
+    raw = {
+        "number": state.head,
+        "timestamp": int(state.chain.get_block_time(state.head) * 1000),
+        "parentHash": _compute_tron_block_id(state, state.head - 1),
+        "txTrieRoot": _digest(state, "trie", state.head),
+        "witness_address": "41" + _digest(state, "witness", state.head % 27)[:40],
+        "version": 32,
+    }
+    return {"blockID": _compute_tron_block_id(state, state.head), "block_header": {"raw_data": raw}}
+
+
+def _get_tron_node_info(state: SyncState) -> dict[str, object]:
+    finalized_height = max(0, state.head - _TRON_FINALITY_BLOCKS)
+    return {
+        "beginSyncNum": state.head,
+        "block": f"Num:{state.head},ID:{_compute_tron_block_id(state, state.head)}",
+        "solidityBlock": f"Num:{finalized_height},ID:{_compute_tron_block_id(state, finalized_height)}",
+        "currentConnectCount": state.peers,
+        "activeConnectCount": state.peers,
+        "passiveConnectCount": 0,
+        "peerList": [],
+        "configNodeInfo": {"codeVersion": "4.8.1", "p2pVersion": "11111"},
+    }
+
+
+def _digest(state: SyncState, *parts: object) -> str:
+    return hashlib.sha256(":".join(str(part) for part in (state.chain.name, *parts)).encode()).hexdigest()
+
+
+CHAIN = EmulatedChain(
+    # The anchor is the genesis of the main network. Replay and start times are estimates.
+    parameters=ChainParameters("tron", 3.0, 0, 1_529_891_469, 30.0, 180.0, 600.0, 0, 20),
+    clients=(
+        EmulatedClient(
+            kind="tron",
+            images=("java-tron", "tron"),
+            program="FullNode",
+            option_parser="java",
+            rpc_port=8090,  # from the configuration file in its image
+            data_option="--output-directory",
+        ),
+    ),
+    log_prefix="%H:%M:%S.000 INFO  [main] [app](StandIn.java:1) ",
+    log_dates={"tron": ""},
+    handle_request=_handle_tron,
+)

@@ -1,0 +1,122 @@
+"""How a blockchain node runs on Kubernetes: its containers, ports, probes and Secret.
+
+The commands follow the vendors' guides. A test compares them with each chain's `programs.csv` and `images.csv`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+MAX_HEAD_AGE_S = 120
+"""A node whose latest block is older than this is out of sync.
+
+The node's own sync status is unreliable, because an isolated node reports being synced.
+"""
+
+
+class ChainContainer(NamedTuple):
+    """One container of a chain node.
+
+    Parameters
+    ----------
+    port, startup_path
+        The RPC port, and an HTTP path that responds once the program serves, even if it is not in sync.
+    readiness_command
+        A shell command that succeeds while the head is no older than `MAX_HEAD_AGE_S`. It checks the output of
+        jq, because ``jq -e`` 1.6 succeeds on the empty input that a failed request leaves.
+    peer_ports
+        The protocol and number of each peer-to-peer port. These are also host ports.
+    resource_fraction
+        Its fraction of the workload's CPU and memory.
+    image
+        The default image of a consensus client. Empty for the container that runs the workload's `image`.
+    pre_stop_command
+        The preStop command.
+    io_uring
+        Whether it needs io_uring, which the runtime's default seccomp profile denies.
+    java_heap_fraction
+        The fraction of its memory for the Java heap; 0 if it is not a Java program.
+    """
+
+    name: str
+    args: tuple[str, ...]
+    port: int
+    startup_path: str
+    readiness_command: str = ""
+    command: tuple[str, ...] = ()
+    peer_ports: tuple[tuple[str, int], ...] = ()
+    resource_fraction: float = 1.0
+    image: str = ""
+    pre_stop_command: tuple[str, ...] = ()
+    io_uring: bool = False
+    java_heap_fraction: float = 0.0
+
+    def select_image(self, image: str, consensus_image: str) -> str:
+        """Return this container's image, given those of the workload."""
+        return (consensus_image or self.image) if self.image else image
+
+
+class ChainSecret(NamedTuple):
+    """A Secret that meshlab generates for a node. In the names and the title, ``{node}`` is the node's name.
+
+    Parameters
+    ----------
+    volume
+        The volume's name, which is also the directory that it is mounted at.
+    name, stored_name
+        Its names in Kubernetes and in the secret store.
+    operation, title, reason
+        The plan step that creates it.
+    """
+
+    volume: str
+    name: str
+    stored_name: str
+    operation: str
+    title: str
+    reason: str
+
+
+class ChainDeployment(NamedTuple):
+    """How a chain's node is run.
+
+    Parameters
+    ----------
+    images, mode
+        The supported image names and node mode.
+    grace_s
+        The default termination grace period, as the vendor recommends.
+    log_directory
+        Where the client writes log files, which are kept on the data volume.
+    required_sysctls, recommended_sysctls
+        Kernel limits that are set on its machine. The client does not start below a required one.
+    inbound_ports
+        The ports on which peers must reach the client for it to start, as text for the user.
+    """
+
+    images: tuple[str, ...]
+    mode: str
+    containers: tuple[ChainContainer, ...]
+    grace_s: int
+    host_network: bool = False
+    secret: ChainSecret | None = None
+    log_directory: str = ""
+    required_sysctls: Mapping[str, int] = {}
+    recommended_sysctls: Mapping[str, int] = {}
+    inbound_ports: str = ""
+
+    @property
+    def port(self) -> int:
+        """The node's RPC port."""
+        return self.containers[0].port
+
+    @property
+    def consensus_image(self) -> str:
+        """The default image of the consensus client; empty if the chain has none."""
+        return next((container.image for container in self.containers if container.image), "")
+
+
+def repeat_option(option: str, *values: str) -> tuple[str, ...]:
+    """Return command-line arguments that pass an option once for each value."""
+    return tuple(word for value in values for word in (option, value))

@@ -1,0 +1,124 @@
+"""The fields of a workload profile, and the further fields of a blockchain's."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from meshlab.model.profiles.deployment import ChainDeployment
+
+MAIN_NETWORKS = ("", "mainnet", "mainnet-beta", "mainnet_archive", "1")
+"""The names of the network that the bundled sizes of a blockchain describe."""
+
+RpcCall = Callable[..., Any]
+"""Sends a call with its parameters to a node, and returns the JSON reply. See `ChainProfile.build_request`."""
+
+
+@dataclass(frozen=True, kw_only=True, eq=False)
+class Profile:
+    """The sizing, timing and display settings of one kind of software. Durations are in seconds.
+
+    Attributes
+    ----------
+    title, color
+        Its name and badge colour in diagrams.
+    mentions
+        A regular expression for its name, or a client's, in free text.
+    shutdown
+        The termination grace period that it needs.
+    images
+        The names of its server images, without registry, path or tag.
+    server_commands, tool_commands
+        Regular expressions for the command line of its server, and of tools that share the server's image.
+    network_patterns
+        Regular expressions for a server's image and arguments. The first group of each names a blockchain network.
+    resync_effort
+        What a sync from an empty disk involves.
+    disk_advice
+        The vendor's advice for a node that has a single data disk.
+    """
+
+    name: str
+    title: str
+    color: str
+    mentions: str
+    shutdown: float
+    images: tuple[str, ...] = ()
+    server_commands: tuple[str, ...] = ()
+    tool_commands: tuple[str, ...] = ()
+    network_patterns: tuple[str, ...] = ()
+    resync_effort: str = ""
+    disk_advice: str = ""
+
+    @property
+    def is_blockchain(self) -> bool:
+        return isinstance(self, ChainProfile)
+
+    @property
+    def is_managed(self) -> bool:
+        """Whether meshlab has manifests and a detailed simulation model for this software."""
+        return self.is_blockchain or self.name == "vault"
+
+
+@dataclass(frozen=True, kw_only=True, eq=False)
+class ChainProfile(Profile):
+    """A blockchain: how its node is deployed, probed and recognised in logs. `name` is also a module name.
+
+    Attributes
+    ----------
+    block_interval
+        The time between blocks.
+    first_start, emulated_start
+        The estimated time until a new real or emulated node answers RPC calls.
+    resync_parameter, resync_method
+        The parameter that holds the duration of a sync from an empty disk, and how it syncs.
+    rpc_method
+        ``POST`` if calls are JSON-RPC methods, or ``GET`` if they are HTTP paths.
+    health_call, parse_health
+        The call that reports health, and a function from its reply to ``healthy``, ``syncing`` and ``lag`` (in
+        blocks). The function returns None if the reply lacks a block, and raises `ValueError` for an error reply.
+    height_call
+        The JSON-RPC method for the block height, unless `parse_health` also returns ``height``.
+    fetch_block_time
+        Returns the Unix time of the node's latest block.
+    programs, consensus_programs
+        The names of its clients, and of separate consensus clients, in log records and file names.
+    process_pattern
+        A regular expression for the start of a word in the name of its process, unit, pod or container.
+    runtime_process
+        The name under which the kernel reports a client that runs in a virtual machine, such as ``java``.
+    height_metrics
+        The Prometheus metrics that hold the block height.
+    cleanup_datapoint
+        A datapoint that the client logs each time it frees memory.
+    parse_logs_first
+        Whether its log parser must precede the general ones, which would also accept its lines.
+    """
+
+    deployment: ChainDeployment
+    block_interval: float
+    first_start: float = 180.0
+    emulated_start: float = 8.0
+    resync_parameter: str
+    resync_method: str
+
+    rpc_method: str = "POST"
+    health_call: str
+    parse_health: Callable[[Mapping[str, Any]], Mapping[str, Any] | None]
+    height_call: str = ""
+    fetch_block_time: Callable[[RpcCall], float]
+
+    programs: tuple[str, ...]
+    consensus_programs: tuple[str, ...] = ()
+    process_pattern: str
+    runtime_process: str | None = None
+    height_metrics: tuple[str, ...] = ()
+    cleanup_datapoint: str = ""
+    parse_logs_first: bool = False
+
+    def build_request(self, call: str, *parameters: object) -> tuple[str, dict[str, Any] | None]:
+        """Return the HTTP path and JSON body of a call."""
+        if self.rpc_method == "GET":
+            return call, None
+        return "/", {"jsonrpc": "2.0", "id": 1, "method": call, "params": list(parameters)}

@@ -1,0 +1,123 @@
+"""Solana, deployed as an Agave RPC node."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from meshlab.model.profiles.deployment import (
+    MAX_HEAD_AGE_S,
+    ChainContainer,
+    ChainDeployment,
+    ChainSecret,
+    repeat_option,
+)
+from meshlab.model.profiles.interface import ChainProfile, RpcCall
+
+_CLOCK_SYSVAR = "SysvarC1ock11111111111111111111111111111111"
+
+# github.com/anza-xyz/agave docs/src/clusters/available.md and docs/src/operations/setup-an-rpc-node.md
+_AGAVE = ChainContainer(
+    "solana",
+    (
+        *repeat_option("--identity", "/identity/identity.json"),
+        *repeat_option(
+            "--entrypoint", *(f"entrypoint{n}.mainnet-beta.solana.com:8001" for n in ("", 2, 3, 4, 5))
+        ),
+        *repeat_option(
+            "--known-validator",  # all four are Anza's
+            "7Np41oeYqPefeNQEHSv1UDhYrehxin3NStELsSKCT4K2",
+            "GdnSyH3YtwcxFvQrVVJMm1JhTS4QVX7MFsX56uJLUfiZ",
+            "DE1bawNcRJB9rVm3buyMVfr8mBEoyyu73NBovf2oXJsJ",
+            "CakcnaRDHka2gXyfbEd2d3xsvkJkqsLw2akB3zsN1D2S",
+        ),
+        "--only-known-rpc",
+        *repeat_option("--expected-genesis-hash", "5eykt4UsFv8P8NJdTREpY1vzqKqZKvdpKuc147dw2N9d"),
+        "--no-voting",
+        *repeat_option("--ledger", "/data"),
+        *repeat_option("--log", "-"),
+        *repeat_option("--rpc-port", "8899"),
+        *repeat_option("--rpc-bind-address", "$(POD_IP)"),  # --private-rpc alone would bind 127.0.0.1
+        "--private-rpc",
+        "--full-rpc-api",
+        *repeat_option("--dynamic-port-range", "8000-8030"),  # at least 26 ports since 4.1
+        "--no-xdp",  # XDP, the default since 4.2, needs network capabilities on the host
+        *repeat_option("--wal-recovery-mode", "skip_any_corrupted_record"),
+        "--limit-ledger-size",
+    ),
+    8899,
+    "/health",
+    # /health compares with what peers report, so an isolated node is "ok". Use its latest block's clock instead.
+    "curl -sf -H 'Content-Type: application/json' -d '"
+    '{"jsonrpc":"2.0","id":1,"method":"getAccountInfo","params":'
+    f'["{_CLOCK_SYSVAR}",{{"encoding":"jsonParsed"}}]}}'
+    "' http://$POD_IP:8899 | "
+    f"jq -e '.result.value.data.parsed.info.unixTimestamp > now - {MAX_HEAD_AGE_S}' | grep -qx true",
+    command=("agave-validator",),
+    pre_stop_command=("agave-validator", "--ledger", "/data", "exit", "--force"),
+    io_uring=True,
+)
+_DEPLOYMENT = ChainDeployment(
+    images=("agave", "jito-solana"),
+    mode="rpc",
+    containers=(_AGAVE,),
+    grace_s=300,
+    host_network=True,  # It advertises the address and ports that it binds, and reads net.core.*.
+    secret=ChainSecret(
+        volume="identity",
+        name="{node}-identity",
+        stored_name="solana identity {node}",
+        operation="kubernetes.solana-identity",
+        title="Create the identity Secret for {node}",
+        reason="This key pair identifies the Solana node. It is generated once and kept in the secret store.",
+    ),
+    # docs.anza.xyz/operations/setup-a-validator
+    required_sysctls={
+        "net.core.rmem_max": 134217728,
+        "net.core.wmem_max": 134217728,
+        "vm.max_map_count": 1000000,
+    },
+    recommended_sysctls={"fs.nr_open": 1000000},
+    inbound_ports="TCP and UDP 8000-8030",
+)
+
+
+def _parse_health(reply: Mapping[str, Any]) -> Mapping[str, Any]:
+    if reply.get("result") == "ok":
+        return {"healthy": True, "syncing": False, "lag": 0.0}
+    slots_behind = ((reply.get("error") or {}).get("data") or {}).get("numSlotsBehind")
+    return {"healthy": False, "syncing": True, "lag": None if slots_behind is None else float(slots_behind)}
+
+
+def _fetch_block_time(call: RpcCall) -> float:
+    clock = call("getAccountInfo", _CLOCK_SYSVAR, {"encoding": "jsonParsed"})["result"]
+    return float(clock["value"]["data"]["parsed"]["info"]["unixTimestamp"])
+
+
+SOLANA = ChainProfile(
+    name="solana",
+    images=("solana", "agave", "solana-validator", "agave-validator", "jito-solana", "firedancer"),
+    network_patterns=(r"entrypoint\d?\.(devnet|testnet)\.solana\.com",),
+    title="Solana",
+    color="#0d8a72",
+    mentions=r"solana|agave",
+    shutdown=120.0,
+    block_interval=0.4,
+    first_start=2700.0,  # It first downloads and unpacks a snapshot of 100 GB or more.
+    emulated_start=15.0,
+    resync_parameter="solana.resync",
+    resync_method="from a snapshot that it downloads",
+    resync_effort="hours from a snapshot, without the full history",
+    disk_advice="separate disks for accounts and ledger",
+    server_commands=(r"(?:agave|solana)-validator\b",),
+    tool_commands=("watchtower", "test-validator", "^solana "),
+    deployment=_DEPLOYMENT,
+    health_call="getHealth",
+    parse_health=_parse_health,
+    height_call="getSlot",
+    fetch_block_time=_fetch_block_time,
+    programs=("solana", "agave"),
+    process_pattern=r"solana|sol(?![a-z])|agave|jito|firedancer|fdctl",
+    # Logged about once a minute. Without it, memory grows until the process is killed (anza-xyz/agave#2126).
+    cleanup_datapoint="clean_accounts",
+)

@@ -1,0 +1,2 @@
+node:
+  - [corrupt, critical, '^lattice cracked at (?P<block>\d+)']

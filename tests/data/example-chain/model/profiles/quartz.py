@@ -1,0 +1,38 @@
+"""Quartz, an invented blockchain whose client is quartzd."""
+
+from __future__ import annotations
+
+from meshlab.model.profiles.deployment import ChainContainer, ChainDeployment
+from meshlab.model.profiles.interface import ChainProfile
+
+_QUARTZD = ChainContainer("quartz", ("--home", "/data"), 7411, "/status", peer_ports=(("TCP", 7410),))
+
+QUARTZ = ChainProfile(
+    name="quartz",
+    title="Quartz",
+    color="#7a5c3e",
+    mentions=r"\bquartzd?\b",
+    images=("quartzd",),
+    shutdown=90.0,
+    block_interval=5.0,
+    resync_parameter="quartz.resync",
+    resync_method="from genesis",
+    resync_effort="a day",
+    deployment=ChainDeployment(
+        images=("quartzd",),
+        mode="full",
+        containers=(_QUARTZD,),
+        grace_s=90,
+        required_sysctls={"fs.file-max": 741100},
+    ),
+    rpc_method="GET",
+    health_call="/status",
+    parse_health=lambda reply: {
+        "healthy": reply["lag"] < 5,
+        "syncing": reply["lag"] >= 5,
+        "lag": reply["lag"],
+    },
+    fetch_block_time=lambda call: float(call("/status")["block_time"]),
+    programs=("quartzd",),
+    process_pattern="quartz",
+)
