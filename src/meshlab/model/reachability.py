@@ -1,13 +1,16 @@
-"""Decide whether machines can connect, directly or over KubeSpan, when nothing has failed."""
+"""Decide whether machines can connect, directly or over KubeSpan, and over which links, when nothing has failed."""
 
 from __future__ import annotations
 
 import ipaddress
+from collections.abc import Callable, Hashable, Iterable
 
-from meshlab.model.components import Machine
+from meshlab.model.components import Component, Link, Machine
 from meshlab.model.dependencies.firewalls import VXLAN_PORTS, get_firewalls
 from meshlab.model.topology import Topology
 
+WIREGUARD_OVERHEAD = 60
+"""Bytes that WireGuard adds to an IPv4 packet: 20 for IP, 8 for UDP and 32 for WireGuard."""
 API_PORT = 6443
 _ETCD_PEER_PORT = 2380
 
@@ -101,3 +104,60 @@ def cannot_join_cluster(topology: Topology, machine: Machine) -> bool:
     """Return whether a machine has no network path to any control-plane node, and therefore never runs pods."""
     control_plane = topology.control_plane
     return bool(control_plane) and all(can_never_connect(topology, machine, node) for node in control_plane)
+
+
+def exceeds_mtu(topology: Topology, link: Link) -> bool:
+    """Return whether full-size tunnel packets are too large for a link."""
+    return topology.overlay is not None and topology.overlay.mtu + WIREGUARD_OVERHEAD > link.mtu
+
+
+def path_components(topology: Topology, a: str, b: str) -> tuple[Component, ...] | None:
+    """Return the links and overlay that two machines need to communicate, or None if they never can.
+
+    Only the direct path counts: KubeSpan does not relay through a third node.
+    """
+    source = topology.machine(a)
+    target = topology.machine(b)
+    same_site = source.site == target.site
+    directions = (topology.link_between(a, b), topology.link_between(b, a))
+    links = tuple({link.name: link for link in directions if link}.values())
+    if can_never_connect(topology, source, target) or not (links or same_site):
+        return None
+    if any(exceeds_mtu(topology, link) for link in links):
+        return None
+    overlay = topology.overlay
+    return links if overlay is None or (same_site and overlay.allow_down_peer_bypass) else (*links, overlay)
+
+
+def describe_missing_path(topology: Topology, a: str, b: str) -> str:
+    """Return why pods on two machines cannot communicate even when nothing has failed; empty if they can."""
+    if a == b:
+        return ""
+    machines = topology.machine(a), topology.machine(b)
+    if obstacle := describe_obstacle(topology, *machines):
+        return obstacle
+    if port := find_closed_pod_port(topology, *machines):
+        return f"a firewall blocks {port} between {a} and {b}"
+    if path_components(topology, a, b) is not None:
+        return ""
+    link = topology.link_between(a, b)
+    return f"the tunnel's packets exceed the MTU of {link.name}" if link else f"no link joins {a} and {b}"
+
+
+def network_classes(
+    topology: Topology, machines: Iterable[Machine], key: Callable[[str], Hashable] | None = None
+) -> list[list[Machine]]:
+    """Group machines that have the same paths to all others, so that one can represent the rest.
+
+    `key` separates further machines by name, for example those on different sides of a partition.
+    """
+    link_ends = {end for link in topology.links for end in (link.a, link.b)}
+    classes: dict[Hashable, list[Machine]] = {}
+    firewalls = get_firewalls(topology)
+    for machine in machines:
+        place = machine.name if machine.name in link_ends else machine.place
+        exposure = machine.nat if topology.overlay else is_publicly_reachable(machine)
+        classes.setdefault(
+            (place, exposure, firewalls.classify(machine), key(machine.name) if key else None), []
+        ).append(machine)
+    return list(classes.values())

@@ -15,25 +15,21 @@ from functools import cache, cached_property
 from itertools import combinations, islice
 from typing import Generic, TypeVar
 
-from meshlab.model.components import Component, Link, LoadBalancer, Machine, RaftGroup, Service, Workload
+from meshlab.model.components import Component, LoadBalancer, Machine, RaftGroup, Service, Workload
 from meshlab.model.dependencies.edges import list_required_services
-from meshlab.model.dependencies.firewalls import get_firewalls
 from meshlab.model.dependencies.paths import Instance, PodPaths
 from meshlab.model.platform.platform import ReplicatedStorage, ServingGroup
 from meshlab.model.reachability import (
     API_PORT,
-    can_never_connect,
     cannot_join_cluster,
-    describe_obstacle,
     find_closed_pod_port,
-    is_publicly_reachable,
+    network_classes,
+    path_components,
 )
 from meshlab.model.topology import Topology
 
 T = TypeVar("T")
 
-WIREGUARD_OVERHEAD = 60
-"""Bytes that WireGuard adds to an IPv4 packet: 20 for IP, 8 for UDP and 32 for WireGuard."""
 
 NO_SERVICES = (
     "The spec defines no services, so there is nothing to evaluate. Add `raft-groups`, `services` or `workloads`, "
@@ -208,63 +204,6 @@ class HealthyCluster(BooleanConditions):
 
     def nodes_of(self, component: Component) -> Sequence[str]:
         return self.pod_nodes.get(component.name) or super().nodes_of(component)
-
-
-def exceeds_mtu(topology: Topology, link: Link) -> bool:
-    """Return whether full-size tunnel packets are too large for a link."""
-    return topology.overlay is not None and topology.overlay.mtu + WIREGUARD_OVERHEAD > link.mtu
-
-
-def path_components(topology: Topology, a: str, b: str) -> tuple[Component, ...] | None:
-    """Return the links and overlay that two machines need to communicate, or None if they never can.
-
-    Only the direct path counts: KubeSpan does not relay through a third node.
-    """
-    source = topology.machine(a)
-    target = topology.machine(b)
-    same_site = source.site == target.site
-    directions = (topology.link_between(a, b), topology.link_between(b, a))
-    links = tuple({link.name: link for link in directions if link}.values())
-    if can_never_connect(topology, source, target) or not (links or same_site):
-        return None
-    if any(exceeds_mtu(topology, link) for link in links):
-        return None
-    overlay = topology.overlay
-    return links if overlay is None or (same_site and overlay.allow_down_peer_bypass) else (*links, overlay)
-
-
-def describe_missing_path(topology: Topology, a: str, b: str) -> str:
-    """Return why pods on two machines cannot communicate even when nothing has failed; empty if they can."""
-    if a == b:
-        return ""
-    machines = topology.machine(a), topology.machine(b)
-    if obstacle := describe_obstacle(topology, *machines):
-        return obstacle
-    if port := find_closed_pod_port(topology, *machines):
-        return f"a firewall blocks {port} between {a} and {b}"
-    if path_components(topology, a, b) is not None:
-        return ""
-    link = topology.link_between(a, b)
-    return f"the tunnel's packets exceed the MTU of {link.name}" if link else f"no link joins {a} and {b}"
-
-
-def network_classes(
-    topology: Topology, machines: Iterable[Machine], key: Callable[[str], Hashable] | None = None
-) -> list[list[Machine]]:
-    """Group machines that have the same paths to all others, so that one can represent the rest.
-
-    `key` separates further machines by name, for example those on different sides of a partition.
-    """
-    link_ends = {end for link in topology.links for end in (link.a, link.b)}
-    classes: dict[Hashable, list[Machine]] = {}
-    firewalls = get_firewalls(topology)
-    for machine in machines:
-        place = machine.name if machine.name in link_ends else machine.place
-        exposure = machine.nat if topology.overlay else is_publicly_reachable(machine)
-        classes.setdefault(
-            (place, exposure, firewalls.classify(machine), key(machine.name) if key else None), []
-        ).append(machine)
-    return list(classes.values())
 
 
 def raft_available(conditions: Conditions[T], group: RaftGroup) -> T:

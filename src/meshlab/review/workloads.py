@@ -6,7 +6,8 @@ from collections import Counter
 from collections.abc import Iterator
 
 from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
-from meshlab.model.serving import HealthyCluster, describe_missing_path
+from meshlab.model.reachability import describe_missing_path
+from meshlab.model.serving import HealthyCluster
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, is_specified, join_names, review_rule
 

@@ -25,7 +25,8 @@ from meshlab.availability.trees.formula import (
 )
 from meshlab.model import Topology, Workload
 from meshlab.model.platform.pod_replacement import find_failover_blocker
-from meshlab.model.serving import list_dependency_edges, network_classes, node_ready, services_available
+from meshlab.model.reachability import network_classes
+from meshlab.model.serving import list_dependency_edges, node_ready, services_available
 from meshlab.simulate.run.steady_state import PermanentFailures
 
 

@@ -16,7 +16,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Distribution
-from meshlab.model.serving import network_classes
+from meshlab.model.reachability import network_classes
 
 if TYPE_CHECKING:
     import numpy as np

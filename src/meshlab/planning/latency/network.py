@@ -9,7 +9,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from meshlab.model import Distribution, Link, Topology
-from meshlab.model.serving import WIREGUARD_OVERHEAD
+from meshlab.model.reachability import WIREGUARD_OVERHEAD
 from meshlab.planning.latency.all_pairs import NEIGHBOUR
 from meshlab.planning.latency.tcp import TcpPath, sample_transfer_time
 from meshlab.review.network import VXLAN_OVERHEAD_BYTES

@@ -7,7 +7,8 @@ from collections.abc import Hashable, Iterable, Sequence
 from typing import TYPE_CHECKING, TypeVar
 
 from meshlab.model import State
-from meshlab.model.serving import kubernetes_api, path_components, replica_hosts
+from meshlab.model.reachability import path_components
+from meshlab.model.serving import kubernetes_api, replica_hosts
 from meshlab.planning.latency.state import ClusterState
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.units import humanize_duration
-from meshlab.simulate.layers.maintenance import MIN_REPORTED_WAIT_S
-from meshlab.simulate.layers.maintenance_records import (
+from meshlab.simulate.layers.maintenance.operations import MIN_REPORTED_WAIT_S
+from meshlab.simulate.layers.maintenance.records import (
     Block,
     BlockReason,
     MaintenanceTimeline,

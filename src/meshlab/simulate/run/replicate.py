@@ -20,8 +20,8 @@ from meshlab.simulate.layers.endpoints import simulate_endpoint
 from meshlab.simulate.layers.event_loop import EventLoop
 from meshlab.simulate.layers.infrastructure import Infrastructure
 from meshlab.simulate.layers.leaders import GroupSimulation
-from meshlab.simulate.layers.maintenance import MaintenanceSimulation, list_operations
-from meshlab.simulate.layers.maintenance_records import MaintenanceTimeline
+from meshlab.simulate.layers.maintenance.operations import MaintenanceSimulation, list_operations
+from meshlab.simulate.layers.maintenance.records import MaintenanceTimeline
 from meshlab.simulate.layers.pod_network import PodNetwork
 from meshlab.simulate.layers.pods import PodSimulation
 from meshlab.simulate.layers.seals import simulate_vault_pods

@@ -13,7 +13,7 @@ from meshlab.model.failover import failover_assumptions, with_ready_pods
 from meshlab.model.omissions import list_omissions
 from meshlab.model.scope import compute_scope
 from meshlab.parameters import Parameters
-from meshlab.simulate.layers.maintenance import list_operations
+from meshlab.simulate.layers.maintenance.operations import list_operations
 from meshlab.simulate.layers.objectives import summarize_services
 from meshlab.simulate.layers.underlay import build_underlay
 from meshlab.simulate.run.dask_jobs import map_on_dask

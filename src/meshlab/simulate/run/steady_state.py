@@ -16,6 +16,7 @@ from meshlab.model.components import Component, LoadBalancer, RaftGroup, Workloa
 from meshlab.model.dependencies.paths import Instance
 from meshlab.model.failover import Failover, list_unready_members
 from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
+from meshlab.model.reachability import network_classes
 from meshlab.model.scope import NODE_STATES, NODES, compute_scope
 from meshlab.model.serving import (
     BooleanConditions,
@@ -23,7 +24,6 @@ from meshlab.model.serving import (
     group_ready,
     leader_available,
     list_dependency_edges,
-    network_classes,
     node_ready,
     raft_available,
     replica_hosts,

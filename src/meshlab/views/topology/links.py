@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from itertools import combinations, pairwise
 
 from meshlab.model import Link, State, Topology
-from meshlab.model.serving import network_classes, path_components
+from meshlab.model.reachability import network_classes, path_components
 from meshlab.model.units import humanize_bandwidth
 from meshlab.views import style
 from meshlab.views.topology.canvas import Canvas, measure_state_chip

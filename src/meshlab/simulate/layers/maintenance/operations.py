@@ -18,8 +18,8 @@ from meshlab.model.states import State
 from meshlab.model.timeline import Event
 from meshlab.model.units import humanize_duration
 from meshlab.simulate.layers.event_loop import EventLoop, Routine, Wait
-from meshlab.simulate.layers.evictions import EvictionApi, NodePod, Refusal
-from meshlab.simulate.layers.maintenance_records import Block, BlockReason, NodeMaintenance
+from meshlab.simulate.layers.maintenance.evictions import EvictionApi, NodePod, Refusal
+from meshlab.simulate.layers.maintenance.records import Block, BlockReason, NodeMaintenance
 from meshlab.simulate.layers.nodes import find_all_true_time
 from meshlab.simulate.scenario.kinds.maintenance import MaintenanceKind
 from meshlab.simulate.scenario.kinds.table import KINDS

@@ -1,0 +1,1 @@
+"""Drains and rolling operations. Start with `operations`, which uses `evictions` and produces `records`."""
