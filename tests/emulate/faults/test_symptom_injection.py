@@ -213,10 +213,15 @@ def test_catalogue_lists_every_symptom_with_source() -> None:
     assert all(re.search(r"\S \[[SR]\]", template.source) for template in list_injectable_logs().values())
 
 
+@pytest.fixture(scope="module")
+def emulate_group() -> typer.core.TyperGroup:
+    return typer.main.get_group(app)
+
+
 @pytest.mark.parametrize("command", COMMANDS)
-def test_catalogue_command_parses(command: str) -> None:
+def test_catalogue_command_parses(command: str, emulate_group: typer.core.TyperGroup) -> None:
     name, *arguments = command.split()
-    typer.main.get_group(app).commands[name].make_context(name, arguments)
+    emulate_group.commands[name].make_context(name, arguments)
 
 
 def test_every_cli_etcd_fault_has_a_handler() -> None:
