@@ -42,22 +42,25 @@ $(READY): pyproject.toml $(LOCK_FILES)
 demo: $(READY)
 	@$(BIN)/meshlab demo
 
-# Most tests wait for real processes, so four workers keep two cores busy. The longest files start first (tests/conftest.py).
-# ONLY is passed to pytest: make test ONLY="tests/live -k tunnel". SLOWEST is the number of slow tests to list.
-SLOWEST ?= 5
-PYTEST = $(BIN)/python -m pytest -q -n 4 --dist loadfile --no-loadscope-reorder --durations=$(SLOWEST) $(ONLY)
-
-# On a fresh clone, every pytest worker would compile the same test modules. Compile them once, and the largest kernel
-# on another core meanwhile. The test run reports collection errors.
-compiled: $(VENV)/.compiled
-$(VENV)/.compiled: $(READY)
-	@$(BIN)/python -c 'from meshlab.simulate.raft_groups.failovers import warm_up_kernel; warm_up_kernel()' & \
-	  $(BIN)/python -m pytest -q --collect-only >/dev/null; wait $$!
-	@touch $@
-
 # CI also runs the long tests: make test WHICH="not nightly and not vendor".
-WHICH ?= not long and not vendor
-test: $(if $(ONLY),$(READY),compiled)
+QUICK := not long and not vendor
+WHICH ?= $(QUICK)
+
+# Long tests wait for real processes, so four workers keep two cores busy. The longest files start first (tests/conftest.py).
+# ONLY is passed to pytest: make test ONLY="tests/live -k tunnel". SLOWEST is the number of slow tests to list.
+WORKERS = 4
+SLOWEST ?= 5
+PYTEST = $(BIN)/python -m pytest -q -n $(WORKERS) --dist loadfile --no-loadscope-reorder --durations=$(SLOWEST) $(ONLY)
+
+# Compile the largest kernel ahead of the tests. CI does this while it installs other programs.
+compiled: $(READY)
+	@$(BIN)/python -c 'from meshlab.simulate.raft_groups.failovers import warm_up_kernel; warm_up_kernel()'
+
+# Quick tests seldom wait, and every worker collects the whole suite. With more cores: make test WORKERS=4.
+ifeq ($(WHICH),$(QUICK))
+test: WORKERS = 2
+endif
+test: $(READY)
 	@$(PYTEST) -m "$(WHICH)"
 
 # Run with four busy loops per CPU, to find tests that depend on host speed.
@@ -104,8 +107,9 @@ bench: $(READY)
 	@$(BIN)/python benchmarks
 
 # Triage the public incidents, which are not distributed with meshlab, and check the results.
+# MESHLAB_TEST_DATA names the folder that holds field/post.
 field: $(READY)
-	@$(BIN)/python tests/incident/field.py
+	@PYTHONPATH=tests $(BIN)/python tests/incident/field.py
 
 # Reanalyze incidents saved with `meshlab incident keep`, and print the old and new rank. KEPT names another folder.
 incidents: $(READY)

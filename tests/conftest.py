@@ -21,6 +21,7 @@ import typer.testing
 from hypothesis import Phase, settings
 
 from meshlab.gc_tuning import reduce_gc_frequency
+from support.collection import CollectionLocks
 from support.isolation import Isolation
 from support.needs import summarize_skips
 
@@ -54,9 +55,11 @@ settings.register_profile(
 settings.load_profile("meshlab")
 # CliRunner would rebuild all commands for every call, which takes longer than most commands.
 typer.testing._get_command = cache(typer.testing._get_command)
+# jsonschema would spend four seconds importing this optional checker of the format "iri", which no schema here uses.
+sys.modules.setdefault("rfc3987_syntax", None)
 
 ROOT = Path(__file__).parent
-SLOW = {ROOT / line for line in (ROOT / "slow.txt").read_text().splitlines() if not line.startswith("#")}
+SLOW = set((ROOT / "slow.txt").read_text().splitlines())
 LONGEST_FIRST = (
     "notebooks/test_embedded.py",
     "provision/e2e/test_bring_up_and_destroy.py",
@@ -77,13 +80,17 @@ LONGEST_FIRST = (
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Fail the run if tests write outside their own folders."""
+    """Fail the run if tests write outside their own folders, and coordinate the collection of workers."""
     config.pluginmanager.register(ISOLATION, "isolation")
+    if hasattr(config, "workerinput"):
+        config.pluginmanager.register(CollectionLocks(Path(config.option.basetemp).parent / "collection"))
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark the tests of slow files as long."""
-    if item.path in SLOW:
+    """Mark the tests that slow.txt lists, by file or by function, as long."""
+    file = item.path.relative_to(ROOT).as_posix()
+    function = item.name.partition("[")[0]
+    if file in SLOW or f"{file}::{function}" in SLOW:
         item.add_marker(pytest.mark.long)
 
 

@@ -20,7 +20,9 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-CASES_DIR = Path(__file__).parents[2].parent / "shared" / "data" / "field" / "post"
+from support.needs import SHARED_DATA
+
+CASES_DIR = SHARED_DATA / "field" / "post"
 START_TOLERANCE_S = 1.5
 """The maximum difference between the start of a finding and the published start."""
 KNOWN_START_MISMATCHES = ("06", "16")
@@ -192,6 +194,8 @@ def _matches_start_time(window: list[str | None], findings: Iterable[Mapping[str
 
 def main() -> int:
     """Print one table row per case. Return 1 if any result differs from the baseline."""
+    if not CASES_DIR.is_dir():
+        sys.exit("The incidents are not distributed. Set MESHLAB_TEST_DATA to a folder with field/post.")
     results = []
     print(
         "| case | cause | lines understood | in time | not said | said, and false | not advised |\n"
