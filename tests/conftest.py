@@ -21,7 +21,7 @@ import typer.testing
 from hypothesis import Phase, settings
 
 from meshlab.gc_tuning import reduce_gc_frequency
-from support.collection import CollectionLocks
+from support import collection
 from support.isolation import Isolation
 from support.needs import summarize_skips
 
@@ -83,7 +83,7 @@ def pytest_configure(config: pytest.Config) -> None:
     """Fail the run if tests write outside their own folders, and coordinate the collection of workers."""
     config.pluginmanager.register(ISOLATION, "isolation")
     if hasattr(config, "workerinput"):
-        config.pluginmanager.register(CollectionLocks(Path(config.option.basetemp).parent / "collection"))
+        config.pluginmanager.register(collection)
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

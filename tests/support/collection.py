@@ -5,33 +5,35 @@ Every worker collects the whole suite. On a fresh clone, each would compile the 
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from zlib import crc32
 
 import pytest
-from filelock import FileLock
 
 
-class CollectionLocks:
-    """The plugin. `folder` holds the lock files, and is common to the workers of one run."""
+@contextmanager
+def lock_source(path: Path) -> Iterator[None]:
+    """Lock an existing file without writing to it. Where that is unsupported, workers only repeat some work."""
+    with path.open("rb") as file:
+        with suppress(ImportError, OSError):
+            import fcntl
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+            fcntl.flock(file, fcntl.LOCK_EX)
+        yield
 
-    def _lock(self, step: str) -> FileLock:
-        return FileLock(self._folder / f"{crc32(step.encode())}.lock")
 
-    @pytest.hookimpl(wrapper=True)
-    def pytest_make_collect_report(self, collector: pytest.Collector) -> Generator[None, object, object]:
-        """The first worker to import a module writes its bytecode, and that of the libraries that it imports."""
-        if not isinstance(collector, pytest.Module):
-            return (yield)
-        with self._lock(collector.nodeid):
-            return (yield)
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, object, object]:
+    """The first worker to import a module writes its bytecode, and that of the libraries that it imports."""
+    if not isinstance(collector, pytest.Module):
+        return (yield)
+    with lock_source(collector.path):
+        return (yield)
 
-    @pytest.hookimpl(wrapper=True)
-    def pytest_collection_modifyitems(self) -> Generator[None, object, object]:
-        """In this hook, Hypothesis parses meshlab's source for constants."""
-        with self._lock("constants"):
-            return (yield)
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems() -> Generator[None, object, object]:
+    """In this hook, Hypothesis parses meshlab's source for constants."""
+    with lock_source(Path(__file__)):
+        return (yield)
