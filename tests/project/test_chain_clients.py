@@ -35,6 +35,7 @@ PERMITTED_TEXT = (
     "^(ethereum jwt|Ethereum engine JWT secret|Solana identity)$",  # Entries in users' secret stores.
     "JWT secret of the Ethereum clients",  # The help of `--rotate-jwt`.
     "^Image of Ethereum's consensus client.*",  # The help of `consensus-image`.
+    ".*bastion.*lighthouse.*",  # In a diagram, a lighthouse is the hub of a Nebula VPN.
 )
 
 USE_NEW_CHAIN = """
