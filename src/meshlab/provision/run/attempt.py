@@ -164,7 +164,9 @@ class StepAttempt:
 
     def _resolve_open_intent(self, intent: Record) -> Result | None:
         """Resolve an intent without a recorded outcome. Return None if the step must, or safely can, be repeated."""
-        repeatable = self._operation.repeatable or self._step.intent in ("remove", "check")
+        if self._step.intent == "check":
+            return None  # One probe must not stand in for a wait: a crashing pod can be Ready for a moment.
+        repeatable = self._operation.repeatable or self._step.intent == "remove"
         if repeatable and not self._step.irreversible and intent.run == self._run:
             return None
         resolution = resolve(self._operation, self._make_context(), intent.time)

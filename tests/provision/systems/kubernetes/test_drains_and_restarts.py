@@ -5,16 +5,20 @@ from __future__ import annotations
 import time
 from contextlib import nullcontext
 from dataclasses import replace
+from itertools import chain, repeat
 from types import SimpleNamespace
 
 import pytest
 
+from fakes.ownership_checks import settle
 from fakes.racks import start_bare_metal_site
 from meshlab.live.talos.patch import apply_patches
 from meshlab.live.talos.resources import NODENAME, SERVICE, STATIC_POD, STATIC_POD_STATUS
 from meshlab.live.target import TargetTimeouts
 from meshlab.provision.plan.step import Step
-from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.lease import Lease
+from meshlab.provision.state.records import Outcome, RecordKind
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found
@@ -69,6 +73,19 @@ def test_ready_api_server_counts_only_if_talos_could_update_it(etcd_is_healthy, 
         SimpleNamespace(connections=connections)
     )
     assert isinstance(probe, Found) == (etcd_is_healthy and is_defined)
+
+
+def test_wait_that_failed_in_an_earlier_run_is_not_satisfied_by_one_probe(target, monkeypatch):
+    wait = make_operation("talos.components", address="a", kubelet=False)
+    step = replace(wait.step, intent="check")
+    answers = chain(
+        [Found({"containers": ["crashing"]}), Absent()], repeat(Found({"containers": ["stable"]}))
+    )
+    monkeypatch.setattr(type(wait), "check", lambda *_: next(answers))
+    monkeypatch.setattr("meshlab.provision.systems.kubernetes.restarts.iter_static_pods", lambda *_: ())
+    with open_context(target, "lab") as context, Lease(Workspace.ensure(target, "lab")) as journal:
+        journal.add("earlier", step.id, RecordKind.INTENT)
+        assert settle(step, context.with_changes(journal=journal)) == {"containers": ["stable"]}
 
 
 @pytest.mark.long
