@@ -35,9 +35,9 @@ machines:
     address: 10.21.1.11
     public-address: true  # workers behind NAT need an endpoint to connect to
     elastic-ip: true
-    instance-type: m6i.xlarge
-    cores: 4
-    memory: 16GiB
+    instance-type: m6i.2xlarge  # Talos recommends 4 cores, and Vault 2 more
+    cores: 8
+    memory: 32GiB
     disks: [{name: xvda, size: 100GiB, medium: gp3, iops: 3500, throughput: 175MiB, system: true}]
     fails: 0.5/y
     repair: {median: 10m, sigma: 0.9}

@@ -38,7 +38,7 @@ def test_instance_becomes_a_server_in_a_data_centre(cluster: meshlab.Cluster, na
         True,
     )
     assert [(disk.medium, disk.iops, disk.size) for disk in machine.disks] == [("ssd", 0, 100 * 2**30)]
-    assert (machine.cores, machine.address) == (4, "10.41.0.13")
+    assert (machine.cores, machine.address) == (8, "10.41.0.13")
     assert machine.reliability == cluster.machine("worker-1").reliability
     assert list_gaps(cluster, name) == {"address", "boot", "disks", "fails", "monthly-cost", "nat"}
     assert name in cluster.raft_group("etcd").voters
