@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any, overload
 
 from meshlab.api import arguments, saving
 from meshlab.model.suggestions import suggest_names
+from meshlab.views.terminal import SCREEN_LINES, SCREEN_WIDTH, count_screen_lines
+from meshlab.views.text_table import text_table
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -19,12 +21,13 @@ if TYPE_CHECKING:
 
 MAX_REPR_LENGTH = 1_900
 MAX_HTML_ROWS = 40
+_MAX_REPR_ROWS = 20
+_MIN_REPR_NOTES = 3
+_MAX_TEXT_LENGTH = 300
 
 
 class Result(ABC):
     """The answer to one question. A notebook shows its title, its table and its notes."""
-
-    _max_column_width = 48
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
@@ -60,23 +63,28 @@ class Result(ABC):
         return self.to_frame()
 
     def __repr__(self) -> str:
+        """Fill one screen with the title and the first notes, then with rows, and then with the other notes."""
         frame = self._display_frame()
-        title = shorten(self.title, 300)
-        notes = [f"Note: {shorten(note, 220)}" for note in self.notes[:3]]
-        if len(self.notes) > len(notes):
-            notes.append(f"({len(self.notes) - len(notes)} more in .notes)")
-        cells = _format_frame(frame.head(20))
-        for row_count in range(len(cells), -1, -1):
-            table = (
-                [cells.head(row_count).to_string(max_colwidth=self._max_column_width)] if row_count else []
-            )
-            omitted_rows_note = (
-                [f"({len(frame) - row_count} more rows in .to_frame())"] if row_count < len(frame) else []
-            )
-            text = "\n".join([title, *table, *omitted_rows_note, *notes])
-            if len(text) <= MAX_REPR_LENGTH:
-                break
-        return text
+        cells = _format_frame(frame.head(_MAX_REPR_ROWS))
+        title = shorten(self.title, _MAX_TEXT_LENGTH)
+        notes = [f"Note: {shorten(note.strip(), _MAX_TEXT_LENGTH)}" for note in self.notes]
+
+        def render(row_count: int, note_count: int) -> str:
+            lines = [title, *([_format_table(cells.head(row_count))] if row_count else [])]
+            if row_count < len(frame):
+                lines.append(f"({len(frame) - row_count} more rows in .to_frame())")
+            lines += notes[:note_count]
+            if note_count < len(notes):
+                lines.append(f"({len(notes) - note_count} more in .notes)")
+            return "\n".join(lines)
+
+        row_count = len(cells)
+        note_count = _MIN_REPR_NOTES
+        while row_count and not fits_repr(render(row_count, note_count)):
+            row_count -= 1
+        while note_count < len(notes) and fits_repr(render(row_count, note_count + 1)):
+            note_count += 1
+        return render(row_count, note_count)
 
     def _repr_html_(self) -> str:
         from meshlab.reporting.html import render_message
@@ -167,6 +175,21 @@ def format_name_list(names: Iterable[str], limit: int = 5) -> str:
 def shorten(text: str, width: int) -> str:
     """Cut text to a width, marking the cut."""
     return text if len(text) <= width else text[: width - 1] + "…"
+
+
+def fits_repr(text: str) -> bool:
+    """Return whether text is short enough for the `repr` of a result."""
+    return len(text) <= MAX_REPR_LENGTH and count_screen_lines(text) <= SCREEN_LINES
+
+
+def _format_table(cells: pd.DataFrame) -> str:
+    """Format a frame of text as pandas does, or with wrapped cells if that is wider than the screen."""
+    text: str = cells.to_string()
+    if max(map(len, text.splitlines())) <= SCREEN_WIDTH:
+        return text
+    flat = cells.reset_index(allow_duplicates=True)
+    rows = [[shorten(str(cell), _MAX_TEXT_LENGTH) for cell in row] for row in flat.itertuples(index=False)]
+    return text_table("", [str(name).replace("_", " ") for name in flat.columns], rows, SCREEN_WIDTH)
 
 
 def _format_frame(frame: pd.DataFrame) -> pd.DataFrame:

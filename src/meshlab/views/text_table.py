@@ -20,11 +20,13 @@ _QUANTITY_PATTERN = re.compile(rf"{_NUMBER_PATTERN}\*?(?: ?{UNIT_PATTERN}){{0,2}
 _NUMERIC_PLACEHOLDERS = frozenset({"", "-", "never", "now", "not seen"})
 
 
-def text_table(title: str, columns: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+def text_table(
+    title: str, columns: Sequence[str], rows: Sequence[Sequence[str]], max_width: int | None = None
+) -> str:
     """Format a table, right-aligning numbers, omitting empty columns and neutralising control characters.
 
     A number stays on the same line as its unit. If the columns do not fit side by side, each row becomes a
-    block with one line per column.
+    block with one line per column. `max_width` defaults to the terminal's width.
     """
     cells = [[sanitize_text(cell, single_line=True) for cell in row] for row in rows]
     visible_columns = [
@@ -32,7 +34,7 @@ def text_table(title: str, columns: Sequence[str], rows: Sequence[Sequence[str]]
     ]
     headings = [columns[index] for index in visible_columns]
     cells = [[row[index] for index in visible_columns] for row in cells]
-    max_width = get_terminal_width()
+    max_width = max_width or get_terminal_width()
     widths = _fit_column_widths(
         [[name, *(row[index] for row in cells)] for index, name in enumerate(headings)], max_width
     )

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
 from meshlab.api.comparison import DesignComparison, compare
-from meshlab.api.result import MAX_REPR_LENGTH, Result, Table, build_frame, shorten
+from meshlab.api.result import Result, Table, build_frame, fits_repr, shorten
 from meshlab.model import InputError, Topology
 from meshlab.planning.explore import Exploration
 from meshlab.planning.progress import Progress
@@ -143,7 +143,7 @@ class CapacityReport(Result):
             text = "\n".join(
                 shorten(line, 300 if n < answer_count else width) for n, line in enumerate(lines)
             )
-            if len(text) <= MAX_REPR_LENGTH:
+            if fits_repr(text):
                 break
         return text
 
