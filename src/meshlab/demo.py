@@ -238,15 +238,16 @@ def _write_results(
     }
     files[-1].write_text(json.dumps(summary, indent=2), encoding="utf-8")
     lines = [
-        f"bring-up verified: {_format_yes_no(verified)}{caveat};"
-        f" {FAILED_MACHINE} identified as the cause: {_format_yes_no(cause_identified)};"
-        f" {timer.total_s:.0f} s in total",
+        f"The demo {'passed' if summary['holds'] else 'failed'} in {timer.total_s:.0f} s. "
+        f"The bring-up was {'' if verified else 'not '}verified{caveat}, "
+        f"and {FAILED_MACHINE} was {'' if cause_identified else 'not '}identified as the cause.",
         answer_line(result.explanation),
         *([] if cause_identified else _explain_overload(result)),
         "",
         _format_outages(prediction),
         "This table simulates the injected fault; the report and outages.png simulate the diagnosed cause.",
         f"wrote {', '.join(map(str, files))}",
+        f"Next: open {files[0]}, or start your own project with `meshlab init`.",
     ]
     return DemoResult(verified and cause_identified, "\n".join(lines), summary)
 

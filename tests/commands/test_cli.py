@@ -307,6 +307,7 @@ def test_explore_prints_recommendation_and_alternatives(meshlab: Callable[..., C
     result = meshlab(
         *("explore", REFERENCE, "--vary", "spare-workers=0,1", "--vary", "zones=1,3"),
         *("--max-latency", "etcd-put=10ms", "--budget", "3000", "--horizon", "12mo", "--samples", "300"),
+        "--verbose",
     )
     assert result.returncode == 0
     assert "recommended: spare-workers=1" in result.stdout
@@ -324,7 +325,7 @@ def test_report_names_the_limit_behind_each_rejection(
         *("report", REFERENCE, "-o", str(page), "--samples", "200", "--load", "1550"),
         *("--vary", "vault=masters,workers", "--vary", "zones=3,regions", "--vary", "masters=3,5"),
         *("--budget", "2300", "--max-latency", "etcd-put=20ms", "--min-availability", "etcd=0.99"),
-        *("--horizon", "12mo"),
+        *("--horizon", "12mo", "--verbose"),
     )
     assert result.returncode == 0
     assert "design 1 of 8" in result.stderr
@@ -395,7 +396,7 @@ def test_report_validates_limits_before_searching(meshlab: Callable[..., CliResu
         (("--min-availability", "etcd=2"), "between 0 and 1"),
         (("--service", "etdc"), "did you mean 'etcd'"),
     ):
-        result = meshlab("report", REFERENCE, "-o", str(page), "--vary", "masters=3", *args)
+        result = meshlab("report", REFERENCE, "-o", str(page), "--vary", "masters=3", "--verbose", *args)
         assert result.returncode == 2 and hint in result.stderr
         assert "design 1 of" not in result.stderr
 
@@ -412,6 +413,6 @@ def test_explore_rejects_designs_saturated_by_load(meshlab: Callable[..., CliRes
     assert (document["load_per_s"], today["rejected"]["constraint"]) == (1550.0, "load vault-write")
     assert today["missed"] == ["load vault-write"] and moved["rejected"] is None
     assert today["latency_p99_s"]["vault-write"]["value"] is None
-    output = meshlab(*args).stdout
+    output = meshlab(*args, "--verbose").stdout
     assert "p99 latency at 1550 requests per second" in output
     assert "recommended: vault=workers" in output

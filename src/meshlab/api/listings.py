@@ -35,7 +35,7 @@ def _get_fields(column_type: type, *names: str) -> Columns:
     return {name: (column_type, lambda item, name=name: getattr(item, name)) for name in names}  # type: ignore[misc]
 
 
-def _join_names(field: str) -> Columns:
+def _build_names_column(field: str) -> Columns:
     return {field: (str, lambda item: ", ".join(getattr(item, field)))}
 
 
@@ -59,18 +59,18 @@ _COLUMNS_BY_CLASS: dict[type[Component], Columns] = {
         **_get_fields(float, "loss"),
         **_get_fields(int, "mtu"),
     },
-    RaftGroup: {**_get_fields(str, "engine"), **_join_names("voters"), **_get_fields(int, "quorum")},
-    Service: {**_get_fields(str, "role"), **_join_names("members"), **_join_names("needs")},
+    RaftGroup: {**_get_fields(str, "engine"), **_build_names_column("voters"), **_get_fields(int, "quorum")},
+    Service: {**_get_fields(str, "role"), **_build_names_column("members"), **_build_names_column("needs")},
     Workload: {
         **_get_fields(str, "namespace", "controller"),
         **_get_fields(int, "replicas"),
         **_SIZE_COLUMNS,
         "storage_gib": (float, lambda workload: sum(claim.size for claim in workload.claims) / _GIB),
-        **_join_names("machines"),
+        **_build_names_column("machines"),
     },
-    LoadBalancer: {**_get_fields(str, "technology", "address"), **_join_names("targets")},
-    MachineGroup: {**_get_fields(str, "technology"), **_join_names("machines")},
-    Firewall: {**_join_names("machines"), "rules": (int, lambda firewall: len(firewall.rules))},
+    LoadBalancer: {**_get_fields(str, "technology", "address"), **_build_names_column("targets")},
+    MachineGroup: {**_get_fields(str, "technology"), **_build_names_column("machines")},
+    Firewall: {**_build_names_column("machines"), "rules": (int, lambda firewall: len(firewall.rules))},
 }
 _MIXED_COLUMNS: Columns = {
     **_get_fields(str, "kind"),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -13,6 +12,7 @@ from meshlab.commands.output import (
     Json,
     Sources,
     Spec,
+    Verbose,
     ensure_writable,
     load_topology,
     print_notice,
@@ -23,9 +23,14 @@ from meshlab.commands.output import (
     table,
     write_output,
 )
+from meshlab.commands.screen import format_screen
 from meshlab.model.errors import CheckFailed, InputError
+from meshlab.model.sanitize import format_count, join_truncated
+from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
 
 if TYPE_CHECKING:
+    from meshlab.api.analysis.review import Review
+    from meshlab.importers.interface import Imported
     from meshlab.importers.partial_spec import UnclassifiedItem
     from meshlab.live.target import Target
     from meshlab.model import Topology
@@ -53,43 +58,68 @@ def review(
         ),
     ] = "",
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
     """Check a design for errors and risks. Example: `meshlab review cluster.yaml`
 
     With `--to`, list the steps of an upgrade in order and what each would break.
     """
     from meshlab.api.analysis.review import Review
-    from meshlab.review.summary import summarise_findings
 
     result = Review(load_topology(spec), to)
-    findings = result.findings
-    if upgrade_path := result.upgrade_path:
-        lines = [f"{number}. {step}" for number, step in enumerate(upgrade_path.steps, 1)]
-        for finding in upgrade_path.findings:
-            text = _format_finding(finding, f" (step {finding.step})", finding.source)
-            lines.append("\n" + text.rstrip("\n"))
-        empty_message = "the spec already has these versions"
-    else:
-        lines = [_format_finding(finding) for finding in summarise_findings(findings)]
-        empty_message = "no findings"
-    if counts := Counter(finding.severity for finding in findings):
-        totals = (
-            f"{count} {severity}{'s' * (count > 1 and severity != 'info')}"
-            for severity, count in counts.items()
-        )
-        lines.insert(0, ", ".join(totals) + "\n")
-    print_result(result.to_dict(), as_json, "\n".join([*(lines or [empty_message]), *result.coverage.notes]))
+    print_result(
+        result.to_dict(), as_json, _format_full_review(result) if verbose else _format_review(result)
+    )
     failing_severities = {FailOn.error: {"error"}, FailOn.warning: {"error", "warning"}, FailOn.never: set()}[
         fail_on
     ]
-    if any(finding.severity in failing_severities for finding in findings):
+    if any(finding.severity in failing_severities for finding in result.findings):
         raise typer.Exit(CheckFailed.exit_code)
 
 
-def _format_finding(finding: Finding, step_label: str = "", source: str = "") -> str:
-    details = {"why": finding.why, "evidence": finding.evidence, "source": source, "fix": finding.fix}
-    lines = [f"  {label}: {text}\n" for label, text in details.items() if text]
-    return f"{finding.severity.upper():8} {finding.rule}{step_label}\n  {finding.message}\n{''.join(lines)}"
+def _format_review_answer(result: Review) -> list[str]:
+    """Return the verdict and the steps of an upgrade."""
+    if result.upgrade_path is None:
+        return [f"{result.title}."]
+    steps = [f"{number}. {step}" for number, step in enumerate(result.upgrade_path.steps, 1)]
+    return (
+        [f"{result.title}.", *steps]
+        if steps
+        else ["Nothing to upgrade: the spec already has these versions."]
+    )
+
+
+def _format_review(result: Review) -> str:
+    """List the main findings. The first has its fix, and so do as many others as fit on the screen."""
+    findings = result.list_main_findings()
+    answer = [*_format_review_answer(result), ""]
+    notes = result.coverage.notes
+    entries = [f"{_format_heading(finding)}: {finding.message}" for finding in findings]
+    spare_lines = SCREEN_LINES - count_screen_lines("\n".join([*answer, *entries, *notes])) - 1  # the footer
+    for index, finding in enumerate(findings):
+        fix = f"  fix: {finding.fix}"
+        spare_lines -= count_screen_lines(fix)
+        if index == 0 or spare_lines >= 0:
+            entries[index] += f"\n{fix}"
+    more = f"{format_count(len(result.findings), 'finding')} in full, with reasons and fixes"
+    return format_screen(
+        answer, notes=entries, closing=notes, verbose=False, more=more if result.findings else ""
+    )
+
+
+def _format_full_review(result: Review) -> str:
+    lines = _format_review_answer(result)
+    for finding in result.findings:
+        source = getattr(finding, "source", "")
+        details = {"why": finding.why, "evidence": finding.evidence, "source": source, "fix": finding.fix}
+        lines += ["", _format_heading(finding), f"  {finding.message}"]
+        lines += [f"  {label}: {text}" for label, text in details.items() if text]
+    return "\n".join([*lines, "", *result.coverage.notes]).rstrip()
+
+
+def _format_heading(finding: Finding) -> str:
+    step = getattr(finding, "step", None)  # only the findings of an upgrade have one
+    return f"{finding.severity.upper():8} {finding.rule}" + (f" (step {step})" if step else "")
 
 
 def show(
@@ -102,6 +132,7 @@ def show(
     ] = None,
     sources: Sources = False,
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
     """Show or convert the topology. Example: `meshlab show cluster.yaml --format png -o topology.png`"""
     ensure_writable(output)
@@ -117,6 +148,9 @@ def show(
             plot_topology(topology).savefig(output, dpi=150, format="png")
         print_result({"file": str(output)}, as_json, f"wrote {output}")
         return
+    if form == "table" and not (as_json or output or sources or verbose):
+        print_result(None, False, _format_overview(topology))
+        return
     text = _export_topology(topology, form, as_json, sources)
     if output:
         write_output(output, text + "\n")
@@ -125,6 +159,48 @@ def show(
         print_result(None, False, text)
     else:
         print_unwrapped(text)
+
+
+def _count_components(topology: Topology) -> str:
+    return (
+        f"{format_count(len(topology.control_plane), 'control-plane node')}, "
+        f"{format_count(len(topology.workers), 'worker')} and {format_count(len(topology.all_workloads), 'workload')}"
+    )
+
+
+def _format_overview(topology: Topology) -> str:
+    """Describe the machines and what runs on them."""
+    from meshlab.model.scope import compute_scope
+    from meshlab.model.units import humanize_bytes
+
+    rows = [
+        [
+            machine.name,
+            machine.role,
+            machine.site,
+            machine.zone or "",
+            machine.address or "",
+            f"{machine.cores:g}" if machine.cores else "-",
+            humanize_bytes(machine.memory) if machine.memory else "-",
+            machine.instance_type or "",
+        ]
+        for machine in topology.machines
+    ]
+    notes = [f"Voters of {group.name}: {join_truncated(group.voters)}." for group in topology.raft_groups]
+    if topology.all_workloads:
+        notes.append(f"Workloads: {join_truncated(workload.name for workload in topology.all_workloads)}.")
+    if gap_count := sum(len(component.gaps) for component in topology):
+        notes.append(f"Assumed or unknown: {format_count(gap_count, 'value')}; see `gaps` in the spec.")
+    return format_screen(
+        [
+            f"{topology.name} has {_count_components(topology)} in {format_count(len(topology.sites), 'site')}."
+        ],
+        ["machine", "role", "site", "zone", "address", "cores", "memory", "type"],
+        rows,
+        [*notes, *compute_scope(topology).notes],
+        verbose=False,
+        more="every component with its failure rate",
+    )
 
 
 def _export_topology(topology: Topology, output_format: str, as_json: bool, sources: bool) -> str:
@@ -197,6 +273,7 @@ def import_(
     ] = None,
     interactive: Annotated[bool, typer.Option(help="prompt for unrecognised diagram boxes")] = False,
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
     """Build a spec from configs, diagrams or a live cluster. Example: `meshlab import design.md -o cluster.yaml`
 
@@ -204,7 +281,6 @@ def import_(
     `meshlab import cluster.yaml apps.yaml -o full.yaml`.
     """
     from meshlab.importers import import_design
-    from meshlab.importers.summary import summarize_import
     from meshlab.model.spec import dump
     from meshlab.model.spec.talos_options import (
         PRIVATE_FOLDER,
@@ -229,29 +305,43 @@ def import_(
         store_credentials(live_cluster, imported.topology, live_target)
     topology = with_relative_patch_paths(imported.topology, output.parent if output else Path())
     text = dump(save_private_patches(topology, output.parent) if output else topology)
+    notices = []
     if UNSAVED_PATCH in text:
-        print_notice("patches that may contain secrets are not printed; pass -o FILE to save them")
+        notices.append("patches that may contain secrets are not printed; pass -o FILE to save them")
     elif output and f"{PRIVATE_FOLDER}/" in text:
-        print_notice(f"patches that may contain secrets are in {output.parent / PRIVATE_FOLDER}")
+        notices.append(f"patches that may contain secrets are in {output.parent / PRIVATE_FOLDER}")
     if output:
         write_output(output, text)
-        print_notice(f"wrote {output}")
     gaps = [{"component": gap.component, "field": gap.field, "message": gap.text} for gap in imported.gaps]
     omitted_items = imported.topology.left_out
     if as_json:
+        for notice in notices:
+            print_notice(notice)
         path = str(output) if output else None
         print_result({"spec": text, "gaps": gaps, "left-out": omitted_items, "output": path}, True, "")
         return
     if not output:
         print_unwrapped(text)
-    for line in summarize_import(imported):
-        print_notice(line)
-    for entry in live_cluster.read_errors if live_cluster else ():
-        print_notice(f"could not query: {entry}")
     if live_cluster and live_target:
-        print_notice(
+        notices += [f"could not query: {entry}" for entry in live_cluster.read_errors]
+        notices.append(
             f"credentials stored in {live_target.directory}; try `meshlab status {output or 'SPEC'} --target {target}`"
         )
+    print_notice(_format_import(imported, output, notices, verbose))
+
+
+def _format_import(imported: Imported, output: Path | None, notices: list[str], verbose: bool) -> str:
+    from meshlab.importers.summary import summarize_import
+
+    answer = f"Imported {_count_components(imported.topology)}" + (
+        f", and wrote {output}." if output else "."
+    )
+    step = f"run `meshlab review {output}`" if output else "save the spec with -o cluster.yaml"
+    if imported.gaps:
+        answer += f" Assumed or unknown: {format_count(len(imported.gaps), 'value')} (`gaps` in the spec)."
+        step = f"correct the gaps, then {step}" if output else step
+    notes = list(summarize_import(imported))
+    return format_screen([answer, ""], notes=notes, closing=[*notices, f"Next: {step}."], verbose=verbose)
 
 
 def _query_running_cluster(talosconfig: Path, target: str) -> tuple[DiscoveredCluster, Target]:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.commands.capacity.inputs import Headers, Selector, build_prometheus_client
-from meshlab.commands.output import Json, print_notice, print_result, print_unwrapped, progress_bar
+from meshlab.commands.output import Json, Verbose, print_notice, print_result, print_unwrapped, progress_bar
 from meshlab.commands.snapshot import (
     FromCluster,
     Kubeconfig,
@@ -24,6 +24,7 @@ from meshlab.commands.snapshot import (
 )
 from meshlab.model.errors import InputError
 from meshlab.model.extras import install_command
+from meshlab.model.sanitize import format_count
 
 if TYPE_CHECKING:
     from meshlab.api.live.discovery import DiscoveredCluster
@@ -59,6 +60,7 @@ def init(
     selector: Selector = "",
     headers: Headers = None,
     timeout: Timeout = "2m",
+    verbose: Verbose = False,
 ) -> None:
     """Create a project with a spec, scenarios and notebooks. Example: `meshlab init prod --from talconfig.yaml`
 
@@ -97,7 +99,7 @@ def init(
         "left_out": project.topology.left_out,
         "next": commands,
     }
-    print_result(document, as_json, format_summary(project))
+    print_result(document, as_json, format_summary(project, verbose))
     if not as_json:
         print_unwrapped("\n  ".join(["\nNext:", *commands]))
 
@@ -116,28 +118,29 @@ def _discover(
     return discovered
 
 
-def format_summary(project: Project) -> str:
+def format_summary(project: Project, verbose: bool = False) -> str:
     """Summarize the files written, the scenarios skipped and the values assumed."""
     from meshlab.model.scope import compute_scope
 
     cluster = project.topology
     lines = [
-        f"Cluster {cluster.name}: {_format_count(len(cluster.control_plane), 'control-plane node')},"
-        f" {_format_count(len(cluster.workers), 'worker')}, {_format_count(len(cluster.sites), 'site')}",
         f"Created in {project.directory.absolute()}: {_summarize_files(project.created) or 'nothing'}",
+        f"Cluster {cluster.name}: {format_count(len(cluster.control_plane), 'control-plane node')},"
+        f" {format_count(len(cluster.workers), 'worker')}, {format_count(len(cluster.sites), 'site')}",
     ]
     if project.kept:
         lines.append(f"Already there, left unchanged: {_summarize_files(project.kept)}")
     skip_reasons = project.skipped_scenarios
-    for reason in dict.fromkeys(skip_reasons.values()):
-        lines.append(
-            f"Skipped {', '.join(name for name in skip_reasons if skip_reasons[name] == reason)}: {reason}"
-        )
+    if verbose:
+        lines += [f"Skipped {name}: {reason}" for name, reason in skip_reasons.items()]
+    elif skip_reasons:
+        skipped = format_count(len(skip_reasons), "scenario")
+        lines.append(f"Skipped {skipped} for components that this cluster lacks (see --verbose)")
     if project.assumed:
         lines.append(f"Assumed, please check (`gaps` in cluster.yaml): {', '.join(project.assumed)}")
     if cluster.left_out:
         lines.append(
-            f"Not imported (`left-out` in cluster.yaml): {_format_count(len(cluster.left_out), 'item')}"
+            f"Not imported (`left-out` in cluster.yaml): {format_count(len(cluster.left_out), 'item')}"
         )
     scope = compute_scope(cluster)
     return "\n".join([*lines, *scope.notes, *scope.not_ready_notes()])
@@ -156,10 +159,6 @@ def _suggest_next_commands(project: Project) -> list[str]:
 def _summarize_files(names: Sequence[str]) -> str:
     counts = Counter(name.partition("/")[0] for name in names)
     return ", ".join(
-        top_level_name if top_level_name in names else _format_count(count, top_level_name.removesuffix("s"))
+        top_level_name if top_level_name in names else format_count(count, top_level_name.removesuffix("s"))
         for top_level_name, count in counts.items()
     )
-
-
-def _format_count(number: int, noun: str) -> str:
-    return f"{number} {noun}{'' if number == 1 else 's'}"

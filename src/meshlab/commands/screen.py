@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from meshlab.model.sanitize import format_count
 from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
 from meshlab.views.text_table import text_table
 
-_MIN_ROWS = 6
+_MIN_ROWS = 4
 
 
 def format_screen(
@@ -38,10 +39,9 @@ def format_screen(
     def render(row_count: int, note_count: int) -> str:
         table = ["", text_table("", columns, rows[:row_count]), ""] if row_count else []
         omitted = {"row": len(rows) - row_count, "note": len(notes) - note_count}
-        hidden = [f"{count:,} more {noun}{'s' * (count > 1)}" for noun, count in omitted.items() if count]
-        if more and not verbose:
-            hidden.append(more)
-        footer = [f"--verbose shows {', '.join(hidden)}."] if hidden else []
+        counts = " and ".join(format_count(count, f"more {noun}") for noun, count in omitted.items() if count)
+        hidden = ", plus ".join(filter(None, (counts, more)))
+        footer = [f"--verbose shows {hidden}."] if hidden and not verbose else []
         return "\n".join([*answer, *table, *notes[:note_count], *closing, *footer]).rstrip()
 
     if verbose:

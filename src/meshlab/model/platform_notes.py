@@ -18,7 +18,7 @@ def list_platform_notes(topology: Topology) -> list[str]:
     names_by_note: dict[tuple[str, str], dict[str, None]] = {}
     for group in platform.groups:
         text = "; ".join(_list_software_assumptions(platform, group))
-        subject = group.profile.name if group.profile else "no profile"
+        subject = group.profile.name if group.profile else "unknown software"
         names_by_note.setdefault((subject, text), {}).update(dict.fromkeys(m.name for m in group.members))
     for workload in topology.all_workloads:
         for volume in workload.claims:

@@ -29,6 +29,25 @@ PROPORTION_TITLES = {
 }
 
 
+def format_answer(document: dict[str, Any]) -> str:
+    """Return how far the simulated median is from the measured one, for the quantity with the largest error."""
+    comparisons = {
+        title: document["comparison"][key] for key, title in TITLES.items() if document["comparison"].get(key)
+    }
+    if not comparisons:
+        return "The trials gave no durations to compare with the simulation."
+    errors = {title: entry["error_percent"][format_percentile(0.5)] for title, entry in comparisons.items()}
+    title = max(errors, key=lambda title: abs(errors[title]))
+    worst = comparisons[title]
+    real_ms, simulated_ms = (worst[side][0]["value"] for side in ("real", "simulated"))
+    verdict = "differ" if worst["p_value"] < 0.05 else "do not differ"
+    return (
+        f"The median {title} is {simulated_ms:,.5g} ms simulated and {real_ms:,.5g} ms measured "
+        f"({errors[title]:+.1f} %{', the largest error' if len(errors) > 1 else ''}). "
+        f"With n = {worst['real_n']}, the two distributions {verdict} significantly (p = {worst['p_value']:.2g})."
+    )
+
+
 def format_rows(document: dict[str, Any]) -> list[list[str]]:
     """Return rows with the real and simulated values (ms) and the error of each quantity.
 

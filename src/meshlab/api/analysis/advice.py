@@ -6,9 +6,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
-from meshlab.api.result import Result, build_frame
+from meshlab.api.result import Result, build_frame, format_name_list
 from meshlab.incident.advise.condition import ClusterCondition, advise_on_condition, find_responders
 from meshlab.model import Topology
+from meshlab.model.sanitize import join_names
+from meshlab.planning.advise import Advice
 from meshlab.planning.advise.workloads import advise_workloads
 
 if TYPE_CHECKING:
@@ -24,6 +26,12 @@ def build_condition(
         state = "idle-etcd" if group.engine == "etcd" else "no-vault"
         states += [(machine, state) for machine in stopped.get(group.name, ())]
     return ClusterCondition.from_states(down, states)
+
+
+def _is_healthy(advice: Advice) -> bool:
+    status = advice.now
+    has_all_voters = len(status.up) == len(status.group.voters)
+    return has_all_voters and status.serving and status.margin > 0 and not advice.full
 
 
 class RecoveryOptions(Result):
@@ -50,7 +58,16 @@ class RecoveryOptions(Result):
 
     @property
     def title(self) -> str:
-        return ". ".join(group.verdict for group in self.groups) or "The spec has no Raft group"
+        healthy_names = [group.group for group in self.groups if _is_healthy(group)]
+        verdicts = [group.verdict for group in self.groups if group.group not in healthy_names]
+        affected = {
+            "Unavailable": [name for advice in self.workloads for name in advice.unavailable],
+            "Degraded": [name for advice in self.workloads for name in advice.degraded],
+        }
+        sentences = [f"{label}: {format_name_list(names, 3)}" for label, names in affected.items() if names]
+        if healthy_names:
+            sentences.append(f"Every voter of {join_names(healthy_names)} is up")
+        return ". ".join([*verdicts, *sentences]) or "The spec has no Raft group"
 
     @property
     def notes(self) -> Sequence[str]:

@@ -31,10 +31,17 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
+_ROLE_LABELS = {"mesh": "the overlay network", "management": "the management plane"}
 _NUMERIC_COLUMNS = (
     *("availability", "downtime_min_per_year", "downtime_p05_min_per_year", "downtime_p95_min_per_year"),
     *("nines", "outages_per_year"),
 )
+
+
+def format_minutes(unavailability: float) -> str:
+    """Format an unavailability as minutes per year, with at least two digits."""
+    minutes = unavailability * MINUTES_PER_YEAR
+    return f"{minutes:,.0f}" if minutes >= 10 else f"{minutes:.2g}"
 
 
 class Availability(Result):
@@ -58,11 +65,23 @@ class Availability(Result):
     def title(self) -> str:
         known_results = [result for result in self.services.values() if not result.unknown]
         if not known_results:
-            return "Availability is unknown"
+            return "Availability is unknown: the spec has no failure rates for these services"
         worst = max(known_results, key=lambda result: result.unavailability)
-        qualifier = "at least " if worst.unrated else ""
-        title = f"Most downtime: {worst.service}, {qualifier}{worst.downtime_minutes_per_year:,.1f} minutes per year"
-        return f"{PARTIAL_RESULT} {title}" if self.coverage.missing else title
+        minutes = f"{'at least' if worst.unrated else 'about'} {format_minutes(worst.unavailability)} minutes per year"
+        title = f"Expected downtime of {worst.service}: {minutes}"
+        if len(self.services) > 1:
+            title = f"The least available service is {self._label(worst.service)}, down {minutes}"
+        if worst.unavailability and worst.cut_sets and (events := worst.cut_sets[0].events):
+            causes = [
+                f"{self._topology[name].kind} {name}" if name in self._topology else name for name in events
+            ]
+            title += f". The main cause is the loss of {format_name_list(causes, 3)}"
+        return f"{title}. {PARTIAL_RESULT.removesuffix('.')}" if self.coverage.missing else title
+
+    def _label(self, name: str) -> str:
+        """Return a service's name, explained if it is not a program."""
+        role = getattr(self._topology[name], "role", "") if name in self._topology else ""
+        return f"{name} ({_ROLE_LABELS[role]})" if role in _ROLE_LABELS else name
 
     @property
     def includes_applications(self) -> bool:
@@ -96,10 +115,11 @@ class Availability(Result):
     @property
     def notes(self) -> Sequence[str]:
         return (
-            *self.model_notes,
             *self.warnings,
             *describe_assumed_fields(self._topology, "Failure rates", "fails"),
-            "Recovery time (elections, reboots, unsealing, resync) is not included; simulate() shows it.",
+            *self.model_notes,
+            "The figures follow from the failure rates and repair times in the spec.",
+            "Recovery time (elections, reboots, unsealing, resync) is not included; `simulate` shows it.",
         )
 
     def to_frame(self) -> pd.DataFrame:

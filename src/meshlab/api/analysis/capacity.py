@@ -252,6 +252,15 @@ class Capacity(Result):
 
     def _collect_notes(self) -> list[str]:
         notes = [self.headroom.nodes.summary] if self.headroom.nodes else []
+        # These losses leave enough capacity, so they do not end N+1.
+        blocked_names = dict.fromkeys(
+            pods.workload for loss in self._losses if loss.has_capacity for pods in loss.pending
+        )
+        if blocked_names:
+            notes.append(
+                "after a single loss, placement rules such as topology spread keep some replicas Pending, "
+                f"which N+1 does not count: {format_name_list(blocked_names, 4)}"
+            )
         notes += [
             *describe_unused_inputs(self._design),
             *usage_notes(self._usage, self._day, self._horizon_s / 86_400),
@@ -269,10 +278,10 @@ class Capacity(Result):
             counts = (f"{name} ({replicas} of {maximum})" for name, replicas, maximum in maxima.workloads)
             notes.append(f"the date counts today's replicas, not `max-replicas`: {format_name_list(counts)}")
         if estimated_names := [resource.subject for resource in self._resources if resource.generic]:
-            notes.append(f"the size of {format_name_list(estimated_names)} is a generic estimate")
+            notes.append(f"the data size of {format_name_list(estimated_names)} is a generic estimate")
         if not any(row.measurement.trend.fitted for row in self._usage):
             notes.append(
-                "growth comes from tables, not from measurements of this cluster; see the usage and prometheus options"
+                "growth is assumed, not measured on this cluster; measure it with the `usage` or `prometheus` option"
             )
         return notes
 

@@ -137,11 +137,9 @@ class Cost(Result):
         if len(self._shares) > 2:
             name, (usd, _) = next(iter(self._shares.items()))
             idle_usd, _ = self._shares["idle"]
-            return f"{title}. Of that, {idle_usd:,.0f} is idle, and the largest {self._by} is {name} at {usd:,.0f}"
+            return f"{title}. Of that, {idle_usd:,.0f} USD is idle; the largest {self._by} is {name} at {usd:,.0f} USD"
         largest = max(self._items, key=lambda item: item.monthly.mid)
-        return (
-            f"{title}. The largest item is {formatting.cost_item(largest.item)} at {largest.monthly.mid:,.0f}"
-        )
+        return f"{title}. The largest item is {formatting.cost_item(largest.item)} at {largest.monthly.mid:,.0f} USD"
 
     @property
     def notes(self) -> Sequence[str]:
@@ -174,7 +172,9 @@ class Cost(Result):
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame()
         if not self._shares:
-            frame = frame[["quantity", "unit", "usd_per_month"]].replace({"unit": {"piece": ""}})
+            frame = frame[["quantity", "unit", "usd_per_month"]].replace(
+                {"unit": {"piece": "", "server": ""}}
+            )
         return frame.sort_values("usd_per_month", ascending=False, kind="stable")
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:

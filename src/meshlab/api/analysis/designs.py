@@ -16,10 +16,6 @@ from meshlab.api import arguments
 from meshlab.api.arguments import Duration
 from meshlab.api.result import Result, Table, build_frame, finish_plot
 from meshlab.model import InputError, Topology, UnknownComponent
-from meshlab.model.scope import (
-    PARTIAL_RESULT,
-    compute_scope,
-)
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.projection import find_headroom
 from meshlab.planning.explore import Exploration, explore, formatting, parse_limits, voter_table
@@ -140,12 +136,7 @@ class Comparison(Result):
     def title(self) -> str:
         if self.exploration.compares_voters:
             return voter_table.summarize(self.exploration)
-        count = len(self.exploration.designs)
-        if self.recommended is None:
-            return f"None of {count} designs meets your requirements"
-        title = f"Recommended out of {count} designs: {self.recommended}"
-        incomplete = compute_scope(self.exploration.today.design.topology).missing
-        return f"{PARTIAL_RESULT} {title}" if incomplete else title
+        return formatting.format_answer(self.exploration)
 
     @property
     def notes(self) -> Sequence[str]:
@@ -154,9 +145,10 @@ class Comparison(Result):
             return voter_table.list_notes(exploration)
         advice = formatting.format_recommendation(exploration.recommendation)
         return (
+            *advice[:1],
             *formatting.format_scope_notes(exploration),
             *formatting.format_n_plus_one(exploration),
-            *advice,
+            *advice[1:],
             *formatting.format_baseline_notes(exploration),
             *formatting.format_rejections(exploration),
             *formatting.format_price_notes(exploration),
@@ -228,8 +220,6 @@ class WorkerSizing(Table):
     budget_date
         The first day on which the bill exceeds the budget; None without a budget, or if no priced order does.
     """
-
-    _max_column_width = 75
 
     def __init__(self, cluster: Topology, horizon: float, day: date, budget: float | None = None) -> None:
         with NotebookProgressBar("Finding the N+1 date") as bar:

@@ -203,10 +203,13 @@ class Latencies(Result):
             shares = (f"{latency.request} ({format_failed_share(latency.failing)})" for latency in failing)
             return _qualify_title(self._topology, f"Requests fail: {format_name_list(shares)}")
         slowest = max(self.requests, key=lambda latency: latency.p99.value)
-        prefix = "Slowest: " if len(self.requests) > 1 else ""
-        return _qualify_title(
-            self._topology, f"{prefix}{slowest.request}, {format_latency(slowest.p99.value)} at p99"
+        p99 = format_latency(slowest.p99.value)
+        title = (
+            f"Latency of {slowest.request}: {format_latency(slowest.p50.value)} at the median, {p99} at p99"
         )
+        if len(self.requests) > 1:
+            title = f"No request fails. The slowest is {slowest.request}, which takes {p99} at p99"
+        return _qualify_title(self._topology, title)
 
     @property
     def notes(self) -> Sequence[str]:

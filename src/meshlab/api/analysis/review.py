@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.api.result import Result, build_frame
 from meshlab.model import Topology
+from meshlab.model.sanitize import format_count
 from meshlab.model.scope import compute_scope
 from meshlab.review import Finding, review
 from meshlab.review.interface import SEVERITY_ORDER
@@ -38,11 +39,22 @@ class Review(Result):
     @property
     def title(self) -> str:
         counts = Counter(finding.severity for finding in self.findings)
-        totals = []
-        for severity in SEVERITY_ORDER:
-            plural = "s" if counts[severity] != 1 and severity != "info" else ""
-            totals.append(f"{counts[severity]} {severity}{plural}")
-        return f"{self._subject}: {', '.join(totals)}"
+        totals = (
+            format_count(counts[severity], severity) if counts[severity] else f"no {severity}s"
+            for severity in ("error", "warning")
+        )
+        return f"{self._subject}: {' and '.join(totals)}"
+
+    def list_main_findings(self) -> tuple[Finding, ...]:
+        """Return the findings to act on: errors, warnings, those that rest on assumed values, and all of an upgrade."""
+        findings = (
+            finding
+            for finding in self.findings
+            if finding.severity != "info" or finding.lacks_input or self.upgrade_path
+        )
+        return summarise_findings(
+            sorted(findings, key=lambda finding: SEVERITY_ORDER.index(finding.severity))
+        )
 
     @property
     def notes(self) -> Sequence[str]:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.api import arguments
 from meshlab.api.result import Table, build_frame, format_name_list
 from meshlab.model import InputError, Topology
+from meshlab.model.sanitize import format_count
 from meshlab.model.scope import compute_scope
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.dated_demand import scales_by_replicas
@@ -163,15 +164,17 @@ class ReplicaHeadroom(Table):
                 (progress or bar.update)(len(counts), len(names), name)
                 counts[name] = count_spare_replicas(demand, name)
         scope = compute_scope(topology)
-        title = "The headroom is unknown: the spec lacks " + (
-            "the sizes of the nodes" if names else "workloads"
-        )
+        title = "The headroom is unknown: the spec lacks the sizes of the nodes"
+        if not names:
+            title = "No workload in the spec scales by replicas. Name a workload, or add `applications` to the spec"
         if known := [(pair[1], pair[0], name) for name, pair in counts.items() if pair]:
             with_n_plus_one, total, name = min(known)
-            verb = "has the least room:" if len(known) > 1 else "has room for"
-            replicas = f"{'at most ' if scope.missing else ''}{total} more replica{'' if total == 1 else 's'}"
-            title = f"{name} {verb} {replicas}, or {with_n_plus_one} with N+1 capacity"
+            replicas = f"{'at most ' if scope.missing else ''}{format_count(total, 'more replica')}"
+            title = f"{name} has room for {replicas}, or for {with_n_plus_one} if the cluster must keep N+1 capacity"
+            if len(known) > 1:
+                title += ". No workload has less room"
         notes = [
+            "N+1 capacity means that the pods still fit after the loss of any one node, host or zone.",
             "Each count assumes that no other workload grows. Disk space and quotas are not checked.",
             *scope.notes,
         ]

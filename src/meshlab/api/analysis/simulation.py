@@ -89,6 +89,11 @@ def build_scenario(
     return replace(scenario, horizon=end_s, initial=initial_leaders)
 
 
+def format_seconds(seconds: float | None) -> str:
+    """Format a simulated duration. Fractions of a second matter only below ten seconds."""
+    return "-" if seconds is None else units.humanize_duration(seconds if seconds < 10 else round(seconds))
+
+
 def _build_outlook_frame(row_type: type[Any], outlooks: Sequence[Any]) -> pd.DataFrame:
     """Return a frame with one column for each field of a dataclass, indexed by the first."""
     column_types = {"float": float, "float | None": float, "bool": bool}
@@ -161,24 +166,30 @@ class Simulation(Result):
     @property
     def title(self) -> str:
         services = self.prediction.services
-        downtimes = [
-            f"{name} {'at least ' if forecast.truncated else ''}{units.humanize_duration(forecast.p95)}"
-            for name, forecast in sorted(services.items(), key=lambda item: -item[1].p95)
-            if forecast.p95
-        ]
-        degraded_names = [name for name, forecast in services.items() if forecast.degraded_p50]
-        outages = [self.worker_outage, f"p95 downtime {format_name_list(downtimes, 3)}" if downtimes else ""]
-        outcome = "; ".join(filter(None, outages))
+        outcome = "; ".join(filter(None, (self.worker_outage, self._describe_downtime())))
         if self.coverage.missing:
-            outcome = (
-                f"{outcome}; otherwise {INCOMPLETE_IMPORT_OUTCOME}" if outcome else INCOMPLETE_IMPORT_OUTCOME
-            )
-        outcome = outcome or ("no downtime at p95" if services else "no services")
+            subject = f"{outcome}; the rest" if outcome else "the downtime"
+            outcome = f"{subject} is {INCOMPLETE_IMPORT_OUTCOME}"
+        outcome = outcome or ("no downtime in at least 95 % of runs" if services else "no services")
+        title = f"{self.scenario.name}: {outcome}"
         if maintenance := self.prediction.maintenance:
-            return f"{self.scenario.name}: {maintenance.verdict}; {outcome}"
-        return f"{self.scenario.name}: {outcome}" + (
-            f"; degraded: {format_name_list(degraded_names)}" if degraded_names else ""
-        )
+            return f"{title}. The maintenance {maintenance.verdict}"
+        if degraded_names := [
+            name for name, outlook in services.items() if outlook.degraded_p50 and not outlook.p95
+        ]:
+            return f"{title}. Up but degraded: {format_name_list(degraded_names, 3)}"
+        return title
+
+    def _describe_downtime(self) -> str:
+        """Name the service with the longest downtime, and count the others. Empty if none is down at p95."""
+        outages = {name: outlook for name, outlook in self.prediction.services.items() if outlook.p95}
+        if not outages:
+            return ""
+        name, *others = sorted(outages, key=lambda name: -outages[name].p95)
+        worst = outages[name]
+        bound = "at least" if worst.truncated else "up to"
+        text = f"{name} is down for {bound} {format_seconds(worst.p95)} (p95)"
+        return f"{text}; also down: {format_name_list(others, 3)}" if others else text
 
     @property
     def notes(self) -> Sequence[str]:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Callable
-from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -21,6 +20,7 @@ from meshlab.commands.capacity.crews import CrewOptions, format_crew_table, solv
 from meshlab.commands.output import (
     Json,
     Seed,
+    Verbose,
     ensure_writable,
     errors_as_options,
     load_topology,
@@ -36,7 +36,6 @@ from meshlab.model.errors import InputError
 from meshlab.model.sanitize import join_truncated
 
 if TYPE_CHECKING:
-    from meshlab.availability import ServiceAvailability
     from meshlab.availability.exact.solve import FaultTreeResult
 
 _PROGRESS_INTERVAL_S = 10.0
@@ -103,6 +102,7 @@ def availability(
     ] = None,
     scheduler: Annotated[str, typer.Option(help="sample on this Dask scheduler: tcp://HOST:8786")] = "",
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
     """Compute each service's availability and what limits it. Example: `meshlab availability cluster.yaml`"""
     if open_psa:
@@ -120,7 +120,13 @@ def availability(
     sampling_options = sampling.SamplingOptions(samples, half_width, seed, workers, scheduler)
     sampling_options.check()
     _analyse_services(
-        spec, service, mission, sampling_options, CrewOptions(crews, repair_order, inspection), as_json
+        spec,
+        service,
+        mission,
+        sampling_options,
+        CrewOptions(crews, repair_order, inspection),
+        as_json,
+        verbose,
     )
 
 
@@ -131,9 +137,10 @@ def _analyse_services(
     sampling_options: sampling.SamplingOptions,
     crew_options: CrewOptions,
     as_json: bool,
+    verbose: bool,
 ) -> None:
     from meshlab.api.analysis.availability import Availability
-    from meshlab.model.scope import PARTIAL_RESULT
+    from meshlab.commands.capacity.availability_text import format_details, format_summary
     from meshlab.planning.assumptions import describe_assumed_fields
     from meshlab.views.shortlist import describe_omitted, most_affected
 
@@ -145,23 +152,22 @@ def _analyse_services(
     start = time.perf_counter()
     with errors_as_options(), show_activity("solving the fault trees"):
         result = Availability(topology, service, sampling_options.seed, mission_s=mission_s)
-    for note in (*describe_assumed_fields(topology, "the failure rates", "fails"), *result.warnings):
-        print_notice(note)
+    if as_json:
+        for note in (*describe_assumed_fields(topology, "the failure rates", "fails"), *result.warnings):
+            print_notice(note)
     results = result.services
     service_documents = {name: service_result.to_dict() for name, service_result in results.items()}
     scope = result.coverage
-    notes = list(result.model_notes)
+    notes = list(result.model_notes if as_json else result.notes)
     if result.includes_applications and (repair_crews.count or (sampling_options and mission_s is not None)):
         notes.append("Figures for repair crews and sampled missions exclude the eviction delay.")
-    if not as_json:
+    if not as_json and (repair_crews.count or sampling_options):
         displayed_services = most_affected(
             topology, {name: service_result.unavailability for name, service_result in results.items()}
         )
         notes[:0] = describe_omitted(len(results) - len(displayed_services), "--json or --service NAME")
         results = {name: results[name] for name in displayed_services}
-    text = "" if as_json else _format_services(topology.name, results, notes)
-    if scope.missing:
-        text = f"{PARTIAL_RESULT}\n{text}"
+    tables = []
     if repair_crews.count:
         crew_results = solve_with_crews(
             topology,
@@ -173,157 +179,27 @@ def _analyse_services(
         )
         for name, crew_result in crew_results.items():
             service_documents[name]["crews"] = crew_result.to_dict()
-        text += "" if as_json else "\n" + format_crew_table(results, crew_results)
+        tables += [] if as_json else [format_crew_table(results, crew_results)]
     if sampling_options:
         estimates = sampling.sample_services(topology, list(results), sampling_options)
         for name, estimate in estimates.items():
             service_documents[name]["sampled"] = estimate.to_dict()
-        text += "" if as_json else "\n" + sampling.format_comparison(results, estimates)
+        tables += [] if as_json else [sampling.format_comparison(results, estimates)]
         if mission_s is not None:
             missions = sampling.sample_missions(
                 topology, list(results), sampling_options, mission_s, repair_crews
             )
             for name, mission_estimate in missions.items():
                 service_documents[name]["mission"]["sampled"] = mission_estimate.to_dict()
-            text += "" if as_json else "\n" + sampling.format_missions(missions)
+            tables += [] if as_json else [sampling.format_missions(missions)]
     document = {"services": service_documents, "elapsed_s": time.perf_counter() - start, **scope.json_entry()}
     if notes:
         document["notes"] = notes
     if as_json and len(service_documents) > _MAX_INDENTED_SERVICES:
         print_unwrapped(json.dumps(document))
     else:
-        print_result(document, as_json, text)
-
-
-def _format_services(title: str, results: dict[str, ServiceAvailability], notes: list[str]) -> str:
-    rows = [
-        [
-            name,
-            *_format_figures(result),
-            _format_count(result.cut_set_count),
-            _describe_limiting_factor(result),
-        ]
-        for name, result in results.items()
-    ]
-    columns = [
-        "service",
-        "available",
-        "nines",
-        "minutes down per year (90 %)",
-        "outages/y",
-        "cut sets",
-        "limited by",
-    ]
-    if known_results := [
-        result for result in results.values() if result.unavailability and not result.unknown
-    ]:
-        worst = max(known_results, key=lambda result: result.unavailability)
-        title += f": {worst.service} has the most downtime, {_format_figures(worst)[2]} minutes per year"
-    lines = [table(title, columns, rows), *notes]
-    single_points = [
-        [name, ", ".join(result.single_points_of_failure) or "none"]
-        for name, result in results.items()
-        if result.unavailability < 1
-    ]
-    if single_points:
-        lines.append("\n" + table("", ["service", "single points of failure"], single_points))
-    if len(results) > 1:
-        lines.append(
-            "use --service NAME for the failure combinations (cut sets) and most critical components"
-        )
-    for name, result in results.items():
-        if result.mission and not result.unknown:
-            low, high = result.mission.unreliability
-            days = result.mission.seconds / 86400
-            lines.append(
-                f"{name}: probability of an outage within {days:g} days, starting healthy: {low:.2g} to {high:.2g}"
-            )
-        if len(results) == 1 and result.unavailability:
-            lines.append(_format_details(result))
-    return "\n".join(lines)
-
-
-def _format_count(number: int) -> str:
-    return str(number) if number < 10**9 else f"{Decimal(number):.1e}"
-
-
-def _format_figures(result: ServiceAvailability) -> list[str]:
-    """Format availability, nines, downtime and outage rate, as bounds where failure rates are missing."""
-    if result.unknown:
-        return ["unknown", "-", "-", "-"]
-    at_least, at_most = ("≥", "≤") if result.unrated and result.unavailability < 1 else ("", "")
-    return [
-        at_most + _format_percent(result),
-        f"{at_most}{result.nines:.1f}" if result.unavailability else "-",
-        at_least + _format_downtime(result),
-        f"{result.outages_per_year:.2g}",
-    ]
-
-
-def _format_downtime(result: ServiceAvailability) -> str:
-    """Format yearly downtime in minutes, with its interval if the spec gives a range (`fails-between`)."""
-    low, high = (_format_minutes(end) for end in result.interval)
-    return (
-        _format_minutes(result.unavailability)
-        if low == high
-        else f"{_format_minutes(result.unavailability)} ({low} to {high})"
-    )
-
-
-def _format_minutes(unavailability: float) -> str:
-    from meshlab.availability.exact.services import MINUTES_PER_YEAR
-
-    minutes = unavailability * MINUTES_PER_YEAR
-    return f"{minutes:,.0f}" if minutes >= 100 else f"{minutes:.2g}"
-
-
-def _format_percent(result: ServiceAvailability) -> str:
-    """Format availability as a percentage, with two digits after the leading nines."""
-    digits = min(13, max(0, int(min(result.nines, 13)))) if result.unavailability else 0
-    return f"{100 * (1 - result.unavailability):.{digits}f} %"
-
-
-def _describe_limiting_factor(result: ServiceAvailability) -> str:
-    if result.unknown:
-        return "missing failure rates"
-    if not result.cut_sets or not result.unavailability:
-        return "nothing that can fail"
-    if not result.cut_sets[0].events:
-        return "the design (never available)"
-    share = min(1.0, result.cut_sets[0].probability / result.unavailability)
-    return f"{' + '.join(result.cut_sets[0].events)} ({share:.0%})"
-
-
-def _format_details(result: ServiceAvailability) -> str:
-    """Tabulate cut sets and component importance. RAW and RRW are risk achievement and risk reduction worth."""
-    cut_set_rows = [[" + ".join(cut_set.events), f"{cut_set.probability:.3g}"] for cut_set in result.cut_sets]
-    importance_rows = [
-        [
-            measure.component,
-            *(
-                f"{value:.3g}"
-                for value in (
-                    measure.criticality,
-                    measure.birnbaum,
-                    measure.raw,
-                    measure.rrw,
-                    measure.shapley,
-                )
-            ),
-        ]
-        for measure in result.importance[:10]
-    ]
-    title = f"the {len(cut_set_rows)} most probable of {_format_count(result.cut_set_count)} minimal cut sets"
-    return "\n".join(
-        [
-            table(title, ["down together", "probability"], cut_set_rows),
-            table(
-                "component importance (criticality equals the exact Fussell-Vesely measure)",
-                ["component", "criticality", "birnbaum", "raw", "rrw", "shapley"],
-                importance_rows,
-            ),
-        ]
-    )
+        format_text = format_details if verbose else format_summary
+        print_result(document, as_json, "" if as_json else format_text(result, notes, tables))
 
 
 def _export_fault_tree(spec: Path, service: str | None, file: Path, as_json: bool) -> None:

@@ -57,15 +57,18 @@ def cost(
         session = AwsSession(PRICING_REGION, profile=profile or None)
     with errors_as_options(), show_activity("estimating costs"):
         bill = Cost(topology, samples=samples, seed=seed, aws=session, by=by).to_dict()
-    columns = ["item", "quantity", "USD per month (90 %)", *(["source"] if sources else [])]
+    verbose = verbose or sources
+    items = [item for item in bill["items"] if verbose or item["missing"] or item["monthly"]["high"] >= 1]
+    more = "the items under 1 USD" if len(items) < len(bill["items"]) and not bill["shares"] else ""
+    columns = ["item", "quantity", "USD per month (90 % range)", *(["source"] if sources else [])]
     rows = [
         [
             cost_item(item["item"]),
-            f"{round(item['count'], 1):,g} {item['unit']}".removesuffix(" piece"),
+            f"{round(item['count'], 1):,g} {item['unit']}".removesuffix(" piece").removesuffix(" server"),
             "unknown" if item["missing"] else _format_dollars(item["monthly"]),
             *([describe(item["source"], urls=True)] if sources else []),
         ]
-        for item in sorted(bill["items"], key=lambda item: -item["monthly"]["mid"] if item["monthly"] else 0)
+        for item in sorted(items, key=lambda item: -item["monthly"]["mid"] if item["monthly"] else 0)
     ]
     if bill["shares"]:
         columns = [by, "USD per month", "of which volumes"]
@@ -77,7 +80,7 @@ def cost(
     if any("your prices" in text for text in notes):
         notes.append("supply prices with --prices FILE, a CSV with the columns item, price and unit")
     text = format_screen(
-        [f"{bill['answer']}."], columns, rows, list(map(to_sentence, notes)), verbose=verbose or sources
+        [f"{bill['answer']}."], columns, rows, list(map(to_sentence, notes)), verbose=verbose, more=more
     )
     print_result(bill, as_json, text)
 

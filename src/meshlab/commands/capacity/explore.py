@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.commands.capacity import inputs, search
-from meshlab.commands.output import Json, Seed, Spec, load_topology, print_result, table
+from meshlab.commands.output import Json, Seed, Spec, Verbose, load_topology, print_result, table
+from meshlab.commands.screen import format_screen
 
 if TYPE_CHECKING:
     from meshlab.planning.explore import Exploration
@@ -36,10 +37,11 @@ def explore(
     prometheus: inputs.Prometheus = None,
     headers: inputs.Headers = None,
     selector: inputs.Selector = "",
+    verbose: Verbose = False,
 ) -> None:
     """Compare design variants and recommend one. Example: `meshlab explore reference --vary masters=3,5`
 
-    Leads with the cheapest change of worker count or size that keeps N+1 capacity until the horizon.
+    Also gives the cheapest change of worker count or size that keeps N+1 capacity until the horizon.
     Without `--vary`, a default set of the applicable dimensions is varied.
     `--vary voters=all` compares the placements of the control plane across sites.
     """
@@ -68,25 +70,76 @@ def explore(
         service=service,
         seed=seed,
         samples=samples,
+        log_progress=verbose or as_json,
     )
     document = (
         {**exploration.to_dict(), "seed": seed, "elapsed_s": time.perf_counter() - start} if as_json else None
     )
-    print_result(document, as_json, "" if as_json else _format_exploration(topology.name, exploration))
+    print_result(document, as_json, "" if as_json else _format_exploration(exploration, verbose))
 
 
-def _format_exploration(title: str, exploration: Exploration) -> str:
-    from meshlab.planning.explore import formatting, voter_table
+def _format_exploration(exploration: Exploration, verbose: bool) -> str:
+    from meshlab.planning.explore import voter_table
 
-    if exploration.compares_voters:
-        placements = table("", list(voter_table.HEADINGS), voter_table.format_rows(exploration))
-        return "\n".join(
-            [f"{voter_table.summarize(exploration)}.", placements, *voter_table.list_notes(exploration)]
+    if not exploration.compares_voters:
+        return _format_details(exploration) if verbose else _format_summary(exploration)
+    return format_screen(
+        [f"{voter_table.summarize(exploration)}."],
+        voter_table.HEADINGS,
+        voter_table.format_rows(exploration),
+        voter_table.list_notes(exploration),
+        verbose=verbose,
+    )
+
+
+def _format_summary(exploration: Exploration) -> str:
+    """Return the answer and its reason, then the recommended, the current and the cheapest acceptable designs."""
+    from meshlab.planning.explore import formatting
+    from meshlab.planning.report.formatting import to_sentence
+
+    recommendation = exploration.recommendation
+    closest = None if recommendation.design else recommendation.nearest
+    reasons = closest.reasons if closest else [recommendation.why]
+    variants = sorted(
+        exploration.designs,
+        key=lambda variant: (
+            variant.design.name != (closest or recommendation).design,
+            variant is not exploration.today,
+            bool(variant.rejected),
+            variant.measures.cost_mid,
+        ),
+    )
+    rows = []
+    for variant in variants:
+        name, downtime, *_, cost, verdict = formatting.format_design_row(variant, exploration)
+        rows.append(
+            [name, downtime, cost, verdict if verdict == "recommended" or variant.rejected else "acceptable"]
         )
+    n_plus_one = exploration.sizing.lines if exploration.sizing else []
+    notes = [
+        *n_plus_one[:2],  # the date and the fix
+        *formatting.format_scope_notes(exploration),
+        *formatting.format_baseline_notes(exploration),
+        *formatting.format_price_notes(exploration),
+        *n_plus_one[2:],
+    ]
+    return format_screen(
+        [f"{formatting.format_answer(exploration)}.", *(f"Why: {reason}." for reason in reasons)],
+        ["design", "minutes down per year", "USD per month (90 % range)", "verdict"],
+        rows,
+        list(map(to_sentence, notes)),
+        verbose=False,
+        more="latencies and why the alternatives lost",
+    )
+
+
+def _format_details(exploration: Exploration) -> str:
+    from meshlab.planning.explore import formatting
+
     shortlist = formatting.select_displayed_designs(exploration)
     lines = [
         table(
-            title,
+            "",
             formatting.format_headings(exploration),
             [formatting.format_design_row(variant, exploration) for variant in shortlist],
         )
@@ -110,6 +163,7 @@ def _format_exploration(title: str, exploration: Exploration) -> str:
     lines.append(f"first to run out in the current design: {exploration.today.measures.first_exhausted}")
     return "\n".join(
         [
+            f"{formatting.format_answer(exploration)}.",
             *formatting.format_n_plus_one(exploration),
             "",
             *formatting.format_recommendation(exploration.recommendation),

@@ -123,7 +123,10 @@ def capacity(
         figure: Any = result.plot()
         with report_write_errors(plot):
             figure.savefig(plot, dpi=150)
-    lines = [_format_answer(document, verbose), *(_format_tables(document, horizon) if verbose else ())]
+    lines = [
+        _format_answer(document, bool(result.coverage.missing), verbose),
+        *(_format_tables(document, horizon) if verbose else ()),
+    ]
     print_result(document, as_json, "\n".join(lines))
 
 
@@ -192,7 +195,7 @@ def _format_tables(forecast: Document, horizon: str) -> Iterator[str]:
     yield from format_section("recovery time", ["workload", "after", "caught up in (90 %)", "method"], rows)
 
 
-def _format_answer(forecast: Document, verbose: bool) -> str:
+def _format_answer(forecast: Document, is_partial: bool, verbose: bool) -> str:
     """Return whatever fails first, the next step, the purchase schedule, and then the other findings."""
     from meshlab.planning.report.formatting import to_sentence
 
@@ -218,7 +221,7 @@ def _format_answer(forecast: Document, verbose: bool) -> str:
         *(f"Warning: {text}" for text in forecast["to_look_at"] if text not in (*answer, *scarce)),
         *forecast["notes"],
         *(f"Below the recommended size: {text}" for text in scarce if verbose),
-        "" if verbose else "--verbose adds each pool, loss and disk, and the vendors' recommended sizes",
+        f"Sizes below the vendors' recommendations: {len(scarce)}" if scarce and not verbose else "",
     ]
     rows = [
         [
@@ -229,9 +232,20 @@ def _format_answer(forecast: Document, verbose: bool) -> str:
         ]
         for order in schedule["orders"]
     ]
-    columns = ["order by", "needed by (fast growth)", "change", "bill (USD per month)"]
+    columns = ["order by", "needed by (fast growth)", "change", "new total (USD/month)"]
     notes = [to_sentence(text) for text in findings if text and text not in answer]
-    return format_screen([f"{text}." for text in answer], columns, rows, notes, verbose=verbose)
+    if answer[0].startswith("Does not fit") and not step:
+        answer.append("Next: use a larger machine, or move or resize the workloads that do not fit")
+    elif is_partial and not step:
+        answer.append("Next: read the whole cluster with `meshlab init --from-cluster`")
+    return format_screen(
+        [f"{text}." for text in answer],
+        columns,
+        rows,
+        notes,
+        verbose=verbose,
+        more="each pool, loss and disk",
+    )
 
 
 def _list_pool_rows(forecast: Document) -> list[list[str]]:

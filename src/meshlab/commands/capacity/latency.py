@@ -15,6 +15,7 @@ from meshlab.commands.output import (
     Samples,
     Seed,
     Spec,
+    Verbose,
     ensure_writable,
     errors_as_options,
     load_topology,
@@ -26,6 +27,7 @@ from meshlab.commands.output import (
     show_activity,
     table,
 )
+from meshlab.commands.screen import format_screen
 from meshlab.model.errors import InputError
 from meshlab.model.units import humanize_duration
 
@@ -71,6 +73,7 @@ def latency(
     samples: Samples = 20_000,
     seed: Seed = 0,
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
     """Estimate request latency. Example: `meshlab latency cluster.yaml --request api-write`"""
     from meshlab.api.analysis.latency import Latencies, ScenarioLatency, build_options, resolve_request
@@ -108,7 +111,7 @@ def latency(
                     progress=lambda done, total: update(done, total, ""),
                 )
             document = history.to_dict() | {"elapsed_s": time.perf_counter() - start}
-            _print_answer(history, document, _format_history(history), plot, as_json)
+            _print_answer(history, document, _format_history(history, verbose), plot, as_json)
             return
         estimate = partial(
             Latencies,
@@ -154,12 +157,16 @@ def latency(
         "notes": list(result.notes),
         "elapsed_s": time.perf_counter() - start,
     }
-    text = _format_latencies(result, baseline, tunnel_costs)
+    timer_lines = []
     if chosen_request is None or request in REQUESTS:
         for (group, candidates), report in zip(timer_choices, timer_reports, strict=True):
-            text += "\n" + (
-                _format_timer_choices(group.name, candidates) if candidates else _format_timers(report)
-            )
+            if not verbose:
+                timer_lines.append(_summarize_timers(report, candidates))
+            elif candidates:
+                timer_lines.append(_format_timer_choices(group.name, candidates))
+            else:
+                timer_lines.append(_format_timers(report))
+    text = _format_latencies(result, baseline, tunnel_costs, timer_lines, verbose)
     _print_answer(result, document, text, plot, as_json)
 
 
@@ -171,7 +178,7 @@ def _print_answer(
         with report_write_errors(plot):
             figure.savefig(plot, dpi=150, format=plot.suffix[1:].lower())
         print_notice(f"wrote {plot}")
-    print_result(document, as_json, "\n".join([text, *(f"note: {note}" for note in result.notes)]))
+    print_result(document, as_json, text)
 
 
 def _check_plot_file(plot: Path | None) -> None:
@@ -211,6 +218,17 @@ def _evaluate_timers(topology: Topology, group: RaftGroup, candidates: tuple[Cho
         "advised": recommended.to_dict(),
         "choices": [choice.to_dict() for choice in candidates],
     }
+
+
+def _summarize_timers(report: dict[str, Any], candidates: tuple[Choice, ...]) -> str:
+    """Say whether to change the timeouts. A simulated choice takes precedence over the tuning guide."""
+    current, advised = ((report[key]["heartbeat"], report[key]["election"]) for key in ("now", "advised"))
+    advised = next(((choice.heartbeat, choice.election) for choice in candidates if choice.chosen), advised)
+    current_text, advised_text = (" and ".join(map(_format_time, pair)) for pair in (current, advised))
+    subject = f"the heartbeat and election timeout of {report['group']}"
+    if current == advised:
+        return f"Keep {subject} at {current_text}."
+    return f"Next: change {subject} from {current_text} to the recommended {advised_text}."
 
 
 def _format_timers(report: dict[str, Any]) -> str:
@@ -253,7 +271,13 @@ def _format_timer_choices(group: str, candidates: tuple[Choice, ...]) -> str:
     return table(f"{group} timeouts", columns, rows)
 
 
-def _format_latencies(result: Latencies, baseline: tuple[Latency, ...], tunnels: list[TunnelCost]) -> str:
+def _format_latencies(
+    result: Latencies,
+    baseline: tuple[Latency, ...],
+    tunnels: list[TunnelCost],
+    timer_lines: list[str],
+    verbose: bool,
+) -> str:
     from meshlab.api.analysis.latency import format_failed_share, format_latency
 
     baseline_p99s = {answer.request: answer.p99.value for answer in baseline}
@@ -264,16 +288,20 @@ def _format_latencies(result: Latencies, baseline: tuple[Latency, ...], tunnels:
             *([format_latency(baseline_p99s[answer.request])] if baseline else []),
             format_failed_share(answer.failing),
             answer.dominant,
-            f"{_format_time(tunnel.seconds)} ({tunnel.share:.1%})" if answer.failing < 1 else "",
+            f"{_format_time(tunnel.seconds)} ({tunnel.share:.1%})" if verbose and answer.failing < 1 else "",
             f"{answer.most:,.0f}" if answer.most < 1e9 else "",
         ]
         for answer, tunnel in zip(result.requests, tunnels, strict=True)
     ]
     columns = ["request", "p50", "p95", "p99", *(["p99 before"] if baseline else []), "failed"]
-    return table(result.title, [*columns, "slowest hop", "WireGuard (mean)", "max requests/s"], rows)
+    columns += ["slowest hop", "WireGuard (mean)", "max requests/s"]
+    more = "the WireGuard overhead" + (" and the failover times" if timer_lines else "")
+    return format_screen(
+        [f"{result.title}."], columns, rows, result.notes, closing=timer_lines, verbose=verbose, more=more
+    )
 
 
-def _format_history(result: ScenarioLatency) -> str:
+def _format_history(result: ScenarioLatency, verbose: bool) -> str:
     from meshlab.api.analysis.latency import format_failed_share, format_latency
 
     rows = [
@@ -286,7 +314,8 @@ def _format_history(result: ScenarioLatency) -> str:
         ]
         for period in result.history.list_phases()
     ]
-    return table(result.title, ["from", "for", "p50", "p95", "p99", "failed", "cause"], rows)
+    columns = ["from", "for", "p50", "p95", "p99", "failed", "cause"]
+    return format_screen([f"{result.title}."], columns, rows, result.notes, verbose=verbose)
 
 
 def _format_interval(seconds: Estimate) -> str:

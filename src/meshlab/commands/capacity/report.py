@@ -104,6 +104,7 @@ def report(
             service=service,
             seed=seed,
             baseline_samples=samples,
+            log_progress=verbose or as_json,
         )
     with errors_as_options(), progress_bar("planning") as progress:
         result = CapacityReport(
@@ -134,13 +135,10 @@ def report(
     }
     summary = written_plan.report.summary
     lines = format_summary(summary, brief=not verbose)
-    answer = [
-        *lines[: len(summary.headline)],
-        *(f"wrote {path}" for path in written_plan.files[: None if verbose else 1]),
-    ]
-    print_result(
-        document, as_json, format_screen(answer, [], [], lines[len(summary.headline) :], verbose=verbose)
-    )
+    answer = [*lines[: len(summary.headline)], ""]
+    files = [f"wrote {path}" for path in written_plan.files[: None if verbose else 1]]
+    text = format_screen(answer, notes=lines[len(summary.headline) :], closing=["", *files], verbose=verbose)
+    print_result(document, as_json, text)
 
 
 def _require_vary_for_limits(vary: list[str] | None, limits: dict[str, object]) -> None:

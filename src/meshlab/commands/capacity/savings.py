@@ -105,7 +105,7 @@ def headroom(
     document = result.to_dict()
     counts = sorted(document["workloads"], key=lambda row: row["replicas_n_plus_one"] or 0)
     rows = [["unknown" if cell is None else str(cell) for cell in row.values()] for row in counts]
-    columns = ["workload", "more replicas", "with N+1"]
+    columns = ["workload", "more replicas", "keeping N+1"]
     print_result(
         document, as_json, format_screen([f"{result.title}."], columns, rows, result.notes, verbose=verbose)
     )

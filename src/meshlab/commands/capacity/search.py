@@ -7,7 +7,13 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from meshlab.commands.output import errors_as_options, parse_duration_option, print_notice, progress_bar
+from meshlab.commands.output import (
+    errors_as_options,
+    parse_duration_option,
+    print_notice,
+    progress_bar,
+    update_status_line,
+)
 
 if TYPE_CHECKING:
     from meshlab.model import Topology
@@ -69,14 +75,23 @@ def attach_inputs(topology: Topology, reference_date: str, **inputs: Any) -> Top
 
 
 def run_search(
-    topology: Topology, vary: Sequence[str] | None, reference_date: str, **options: Any
+    topology: Topology,
+    vary: Sequence[str] | None,
+    reference_date: str,
+    *,
+    log_progress: bool = True,
+    **options: Any,
 ) -> Exploration:
-    """Call `search_designs` with `options`, reporting progress on stderr at most once per second."""
+    """Call `search_designs` with `options`, reporting progress on stderr at most once per second.
+
+    Without `log_progress`, it only shows a status line on a terminal.
+    """
     import time
 
     from meshlab.api.analysis.designs import search_designs
     from meshlab.planning.reference_date import parse_date_option
 
+    show = print_notice if log_progress else update_status_line
     last_printed = time.perf_counter()
 
     def progress(done: int, count: int, name: str) -> None:
@@ -85,14 +100,14 @@ def run_search(
         is_design = count > 1
         if done < count and (now - last_printed >= 1 or (is_design and done == 0)):
             last_printed = now
-            print_notice(f"design {done + 1} of {count}: {name}" if is_design else name)
+            show(f"design {done + 1} of {count}: {name}" if is_design else name)
 
     dimension_values = [] if not vary or list(vary) == [ALL_DIMENSIONS] else vary
-    with errors_as_options():
-        return search_designs(
-            topology,
-            dimension_values,
-            day=parse_date_option("--on", reference_date),
-            progress=progress,
-            **options,
-        ).exploration
+    day = parse_date_option("--on", reference_date)
+    try:
+        with errors_as_options():
+            return search_designs(
+                topology, dimension_values, day=day, progress=progress, **options
+            ).exploration
+    finally:
+        update_status_line("")

@@ -12,16 +12,19 @@ import typer
 from meshlab.commands.output import (
     Json,
     Spec,
+    Verbose,
     errors_as_options,
     load_topology,
     parse_duration_option,
     print_result,
     resolve_target,
 )
+from meshlab.commands.screen import format_screen
 from meshlab.model import InputError, Topology
 from meshlab.model.suggestions import suggest_names
 
 if TYPE_CHECKING:
+    from meshlab.api.analysis.advice import RecoveryOptions
     from meshlab.incident.advise.condition import ClusterCondition
     from meshlab.planning.advise import Advice, Escalation, RecoveryAction
 
@@ -62,6 +65,7 @@ def advise(
         ),
     ] = "6s",
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
     """Recommend recovery steps and actions to avoid. Example: `meshlab advise reference --down master-2`"""
     from meshlab.api import arguments
@@ -93,13 +97,49 @@ def advise(
         )
         condition = condition.merge(observed_condition)
     result = RecoveryOptions(topology, condition, caveats)
-    sections = ["\n".join([_format_condition(condition), *caveats])] if incident or target else []
-    sections.append(_format_contacts(result.contacts))
+    basis = [_format_condition(condition), *caveats] if incident or target else []
+    if not (basis or condition.down or condition.states):
+        basis = [
+            "This assumes that nothing has failed. Name failures with --down, or probe the cluster with --target."
+        ]
+    format_text = _format_details if verbose else _format_summary
+    print_result(result.to_dict(), as_json, format_text(result, basis))
+
+
+def _format_summary(result: RecoveryOptions, basis: list[str]) -> str:
+    """Return the safest action of each group, and every prohibition. A procedure is shown whole or not at all."""
+    actions = [f"Next: {fix['do']}." for fix in result.fixes]
+    procedures = []
+    for advice in result.groups:
+        for action in advice.actions[:1]:
+            data_loss = "" if action.keeps_data else " Committed data may be lost."
+            actions.append(f"Next: {action.what} ({action.why}).{data_loss}")
+            procedures.append(f"Steps for {advice.group}: {'; '.join(action.steps)}.")
+    if not actions:
+        actions = [f"Next: {advice.remedy}." for advice in result.workloads[:1]]
+    contacts = map(_to_instruction, _format_contacts(result.contacts).splitlines())
+    prohibitions = [fix["never"] for fix in result.fixes if fix["never"]]
+    prohibitions += [f"do not {rule.what}" for advice in result.groups for rule in advice.prohibitions]
+    return format_screen(
+        [f"{result.title}.", *dict.fromkeys(actions), *basis, ""],
+        notes=[*contacts, *map(str, result.workloads), *procedures],
+        closing=list(map(_to_instruction, dict.fromkeys(prohibitions))),
+        verbose=False,
+        more="the reasons, durations and alternatives",
+    )
+
+
+def _to_instruction(text: str) -> str:
+    return f"{text[:1].upper()}{text[1:].removesuffix('.')}."
+
+
+def _format_details(result: RecoveryOptions, basis: list[str]) -> str:
+    sections = ["\n".join([f"{result.title}.", *basis]), _format_contacts(result.contacts)]
     for fix in result.fixes:
         warning = f"\n  {fix['never']}" if fix["never"] else ""
         sections.append(f"{fix['do']}\n  {fix['why']}{warning}")
     sections += [*map(_format_group_advice, result.groups), *map(str, result.workloads)]
-    print_result(result.to_dict(), as_json, "\n\n".join(filter(None, sections)))
+    return "\n\n".join(filter(None, sections))
 
 
 def _probe_cluster(

@@ -10,14 +10,16 @@ import typer
 from meshlab.commands.output import (
     Json,
     Spec,
+    Verbose,
     ensure_writable,
     load_topology,
     print_notice,
     print_result,
-    table,
     write_output,
 )
+from meshlab.commands.screen import format_screen
 from meshlab.model.errors import InputError
+from meshlab.model.sanitize import format_count
 
 if TYPE_CHECKING:
     from meshlab.parameters import Parameter
@@ -44,6 +46,7 @@ def calibrate(
         ),
     ] = None,
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
     """Fit model parameters to measurements. Example: `meshlab calibrate cluster.yaml --from incident`"""
     from meshlab.commands.validation.evidence import load_measurements
@@ -70,13 +73,14 @@ def calibrate(
         print_notice(
             f"{evidence.embedded_sources[0]} comes from an emulated cluster: the results do not apply to real ones"
         )
+    closing = ["Next: save the parameters with -o measured.yaml."]
     if output is not None:
         parameters_file = output if output.suffix == ".json" else output.with_suffix(".calibration.json")
         write_output(parameters_file, calibration.to_json() + "\n")
-        print_notice(f"wrote {parameters_file}")
+        closing = [f"Next: pass `--parameters {parameters_file}` to `meshlab simulate`."]
         if output.suffix != ".json":
             write_output(output, dump(apply_calibration(topology, calibration)))
-            print_notice(f"wrote {output}")
+            closing.insert(0, f"Wrote the calibrated spec to {output}.")
     rows = [
         [
             fit.name,
@@ -88,11 +92,24 @@ def calibrate(
         for fit in calibration.fits
     ]
     columns = ["parameter", "fitted (90 %)", "previous", "n", "evidence"]
-    text = table(f"{topology.name}, calibrated", columns, rows) if rows else "no parameters were fitted"
-    for unfitted_parameter in calibration.not_learnt:
-        text += f"\nnot fitted: {unfitted_parameter.name}: {unfitted_parameter.reason}" + (
-            f" [{unfitted_parameter.place}]" if unfitted_parameter.place else ""
-        )
+    notes = [
+        f"not fitted: {parameter.name}: {parameter.reason}"
+        + (f" [{parameter.place}]" if parameter.place else "")
+        for parameter in calibration.not_learnt
+    ]
+    answer = f"Fitted {format_count(len(rows), 'parameter')} of {topology.name} to the measurements."
+    if not rows:
+        answer = "The measurements are not enough: no parameters were fitted."
+        closing = ["Next: add a recording from `meshlab observe`, or etcd metrics, with --from."]
+    text = format_screen(
+        [answer],
+        columns,
+        rows,
+        notes,
+        closing=closing,
+        verbose=verbose,
+        reserved_lines=2 if evidence.embedded_sources else 0,
+    )
     profile = ""
     if evidence.embedded_sources:
         profile = "embedded"

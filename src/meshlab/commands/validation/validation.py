@@ -14,13 +14,14 @@ from meshlab.commands import ctrl_c
 from meshlab.commands.output import (
     Json,
     Seed,
+    Verbose,
     ensure_writable,
     print_notice,
     print_result,
     show_activity,
-    table,
     write_output,
 )
+from meshlab.commands.screen import format_screen
 from meshlab.model.extras import require_posix
 
 if TYPE_CHECKING:
@@ -82,12 +83,13 @@ def validate(
         Path | None, typer.Option("--output", "-o", help="directory for the JSON results")
     ] = None,
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
     """Compare the simulator with real local processes. Example: `meshlab validate etcd --repeats 20`"""
     require_posix("meshlab validate")
     from meshlab.validation.options import build_experiment
     from meshlab.validation.runner import measure_real_system, with_simulation
-    from meshlab.validation.tables import COLUMNS, format_notes, format_rows
+    from meshlab.validation.tables import COLUMNS, format_answer, format_notes, format_rows
 
     experiment = build_experiment(
         system.value,
@@ -117,7 +119,14 @@ def validate(
         document = with_simulation(document, simulations)
     if output is not None:
         _save_results(document, experiment, output)
-    text = "\n".join([table("", COLUMNS, format_rows(document)), *format_notes(document)])
+    text = format_screen(
+        [format_answer(document)],
+        COLUMNS,
+        format_rows(document),
+        format_notes(document),
+        verbose=verbose,
+        reserved_lines=1,
+    )
     print_result(document, as_json, text)
 
 

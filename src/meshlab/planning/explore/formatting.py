@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.sanitize import format_count, join_truncated
+from meshlab.model.scope import PARTIAL_RESULT, compute_scope
 from meshlab.planning.explore.designs import CURRENT_DESIGN_NAME
 
 if TYPE_CHECKING:
@@ -181,6 +182,31 @@ def format_n_plus_one(exploration: Exploration) -> list[str]:
     end_of_fix = 1 + len(sizing.fix_lines)
     options = (f"  or {option.description} ({option.price})" for option in sizing.options[1:3])
     return [*lines[:end_of_fix], *options, *lines[end_of_fix:]]
+
+
+def format_answer(exploration: Exploration) -> str:
+    """Return the recommended design and its extra cost, or else the design that comes closest."""
+    recommendation = exploration.recommendation
+    designs = format_count(len(exploration.designs), "design")
+    comparison = recommendation.comparison
+    if recommendation.design is None or comparison is None:
+        answer = f"None of {designs} meets the requirements"
+        if closest := recommendation.nearest:
+            answer += f". The closest is {closest.design}"
+    elif recommendation.design == CURRENT_DESIGN_NAME:
+        answer = f"Keep the current design: it is the best of {designs}"
+        if unpriced_count := count_rejections(exploration).get("price"):
+            answer = f"Keep the current design for now: {unpriced_count} of {designs} cannot be compared without prices"
+    else:
+        cost = (
+            f"{round(comparison.costs.mid):+,} USD per month"
+            if comparison.fully_priced
+            else "not fully priced"
+        )
+        answer = f"The best of {designs} is {recommendation.design} ({cost})"
+    if compute_scope(exploration.today.design.topology).missing:
+        answer += f". {PARTIAL_RESULT.removesuffix('.')}"
+    return answer
 
 
 def format_recommendation(recommendation: Recommendation) -> list[str]:

@@ -51,7 +51,7 @@ class Savings:
         if any(m.is_synthetic for advice in changed for m in advice.measurements.values()):
             requests += " (from synthetic usage)"
         if self.change is None:
-            return f"No saving on nodes: {self.obstacle}" + (
+            return f"No saving found on nodes: {self.obstacle}" + (
                 f". To match their use, {requests}" if changed else ""
             )
         saving = (
@@ -105,7 +105,7 @@ def _find_obstacle(demand: ClusterDemand) -> str:
         return f"{first_few(headroom.disconnected)} cannot reach the control plane"
     if headroom.unmeasured_nodes:
         return f"there is no usage series for {first_few(headroom.unmeasured_nodes)}"
-    return headroom.missing_input
+    return headroom.missing_input and f"the demand or the capacity is unknown ({headroom.missing_input})"
 
 
 def _reduce_workers(search: FixSearch, goal: Goal) -> None:
