@@ -13,7 +13,7 @@ import pytest
 import typer
 from command_line import CliResult
 
-from meshlab import cli, new_cluster, starter
+from meshlab import cli, compare, new_cluster, starter
 from meshlab.api.result import Table
 from meshlab.commands.screen import format_screen
 
@@ -168,6 +168,13 @@ def test_capacity_names_replicas_that_placement_rules_keep_pending(replicas: int
     )
     notes = cluster.capacity(samples=100).notes
     assert any("Pending" in note and "edge" in note for note in notes) == is_blocked
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("horizon", ["18mo", "36mo"], ids=["one lasts", "none lasts"])
+def test_a_comparison_opens_with_the_design_that_lasts_longest(horizon: str) -> None:
+    title = compare({"full": starter(), "lean": starter().remove("jobs")}, horizon=horizon, samples=100).title
+    assert "lean" in title and "full" not in title
 
 
 def test_the_starter_meets_the_recommended_sizes() -> None:

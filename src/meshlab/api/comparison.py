@@ -131,8 +131,20 @@ class DesignComparison(Result):
 
     @property
     def title(self) -> str:
-        count = len(self._designs)
-        return f"{count} design{'s' * (count != 1)} over {span(self._designs[0].result.horizon)}"
+        period = span(self._designs[0].result.horizon)
+        frame = self.to_frame()
+        statuses = frame["n_plus_one"]
+        if lasting_labels := list(frame.index[statuses == "holds"]):
+            return f"N+1 capacity holds for {period} with: {format_name_list(lasting_labels)}"
+        if undated_labels := list(frame.index[~statuses.isin(("ends", "lost"))]):
+            return (
+                f"Whether N+1 capacity holds for {period} is unknown for: {format_name_list(undated_labels)}"
+            )
+        if (statuses == "lost").all():
+            return "No design has N+1 capacity today"
+        dates = frame["n_plus_one_date"]
+        longest = format_name_list(frame.index[dates == dates.max()])
+        return f"No design keeps N+1 capacity for {period}. The last to lose it: {longest}, on {dates.max():%Y-%m-%d}"
 
     @property
     def notes(self) -> Sequence[str]:

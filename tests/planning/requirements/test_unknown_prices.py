@@ -65,7 +65,8 @@ def test_cost_command_names_unpriced_items(unpriced_cluster: Topology, tmp_path:
     spec = tmp_path / "odd.yaml"
     spec.write_text(dump(unpriced_cluster), encoding="utf-8")
     output = CliRunner().invoke(app, ["cost", str(spec), "--samples", "200"]).stdout
-    assert "plus 1 item without a price" in output and output.count("m7a.xlarge") == 2
+    assert "plus 1 item without a price" in output
+    assert output.count("m7a.xlarge") == 3  # its row, and the note with its remedy
     data = json.loads(CliRunner().invoke(app, ["cost", str(spec), "--samples", "200", "--json"]).stdout)
     assert data["total_is_at_least"] is True and get_item_names(data["not_in_it"]) == [MISSING]
 

@@ -14,6 +14,7 @@ from meshlab.api.analysis.failures import INCOMPLETE_IMPORT_OUTCOME, resolve_fai
 from meshlab.api.arguments import Duration, Names
 from meshlab.api.result import Result, Table, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, Topology, units
+from meshlab.model.sanitize import format_count
 from meshlab.model.scope import compute_scope
 from meshlab.parameters import Parameters
 from meshlab.parameters.overrides import with_file
@@ -170,7 +171,10 @@ class Simulation(Result):
         if self.coverage.missing:
             subject = f"{outcome}; the rest" if outcome else "the downtime"
             outcome = f"{subject} is {INCOMPLETE_IMPORT_OUTCOME}"
-        outcome = outcome or ("no downtime in at least 95 % of runs" if services else "no services")
+        runs = format_count(self.prediction.replicates, "run")
+        if any(outlook.mean for outlook in services.values()):
+            runs = f"at least 95 % of {runs}"
+        outcome = outcome or (f"no downtime in {runs}" if services else "no services")
         title = f"{self.scenario.name}: {outcome}"
         if maintenance := self.prediction.maintenance:
             return f"{title}. The maintenance {maintenance.verdict}"
