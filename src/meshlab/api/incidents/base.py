@@ -1,0 +1,134 @@
+"""The state behind an `Incident`: its evidence, its edits, and the simulations that are run on first use."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self
+
+from meshlab.api.incidents import frames
+from meshlab.api.incidents.corrections import Corrections
+from meshlab.api.incidents.logs import LogTable
+from meshlab.api.result import Result
+from meshlab.incident import record
+from meshlab.incident.edits.applying import apply_edits
+from meshlab.incident.edits.editing import EpisodeEditor
+from meshlab.incident.edits.model import Edits
+from meshlab.incident.report.from_logs.summary import (
+    selected,
+)
+from meshlab.views.progress_bar import NotebookProgressBar
+
+if TYPE_CHECKING:
+    from meshlab.incident.post_mortem import PostMortem
+    from meshlab.incident.rank.simulation.explain import Explanation
+    from meshlab.incident.report.document import Report
+    from meshlab.incident.report.episode.replay import CauseSimulation, NotSimulated
+    from meshlab.incident.report.facts import Milestone
+
+
+class AnalysedIncident(Corrections, Result):
+    """Ranks and replays the stored evidence once, and shares that work with edited copies; see `Incident`."""
+
+    def __init__(
+        self, stored: record.Incident, summary: Mapping[str, Any], scratch: Path, seed: int, edits: Edits = ()
+    ) -> None:
+        """Wrap the `stored` evidence and its `summary`, the JSON of the log diagnosis with `edits` applied."""
+        assert stored.folder is not None
+        self._stored_incident = stored
+        self._summary = summary
+        self._folder = stored.folder
+        self._seed = seed
+        self._edits = edits
+        self._temporary_dir = scratch
+        self._parent: AnalysedIncident | None = None
+        self._simulations: dict[int | None, CauseSimulation | NotSimulated] = {}  # by episode index
+
+    @property
+    def recorded(self) -> bool:
+        """Whether the cluster was probed during the incident, by ``meshlab observe`` or a drill."""
+        return bool(self._stored_incident.samples)
+
+    @cached_property
+    def _log_table(self) -> LogTable:
+        return LogTable(self._folder, self._summary)
+
+    @cached_property
+    def _post_mortem(self) -> PostMortem:
+        from meshlab.incident.post_mortem import post_mortem
+
+        with NotebookProgressBar("Simulating candidate faults") as bar:
+            return post_mortem(
+                self._stored_incident,
+                seed=self._seed,
+                progress=bar.update,
+                edits=self._edits,
+                automatic=self._find_explanation(),
+            )
+
+    def _find_explanation(self) -> Explanation | None:
+        """Return the ranking of the recording if this incident, or one that it was copied from, has computed it."""
+        if "_post_mortem" in vars(self):
+            return self._post_mortem.automatic
+        return self._parent._find_explanation() if self._parent else None
+
+    @property
+    def _editor(self) -> EpisodeEditor:
+        return EpisodeEditor(
+            self._stored_incident, self._summary, frames.sort_causes(self._ranking), self._edits
+        )
+
+    def _with_edits(self, edits: Edits) -> Self:
+        summary = apply_edits(
+            self._summary, edits, self._stored_incident.topology, select_edited=not selected(self._summary)
+        )
+        return self._copy(summary, edits)
+
+    def _copy(self, summary: Mapping[str, Any], edits: Edits) -> Self:
+        incident = type(self)(self._stored_incident, summary, self._temporary_dir, self._seed, edits)
+        incident._parent = self  # The temporary folder is deleted with the first incident.
+        return incident
+
+    @property
+    def _simulation(self) -> CauseSimulation | NotSimulated:
+        from meshlab.incident.report.episode.replay import simulate_cause
+
+        summary = self._summary
+        if summary["episode"] not in self._simulations:
+            with NotebookProgressBar("Simulating the first cause"):
+                self._simulations[summary["episode"]] = simulate_cause(
+                    self._stored_incident, summary, self._seed
+                )
+        return self._simulations[summary["episode"]]
+
+    @property
+    def _ranking(self) -> Mapping[str, Any]:
+        """The ranked causes as JSON. ``"quiet"`` means that no fault was seen; a cause's ``"for"`` is its evidence."""
+        return self._post_mortem.ranking if self.recorded else dict(self._summary["ranking"])
+
+    @property
+    def _anything_parsed(self) -> bool:
+        return (
+            self.recorded
+            or bool(self._summary["episodes"])
+            or any(file["rows"] for file in self._summary["files"])
+        )
+
+    def _build_report(self) -> Report:
+        from meshlab.incident.report.document import build_report
+        from meshlab.incident.report.episode.facts import collect_log_facts
+
+        if self.recorded:
+            return self._post_mortem.report
+        return build_report(collect_log_facts(self._stored_incident, self._summary, self._simulation))
+
+    def _list_timeline(self) -> list[Milestone]:
+        from meshlab.incident.report.episode.facts import collect_log_facts
+        from meshlab.incident.report.episode.replay import NotSimulated
+        from meshlab.incident.report.timeline import select_milestones
+
+        if self.recorded:
+            return select_milestones(self._post_mortem.report.facts)[0]
+        unsimulated = NotSimulated("the timeline does not need it")
+        return select_milestones(collect_log_facts(self._stored_incident, self._summary, unsimulated))[0]
