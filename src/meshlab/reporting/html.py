@@ -75,7 +75,15 @@ def html_report(document: Document, figures: Mapping[str, bytes | str], kind: st
 
 def render_message(text: str) -> str:
     """Escape one of meshlab's messages, and show its text in backticks as code."""
-    return CODE_SPAN_PATTERN.sub(r"<code>\1</code>", escape(sanitize.sanitize_text(text)))
+    return CODE_SPAN_PATTERN.sub(r"<code>\1</code>", render_literal(text))
+
+
+def render_literal(text: str) -> str:
+    """Escape text, and keep a notebook's MathJax from typesetting its dollar signs and backslashes."""
+    markup = escape(sanitize.sanitize_text(text))
+    if "$" in text or "\\" in text:
+        return f'<span class="tex2jax_ignore mathjax_ignore">{markup}</span>'
+    return markup
 
 
 def _choose_cell_class(cell: Text) -> str:
@@ -109,6 +117,7 @@ def _get_environment() -> Environment:
     environment.filters.update(
         plain=to_plain_text,
         message=render_message,
+        literal=render_literal,
         pieces=get_fragments,
         cell_class=_choose_cell_class,
         by_type=lambda blocks: groupby(blocks, lambda block: type(block).__name__),

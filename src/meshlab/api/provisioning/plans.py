@@ -44,6 +44,7 @@ from meshlab.provision.state.hung_writer import protect_this_process
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.workloads import get_server, is_workloads_plan
+from meshlab.reporting.html import render_literal
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -135,7 +136,8 @@ class StepPreview:
 
     def _repr_html_(self) -> str:
         title, _, body = self.text.removesuffix(self.content).rstrip().partition("\n")
-        html = f'<p><strong>{escape(title)}</strong></p><p style="white-space: pre-wrap">{escape(body)}</p>'
+        html = f"<p><strong>{render_literal(title)}</strong></p>"
+        html += f'<p style="white-space: pre-wrap">{render_literal(body)}</p>'
         if self.content:
             html += f'<pre tabindex="0" style="max-height: 24em; overflow: auto">{escape(self.content)}</pre>'
         return html
