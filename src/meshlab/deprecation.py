@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import wraps
 from types import FunctionType
 from typing import Any
@@ -39,6 +39,17 @@ def alias_members(base: type[Any], new_names: Mapping[str, str]) -> None:
         _link_names(subclass, new_names)
 
     type.__setattr__(base, "__init_subclass__", classmethod(init_subclass))
+    _hide_from_completion(base, new_names.keys())
+
+
+def _hide_from_completion(base: type[Any], old_names: Collection[str]) -> None:
+    own_dir = vars(base).get("__dir__")
+
+    def list_members(instance: Any) -> list[str]:
+        names = own_dir(instance) if own_dir else super(base, instance).__dir__()
+        return [name for name in names if name not in old_names]
+
+    type.__setattr__(base, "__dir__", list_members)
 
 
 def alias_parameters(function: Any, new_names: Mapping[str, str]) -> Any:

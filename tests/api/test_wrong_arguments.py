@@ -8,6 +8,7 @@ import pytest
 
 import meshlab
 from meshlab.api.arguments import explain_call_errors
+from meshlab.keywords import OMITTED
 
 CLUSTER = meshlab.load("starter")
 WRONG_VALUES = [object(), -1, math.nan, "x?", [None], {"x": 1}, pd.DataFrame({"a": [1, 2]}), pd.NaT]
@@ -51,6 +52,8 @@ def test_wrong_values_raise_only_meshlab_errors(name, tmp_path, monkeypatch):
     function, valid = FUNCTIONS[name]
     refusals = 0
     for parameter in inspect.signature(function).parameters.values():
+        if parameter.default is OMITTED:  # spec keys share one conversion, which `cores` stands for
+            continue
         for value in WRONG_VALUES:
             is_positional = parameter.kind in (parameter.VAR_POSITIONAL, parameter.POSITIONAL_ONLY)
             keyword = "cores" if parameter.kind is parameter.VAR_KEYWORD else parameter.name

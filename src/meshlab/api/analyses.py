@@ -12,9 +12,11 @@ from typing import TYPE_CHECKING, Any, Self
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration
+from meshlab.api.design import UPDATABLE_SECTIONS
 from meshlab.api.methods.failures import FailureMethods
 from meshlab.api.methods.latency import LatencyMethods
 from meshlab.api.methods.planning import PlanningMethods
+from meshlab.keywords import accepts_spec_keys
 from meshlab.model import InputError, Topology
 
 if TYPE_CHECKING:
@@ -61,6 +63,7 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
                 for problem in error.problems
             ) from None
 
+    @accepts_spec_keys(*UPDATABLE_SECTIONS)
     def sweep(
         self, component: str | Component, measure: Callable[[Self], Result], **field: Iterable[Any]
     ) -> Sweep:

@@ -13,9 +13,11 @@ from numbers import Integral, Real
 from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
+from meshlab.keywords import OMITTED
 from meshlab.model import Component, InputError, MeshlabError, Topology
 from meshlab.model.errors import CallError
 from meshlab.model.extras import require_modules, to_missing_extra_error
+from meshlab.model.parsing.files import reject_content
 from meshlab.model.suggestions import suggest_names
 from meshlab.model.units import UnitError, parse_with_unit
 
@@ -84,7 +86,11 @@ def _find_wrong_type(function: Callable[..., Any], args: Iterable[Any], kwargs: 
 
 def _build_call_error(function: Callable[..., Any], error: TypeError, keywords: Iterable[str]) -> InputError:
     parameters = inspect.signature(function).parameters
-    names = [name for name in parameters if name != "self"]
+    names = [
+        name
+        for name, parameter in parameters.items()
+        if name != "self" and parameter.default is not OMITTED and parameter.annotation != "deprecated"
+    ]
     call = f"{function.__name__}()"
     usage = f"the arguments are {', '.join(names)}" if names else "it takes no arguments"
     takes_any_keyword = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
@@ -151,6 +157,7 @@ def check_path(argument: str, value: Any) -> Path:
         raise InputError.single(argument, f"must be a file name or a Path, got {type(value).__name__}")
     if "\0" in str(value):
         raise InputError.single(argument, "a file name cannot contain a NUL character")
+    reject_content(value, argument)
     return Path(value).expanduser() if str(value).startswith("~/") else Path(value)
 
 

@@ -13,12 +13,14 @@ from typing import TYPE_CHECKING, Any, Literal, Self
 from meshlab.api import arguments
 from meshlab.api.analyses import Analyses
 from meshlab.api.arguments import Names, explain_missing_extras
+from meshlab.keywords import accepts_keywords
 from meshlab.model import Machine, MeshlabError, Topology
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from meshlab.api.incidents.drill import Drill
     from meshlab.api.incidents.incident import Incident
     from meshlab.api.live.binding import Binding, InitialClusterState
     from meshlab.api.live.cluster_status import ClusterStatus
@@ -247,6 +249,9 @@ class Cluster(Analyses):
                 )
             )
 
+    @accepts_keywords(
+        ("about", "baseline", "at", "since", "until", "timezone", "year", "aliases", "rules", "store", "seed")
+    )
     def triage(self, *, timeout: float = 120.0, **options: Any) -> Incident:
         """Diagnose what is failing now. Reads a snapshot, and then only the logs that can explain it.
 
@@ -255,7 +260,8 @@ class Cluster(Analyses):
         timeout
             Seconds to wait for the snapshot, and again for the logs.
         **options
-            Arguments of `meshlab.load_incident`, such as `store` to keep the evidence.
+            As for `meshlab.load_incident`: `about` (a namespace or object), `baseline` (an earlier snapshot), `store`
+            (a folder that keeps the evidence), `at`, `since`, `until`, `timezone`, `year`, `aliases`, `rules`, `seed`.
 
         Raises
         ------
@@ -480,14 +486,16 @@ class Cluster(Analyses):
                 self._validated_topology, self._require_binding("media").target, output, approve
             )
 
-    def drill(self, **options: Any) -> Any:
+    @accepts_keywords(("machine", "fault", "folder", "duration", "baseline"))
+    def drill(self, **options: Any) -> Drill:
         """Return a panel that injects a fault into the emulated cluster and records the incident.
 
         Parameters
         ----------
         **options
             ``machine`` (by default a control-plane node), ``folder`` for the recording, ``duration="75s"`` of
-            the recording, and ``baseline="10s"`` before the fault.
+            the recording, and ``baseline="10s"`` before the fault. ``fault`` is ``"fail"`` (power loss, the default)
+            or ``"restart"`` of the machine, or ``"partition"`` or ``"degrade"`` of the first link between two sites.
 
         Raises
         ------

@@ -14,7 +14,9 @@ from typing import TYPE_CHECKING, Any, Self
 from meshlab.api import arguments, edits, saving
 from meshlab.api.listings import Components, Records
 from meshlab.api.result import finish_plot, format_name_list, raise_missing_attribute, shorten
+from meshlab.keywords import accepts_spec_keys
 from meshlab.model import Component, InputError, Topology, UnknownComponent
+from meshlab.model.spec import schema
 from meshlab.model.topology import C
 from meshlab.planning.reference_date import resolve_date
 from meshlab.planning.tables import find_table_files
@@ -26,6 +28,21 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from meshlab.importers.interface import Gap
+
+UPDATABLE_SECTIONS = (
+    *schema.ComponentSpec.__subclasses__(),
+    schema.WorkloadSpec,
+    schema.VersionsSpec,
+    schema.NetworksSpec,
+    schema.ControlPlaneSpec,
+    schema.Spec,
+)
+_ENGINE_MEMBERS = frozenset(
+    {"admission_webhooks_of", "all_workloads", "aws_region", "binding", "captured", "dependencies_of"}
+    | {"get_components", "graph", "inputs", "origin", "platform", "pods_needed", "tables"}
+    | {"with_component", "without"}
+)
+"""Members that the analyses use and the guides do not teach. They work, but completion leaves them out."""
 
 
 def get_topology_fields(topology: Topology) -> dict[str, Any]:
@@ -78,6 +95,7 @@ class Design(Topology):
         """Return a copy with another design, keeping the binding and the tables from `with_inputs`."""
         return replace(self, **get_topology_fields(topology) | {"inputs": self.inputs})
 
+    @accepts_spec_keys(schema.MachineSpec)
     def add_machine(self, name: str, *, like: str | Component | None = None, **fields: Any) -> Self:
         """Return the cluster with one more machine.
 
@@ -112,6 +130,7 @@ class Design(Topology):
         template = self.topology.machine(arguments.get_name(like)) if like else None
         return self._with_topology(edits.add_machine(self.topology, name, template, fields))
 
+    @accepts_spec_keys(schema.SiteSpec)
     def add_site(self, name: str, **fields: Any) -> Self:
         """Return the cluster with one more site. Link it to the other sites before adding machines to it.
 
@@ -138,6 +157,7 @@ class Design(Topology):
             edits.add(self.topology, "sites", {"name": name, **fields}, None, f"add_site({name!r})")
         )
 
+    @accepts_spec_keys(schema.LinkSpec, omit=("between",))
     def add_link(self, a: str | Component, b: str | Component, **fields: Any) -> Self:
         """Return the cluster with one more network link, named ``"a--b"`` by default.
 
@@ -170,6 +190,7 @@ class Design(Topology):
             edits.add(self.topology, "links", {"between": endpoints, **fields}, None, call)
         )
 
+    @accepts_spec_keys(schema.WorkloadSpec)
     def add_workload(
         self, name: str, *, machines: arguments.Names = (), like: str | Component | None = None, **fields: Any
     ) -> Self:
@@ -275,6 +296,7 @@ class Design(Topology):
         """
         return self._with_topology(edits.add_profiles(self.topology, profiles))
 
+    @accepts_spec_keys(*UPDATABLE_SECTIONS)
     def update(self, component: str | Component, /, **fields: Any) -> Self:
         """Return the cluster with fields of one component changed.
 
@@ -453,6 +475,9 @@ class Design(Topology):
         lines = self._summarize()
         picture = Picture(plot_topology(self._validated_topology), lines[0])._repr_mimebundle_()["text/html"]
         return f"{picture}<p>{'<br>'.join(map(escape, lines))}</p>"
+
+    def __dir__(self) -> list[str]:
+        return [name for name in super().__dir__() if name not in _ENGINE_MEMBERS]
 
     def _ipython_key_completions_(self) -> list[str]:
         return [component.name for component in self]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Mapping, Sequence
 from functools import cache
@@ -12,8 +13,10 @@ from meshlab.api import arguments, edits
 from meshlab.api.cluster import Cluster
 from meshlab.api.design import get_topology_fields
 from meshlab.api.listings import Records
+from meshlab.keywords import accepts_spec_keys
 from meshlab.model import InputError, Machine, Topology, spec
 from meshlab.model.snapshot import Snapshot
+from meshlab.model.spec.schema import MachineSpec
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -52,7 +55,8 @@ def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot) -> Cluster:
     except InputError:
         from meshlab.importers import detect_format
 
-        if Path(path).is_file() and (notation := detect_format(Path(path))):
+        is_file = os.path.isfile(path)  # noqa: PTH113 - Path.is_file raises on an overlong name
+        if is_file and (notation := detect_format(Path(path))):
             hint = f"use meshlab.import_design({str(file)!r})"
             raise InputError.single(file, f"this is {notation}, not a meshlab spec", hint, 1) from None
         raise
@@ -202,6 +206,7 @@ def import_design(
 
 
 @arguments.explain_call_errors
+@accepts_spec_keys(MachineSpec, omit=("role", "address"))
 def new_cluster(name: str, *, control_plane: int = 3, workers: int = 3, **fields: Any) -> Cluster:
     """Build a single-site cluster with etcd, the Kubernetes API and default failure rates.
 

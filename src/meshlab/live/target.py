@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from meshlab.keywords import accepts_keywords
 from meshlab.live.clients import Clients
 from meshlab.model.errors import InputError, LiveError, MeshlabError
 from meshlab.model.extras import UnsupportedPlatform
@@ -379,6 +380,8 @@ class Target:
         }
         return cls(directory=directory, **(defaults | settings))
 
+
+accepts_keywords(setting.name for setting in fields(Target))(vars(Target)["for_loopback"].__func__)
 
 _FILE_KEYS = {"timeouts": "patience"}
 """The fields of `Target` that have another name in a target file."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from meshlab.api.arguments import Duration, parse_duration
+from meshlab.api.arguments import Duration, explain_call_errors, parse_duration
 from meshlab.api.incidents.incident import Incident
 from meshlab.api.incidents.inputs import PathArgument
 from meshlab.api.incidents.loading import load_incident
@@ -47,6 +47,7 @@ class Drill(BreakPanel):
         return f"Drill on {self.topology.name}: {self.fault.title}; recorded for {self.seconds:g} s by .run()"
 
 
+@explain_call_errors
 def drill(
     topology: Topology,
     target: Target | None,

@@ -13,6 +13,7 @@ from typing import cast
 
 from meshlab.model import InputError
 from meshlab.model.parsing import suggest_path
+from meshlab.model.parsing.files import reject_content
 from meshlab.model.spec import data_file
 from meshlab.model.suggestions import suggest_names
 
@@ -39,6 +40,7 @@ def _expand_source(item: object, argument: str) -> Iterator[Path]:
     # Pasted log text may hold secrets, so it is not repeated in the error.
     if not text.strip() or "\n" in text:
         raise InputError.single(argument, "expected a path, got empty or multi-line text", _PATH_HINT)
+    reject_content(text, argument)
     examples = {path.name: path for path in data_file("examples").iterdir()}
     if os.path.exists(text):  # noqa: PTH110 - Path.exists raises on an overlong name
         yield Path(text)

@@ -27,6 +27,7 @@ from meshlab.live.clients import SYSTEMS, Clients
 from meshlab.live.target import NoTarget, Target, state_root
 from meshlab.live.target_lookup import target_for
 from meshlab.model import LiveError, MeshlabError, Topology, extras
+from meshlab.model.parsing.files import reject_content
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.kinds import IMPORT_KINDS, KUBERNETES_KINDS
 from meshlab.model.suggestions import suggest_names
@@ -260,6 +261,7 @@ def _resolve_target(topology: Topology, target: object, directory: Path | None) 
 
         return running.target_for(topology) if directory is None else Target.embedded(directory)
     else:
+        reject_content(target, "target")
         name = str(Path(target).expanduser())
         if name != "live" and not Path(name).exists():
             hint = "".join(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, overload
+from typing import TYPE_CHECKING, overload
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration, Names
@@ -27,7 +27,15 @@ class LatencyMethods(AnalysedDesign):
         b: str | Component | None = ...,
         *,
         scenario: None = ...,
-        **options: Any,
+        request: str | None = ...,
+        load: float = ...,
+        payload: Payload | None = ...,
+        timeout: Duration | None = ...,
+        fail: Names = ...,
+        leaders: Mapping[str, str] | None = ...,
+        replicates: int = ...,
+        samples: int = ...,
+        seed: int = ...,
     ) -> Latencies: ...
 
     @overload
@@ -37,10 +45,18 @@ class LatencyMethods(AnalysedDesign):
         b: str | Component | None = ...,
         *,
         scenario: Scenario | str | Path,
-        **options: Any,
+        request: str | None = ...,
+        load: float = ...,
+        payload: Payload | None = ...,
+        timeout: Duration | None = ...,
+        fail: Names = ...,
+        leaders: Mapping[str, str] | None = ...,
+        replicates: int = ...,
+        samples: int = ...,
+        seed: int = ...,
     ) -> ScenarioLatency: ...
 
-    def latency(  # type: ignore[misc]  # the overloads abbreviate the keyword arguments
+    def latency(
         self,
         a: str | Component | None = None,
         b: str | Component | None = None,

@@ -25,6 +25,7 @@ from meshlab.availability.crews.steady_state import ConvergenceError
 from meshlab.availability.sampling import sample_mission
 from meshlab.availability.sampling.crews import Crews
 from meshlab.availability.trees.circuit import Circuit
+from meshlab.keywords import accepts_keywords
 from meshlab.model import Estimate
 
 if TYPE_CHECKING:
@@ -83,6 +84,7 @@ class CrewAvailability:
         }
 
 
+@accepts_keywords(("samples", "half_width", "seed", "workers", "scheduler"))
 def availability_with_crews(
     circuit: Circuit,
     parts: Mapping[str, Reliability],

@@ -24,6 +24,8 @@ if sys.platform == "win32":
     _READ_FLAGS = os.O_RDONLY | os.O_BINARY
 else:
     _READ_FLAGS = os.O_RDONLY | os.O_NONBLOCK
+_CONTENT_PATTERN = re.compile(r"\n\s*\S|: .*\n|\A\s*\{.*:")
+"""Several lines, a whole line of YAML, or a JSON object."""
 _PROCESS_STREAM_PREFIXES = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
 _SPECIAL_FILE_TYPES = {
     stat.S_IFIFO: "a named pipe",
@@ -61,6 +63,7 @@ def iter_file_chunks(path: str | Path, limits: Limits, hint: str = "") -> Iterat
 
     `limits` is used as is. Call `Limits.with_env_overrides` first to apply the user's overrides.
     """
+    reject_content(path)
     name = str(path)
     try:
         if name == STDIN:
@@ -74,6 +77,13 @@ def iter_file_chunks(path: str | Path, limits: Limits, hint: str = "") -> Iterat
     except (OSError, ValueError) as error:  # ValueError: a name with a NUL in it
         reason = getattr(error, "strerror", None) or str(error)
         raise InputError.single(name, f"cannot be read: {reason.lower()}", hint or "check the path") from None
+
+
+def reject_content(path: object, argument: str = "file") -> None:
+    """Raise `InputError` if the content of a file was passed for its name. It may hold secrets, so it is not quoted."""
+    if _CONTENT_PATTERN.search(str(path)) and not os.path.lexists(str(path)):
+        hint = "write the text to a file, and pass the file's name"
+        raise InputError.single(argument, "expected a file name, got the content of a file", hint)
 
 
 def decode_text(data: bytes, file: str) -> str:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from meshlab.model.data_files import data_file
 from meshlab.model.errors import InputError
-from meshlab.model.parsing.files import STDIN, suggest_path
+from meshlab.model.parsing.files import STDIN, reject_content, suggest_path
 from meshlab.model.suggestions import suggest_names
 
 _SPECS = ("reference", "starter")
@@ -26,6 +26,7 @@ def file_or_bundled(name_or_file: str | Path, bundled: dict[str, Path], kind: st
     InputError
         The file does not exist and a bundled example may have been meant. Other missing files are left to the reader.
     """
+    reject_content(name_or_file, kind)
     name = str(name_or_file)
     path = Path(name_or_file)
     exists = os.path.lexists(path)

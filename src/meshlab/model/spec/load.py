@@ -12,10 +12,16 @@ from meshlab.model.data_files import data_file
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.formats import check_format
 from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text, strip_positions
+from meshlab.model.parsing.invisible import INVISIBLE_PATTERN, find_invisible_values, parse_or_name_invisible
 from meshlab.model.spec.bundled import spec_file
 from meshlab.model.topology import Topology
 
 __all__ = ["data_file", "load", "parse", "reference"]
+
+_FREE_TEXT_KEYS = frozenset(
+    {"source", "gaps", "reason", "label", "blocked", "inferred-from", "left-out"}
+    | {"patches", "profiles", "prices", "growth", "requirements"}
+)
 
 
 def load(file: str | Path) -> Topology:
@@ -32,6 +38,10 @@ def load(file: str | Path) -> Topology:
 
 def parse(text: str, file: str = "<spec>") -> Topology:
     """Parse the text of a spec. `file` is the name used in error messages."""
+    return parse_or_name_invisible(lambda content: _parse(content, file), text, file)
+
+
+def _parse(text: str, file: str) -> Topology:
     from meshlab.model.spec.build import topology_from_spec
     from meshlab.model.spec.checks import run_spec_checks
     from meshlab.model.spec.inline_patch import capture_inline_patches
@@ -52,6 +62,8 @@ def parse(text: str, file: str = "<spec>") -> Topology:
         data["profiles"] = read_profiles(Path(file).parent / Path(data["profiles"]).expanduser())
     recovery = SchemaRecovery(data, source_map)
     problems = list(recovery.problems)
+    if INVISIBLE_PATTERN.search(text):
+        problems += find_invisible_values(root, file, _FREE_TEXT_KEYS)
     if recovery.spec is not None:
         problems += run_spec_checks(recovery.spec, recovery.locate, recovery.placeholders, file)
     if recovery.spec is None and not problems:

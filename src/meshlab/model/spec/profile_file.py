@@ -7,6 +7,7 @@ from typing import Any
 
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text, strip_positions
+from meshlab.model.parsing.invisible import parse_or_name_invisible
 from meshlab.model.spec.repair import SchemaRecovery
 from meshlab.model.spec.source_map import YamlSourceMap
 from meshlab.model.spec.workload_checks import check_platform_profiles
@@ -29,7 +30,13 @@ def read_profiles(path: Path) -> list[dict[str, Any]]:
         The file is unreadable or a profile is invalid. The error cites the lines of this file.
     """
     file = str(path)
-    root = parse_yaml(read_text(path, YAML_LIMITS), file)
+    return parse_or_name_invisible(
+        lambda text: _parse_profiles(text, file), read_text(path, YAML_LIMITS), file
+    )
+
+
+def _parse_profiles(text: str, file: str) -> list[dict[str, Any]]:
+    root = parse_yaml(text, file)
     if not isinstance(root, dict) or list(root) != ["profiles"]:
         hint = "write `profiles:`, followed by a list"
         raise InputError.single(file, "expected a mapping with the single key `profiles`", hint, line=1)

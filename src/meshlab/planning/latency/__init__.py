@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
 
+from meshlab.keywords import accepts_keywords
 from meshlab.model import Topology
 from meshlab.planning.latency.all_pairs import all_pairs, relays
 from meshlab.planning.latency.commit import CommitLatency, commit_latency
@@ -92,6 +93,7 @@ def latency(
     return trace_request(request, state, RequestOptions(load, samples=samples, seed=seed)).summarize()
 
 
+@accepts_keywords(("load", "without", "relayed", "samples", "seed"))
 def request_latencies(topology: Topology, request: str | None = None, **options: Any) -> tuple[Latency, ...]:
     """Return the `latency` of one kind of request, or of every built-in kind that the topology serves."""
     if request:

@@ -14,6 +14,7 @@ from meshlab.model.data_files import data_file
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.formats import check_format
 from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text
+from meshlab.model.parsing.invisible import parse_or_name_invisible
 from meshlab.model.spec.bundled import file_or_bundled
 from meshlab.model.suggestions import suggest_names
 from meshlab.model.topology import Topology
@@ -109,6 +110,10 @@ def _to_plain_data(value: Any) -> Any:
 
 def parse_scenario(text: str, topology: Topology, file: str = "<scenario>") -> Scenario:
     """Parse a scenario from YAML text. `file` is the name used in error messages."""
+    return parse_or_name_invisible(lambda content: _parse_scenario(content, topology, file), text, file)
+
+
+def _parse_scenario(text: str, topology: Topology, file: str) -> Scenario:
     from meshlab.model.spec.source_map import YamlSourceMap
 
     root = parse_yaml(text, file)

@@ -1,0 +1,60 @@
+"""Show in ``help()`` and in completion which keywords a function's ``**`` parameter accepts. Calls do not change."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from inspect import Parameter, cleandoc, signature
+from textwrap import fill
+from typing import TYPE_CHECKING, Any, TypeVar
+
+if TYPE_CHECKING:
+    from pydantic import BaseModel
+
+Function = TypeVar("Function", bound=Callable[..., Any])
+
+
+class _Omitted:
+    def __repr__(self) -> str:
+        return "..."
+
+
+OMITTED = _Omitted()
+"""The displayed default of such a keyword. None would be wrong, because it resets a spec key."""
+
+
+def accepts_keywords(names: Iterable[str]) -> Callable[[Function], Function]:
+    """Add keywords to the signature of a function whose last parameter is ``**``."""
+
+    def decorate(function: Function) -> Function:
+        current = signature(function)
+        *named, variadic = current.parameters.values()
+        added = [
+            Parameter(name, Parameter.KEYWORD_ONLY, default=OMITTED)
+            for name in dict.fromkeys(names)
+            if name not in current.parameters
+        ]
+        vars(function)["__signature__"] = current.replace(parameters=[*named, *added, variadic])
+        return function
+
+    return decorate
+
+
+def accepts_spec_keys(*models: type[BaseModel], omit: Collection[str] = ()) -> Callable[[Function], Function]:
+    """Add the keys of spec sections to a function's signature, and to its docstring before ``Raises``."""
+
+    def decorate(function: Function) -> Function:
+        skipped = {*omit, *signature(function).parameters}
+        keys = sorted({key for model in models for key in model.model_fields} - skipped)
+        section = f"Other Parameters\n----------------\n{_describe_keys(keys, models)}\n"
+        function.__doc__ = cleandoc(function.__doc__ or "").replace("\nRaises\n", f"\n{section}\nRaises\n", 1)
+        return accepts_keywords(keys)(function)
+
+    return decorate
+
+
+def _describe_keys(keys: Sequence[str], models: Sequence[type[BaseModel]]) -> str:
+    if len(models) > 1:
+        return (
+            f"{fill(', '.join(keys), 100)}\n    The spec reference lists the keys of each kind of component."
+        )
+    return "\n".join(f"{key}\n    {models[0].model_fields[key].description}" for key in keys)
