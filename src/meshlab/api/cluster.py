@@ -405,6 +405,7 @@ class Cluster(Analyses):
         destroy: bool | None = None,
         leave_out: Names | None = None,
         aws_only: bool | None = None,
+        omni_rollout: bool | None = None,
         **options: Any,
     ) -> ClusterPlan:
         """Plan the steps that make the live systems match the design. Nothing changes until it is approved.
@@ -435,6 +436,8 @@ class Cluster(Analyses):
             Take ownership of existing resources.
         destroy, leave_out, aws_only
             Delete what meshlab created, with its data; skip these unreachable machines, or everything outside AWS.
+        omni_rollout
+            Let Omni roll out config changes itself, without drains or a test on one machine first.
         **options
             The former names of these arguments.
 

@@ -11,8 +11,10 @@ from typing import Annotated, Any
 import typer
 
 from meshlab.commands.helptext import Group
-from meshlab.commands.output import Json, Verbose, print_notice, print_result, table
+from meshlab.commands.output import Json, Verbose, print_notice, print_result
+from meshlab.commands.screen import format_screen
 from meshlab.model.errors import InputError
+from meshlab.model.sanitize import format_count
 from meshlab.model.units import UnitError, parse_with_unit
 
 app = typer.Typer(
@@ -99,7 +101,7 @@ def up(
 
 
 @app.command()
-def status(as_json: Json = False, which: EmulatorName = None) -> None:
+def status(as_json: Json = False, which: EmulatorName = None, verbose: Verbose = False) -> None:
     """List the emulated machines and active faults. Example: `meshlab emulate status`"""
     from meshlab.emulate.control import EmulatorNotRunningError
     from meshlab.emulate.lifecycle import status as read_status
@@ -116,17 +118,23 @@ def status(as_json: Json = False, which: EmulatorName = None) -> None:
         print_result({"up": False}, as_json, "no emulator is running; start one with `meshlab emulate up`")
         return
     print_result(
-        {"up": True, **reports[0], "others": reports[1:]}, as_json, "\n\n".join(map(_format_status, reports))
+        {"up": True, **reports[0], "others": reports[1:]},
+        as_json,
+        "\n\n".join(_format_status(report, verbose) for report in reports),
     )
 
 
-def _format_status(report: dict[str, Any]) -> str:
+def _format_status(report: dict[str, Any], verbose: bool) -> str:
     rows = [
         [machine["name"], machine["address"], machine["stage"], ", ".join(machine["running"])]
         for machine in report["machines"]
     ]
     faults = [fault["text"] for fault in report["faults"]]
-    text = table("machines", ["machine", "address", "stage", "running"], rows)
+    active_faults = (
+        f"{format_count(len(faults), 'injected fault')}: {'; '.join(faults)}"
+        if faults
+        else "no injected fault"
+    )
     api_server_line = (
         f"API servers: {report['api_server']}, on {', '.join(report['api_servers']) or 'no machine yet'}"
     )
@@ -135,9 +143,18 @@ def _format_status(report: dict[str, Any]) -> str:
     )
     if vault := report.get("components", {}).get("Vault"):
         components_line += f"; Vault: {vault}"
-    programs = [_format_program(program) for program in report["programs"]]
-    lines = [text, api_server_line, components_line, *programs, "faults: " + ("; ".join(faults) or "none")]
-    return "\n".join([f"cluster {report['spec']}, state directory {report['directory']}", *lines])
+    notes = [_format_program(program) for program in report["programs"] if verbose or program["concern"]]
+    if verbose:
+        notes += [api_server_line, components_line, f"state directory: {report['directory']}"]
+    return format_screen(
+        [f"The emulator of {report['spec']} is running, with {active_faults}."],
+        ["machine", "address", "stage", "running"],
+        rows,
+        notes,
+        verbose=verbose,
+        closing=["Next: `meshlab emulate heal` removes the faults."] if faults else [],
+        more="the programs and the state directory",
+    )
 
 
 def _format_program(program: dict[str, str]) -> str:

@@ -78,14 +78,14 @@ def snapshot(
             snapshot_running_cluster(empty_topology, binding, timeout_s, progress)
         )
     cluster_snapshot.save(output)
-    lines = [cluster_snapshot.title, *describe_failed_reads(cluster_snapshot, binding)]
+    lines = [f"Wrote {output}. {cluster_snapshot.title}.", *describe_failed_reads(cluster_snapshot, binding)]
     document = {
         "file": str(output),
         "cluster": cluster_snapshot.name,
         "objects": len(list(cluster_snapshot)),
         "coverage": [asdict(read) for read in cluster_snapshot.reads],
     }
-    return print_result(document, as_json, "\n".join([*lines, f"Wrote {output}"]))
+    return print_result(document, as_json, "\n".join(lines))
 
 
 def diff(

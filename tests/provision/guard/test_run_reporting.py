@@ -315,8 +315,8 @@ def test_drift_summarizes_unchecked_dependents(
         drift.drift(data_file("reference.yaml"), target_file)
     assert getattr(caught.value, "exit_code", None) == 1
     output = capsys.readouterr().out
-    assert output.startswith("1 difference\n") and "vault/h" not in output
-    assert "8 dependent steps could not be checked: vault/a, vault/b, vault/c, vault/d …" in output
+    assert output.startswith("hybrid: 1 difference from") and "vault/h" not in output
+    assert "8 dependent steps could not be checked: vault/a, vault/b, vault/c, vault/d and 4 more" in output
 
 
 def test_destroy_can_be_previewed(

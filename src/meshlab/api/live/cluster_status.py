@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from meshlab.api.live.assessment import Assessment
 from meshlab.api.live.managed_state import ManagedState
-from meshlab.api.live.readings import HealthReading
+from meshlab.api.live.readings import UNKNOWN, HealthReading
 from meshlab.api.live.status import Status
 from meshlab.api.live.status_warnings import format_warnings
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.topology import Topology
 from meshlab.provision.request import PlanRequest
@@ -36,8 +36,7 @@ class ClusterStatus(Status):
     def __init__(self, topology: Topology, snapshot: Snapshot, managed: ManagedState | None = None) -> None:
         assessment = Assessment(topology, snapshot)
         readings = assessment.all_readings
-        counts = Counter(reading.state for reading in readings.values())
-        summary = ", ".join(f"{count} {state}" for state, count in counts.most_common())
+        summary = _summarize_states(readings)
         if not snapshot.covers("Pod"):
             summary += "; not all pods were read"
         self.machines = _summarize_machines(assessment)
@@ -47,7 +46,7 @@ class ClusterStatus(Status):
         warnings = self.format_warnings(PlanRequest.format_call)
         if warnings:
             summary += f"; {len(warnings)} warning{'' if len(warnings) == 1 else 's'}"
-        super().__init__(f"{topology.name}: {summary}", readings, (*warnings, *self.coverage_notes))
+        super().__init__(f"{topology.name}: {summary}.", readings, (*warnings, *self.coverage_notes))
 
     def format_warnings(self, format_request: Callable[[PlanRequest], str]) -> Sequence[str]:
         """Return each warning with its fix. `format_request` returns the command or call that plans a fix."""
@@ -82,6 +81,22 @@ class ClusterStatus(Status):
             "vault_certificate": managed.vault_certificate_dates,
             "access": managed.credential_dates,
         }
+
+
+def _summarize_states(readings: Mapping[str, HealthReading]) -> str:
+    """Count the components that are up, and name the failing ones by state."""
+    names_by_state: dict[str, list[str]] = {}
+    for name, reading in readings.items():
+        names_by_state.setdefault(reading.state, []).append(name)
+    up_count = len(names_by_state.pop("up", ()))
+    if not names_by_state:
+        return f"all {up_count} components are up"
+    summary = f"{up_count} of {len(readings)} components {'is' if up_count == 1 else 'are'} up"
+    if unknown := names_by_state.pop(UNKNOWN, None):
+        summary += f", and the state of {len(unknown)} is unknown"
+    states = sorted(names_by_state, key=lambda state: state == "degraded")
+    failures = "; ".join(f"{state}: {join_truncated(names_by_state[state], 3)}" for state in states)
+    return f"{summary}. {failures[0].upper()}{failures[1:]}" if failures else summary
 
 
 def _summarize_machines(assessment: Assessment) -> dict[str, dict[str, str]] | None:

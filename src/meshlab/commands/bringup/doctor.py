@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -11,14 +11,18 @@ from meshlab.commands.output import (
     Json,
     Spec,
     TargetName,
+    Verbose,
     load_topology,
     print_result,
     resolve_target,
     show_activity,
-    table,
 )
+from meshlab.commands.screen import format_screen
 from meshlab.model.errors import CheckFailed, LiveError
 from meshlab.model.extras import require_modules
+
+if TYPE_CHECKING:
+    from meshlab.provision.doctor.checklist import Checklist
 
 
 def doctor(
@@ -27,6 +31,7 @@ def doctor(
     mode: options.ProvisioningMode = None,
     strict: Annotated[bool, typer.Option("--strict", help="exit with 3 if any result is unknown")] = False,
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
     """Check accounts, machines, disks and images before a bring-up.
 
@@ -41,14 +46,22 @@ def doctor(
     live_target = resolve_target(target, topology)
     with show_activity(f"checking {live_target.name}"):
         report = bringup.doctor(topology, live_target, mode)
-    # Problems are not table cells, which would break a disk name or a command across lines.
-    lines = [report.summary]
-    for result in report.filter_by_status("fail", "unknown"):
-        lines += ["", f"{result.status.upper()} {result.id}", f"  {result.detail}", f"  fix: {result.fix}"]
-    if passed_rows := [[result.id, result.detail] for result in report.filter_by_status("pass")]:
-        lines += ["", table("", ["passed", "detail"], passed_rows)]
-    print_result(report.to_dict(), as_json, "\n".join(lines))
+    print_result(report.to_dict(), as_json, _format_checklist(report, verbose))
     if report.filter_by_status("fail"):
         raise typer.Exit(CheckFailed.exit_code)
     if strict and report.filter_by_status("unknown"):
         raise typer.Exit(LiveError.exit_code)
+
+
+def _format_checklist(report: Checklist, verbose: bool) -> str:
+    """List every problem. Of the passed checks, list those that name a disk that the bring-up will write to."""
+    # Problems are not table cells, which would break a disk name or a command across lines.
+    lines = [report.summary]
+    for result in report.filter_by_status("fail", "unknown"):
+        lines += [f"{result.status.upper()} {result.id}: {result.detail}", f"  fix: {result.fix}"]
+    rows = [
+        [result.id, result.detail]
+        for result in report.filter_by_status("pass")
+        if verbose or result.id.startswith(("disk.install/", "disk.data/"))
+    ]
+    return format_screen(lines, ["passed", "detail"], rows, verbose=verbose, more="every passed check")

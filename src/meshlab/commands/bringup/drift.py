@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
+import shlex
+from typing import TYPE_CHECKING
 
 import typer
 
@@ -11,15 +12,20 @@ from meshlab.commands.output import (
     Json,
     Spec,
     TargetName,
+    Verbose,
     load_topology,
     print_result,
     resolve_target,
     show_activity,
-    table,
 )
+from meshlab.commands.screen import format_screen
 from meshlab.commands.snapshot import FromCluster, Kubeconfig, read_state
 from meshlab.model.errors import CheckFailed, LiveError
 from meshlab.model.extras import require_modules
+from meshlab.model.sanitize import format_count, join_truncated
+
+if TYPE_CHECKING:
+    from meshlab.api.live.drift import DriftReport
 
 RESOURCES_TIMEOUT_S = 3600.0
 """A large cluster behind a slow tunnel takes minutes to compare, and the user can interrupt the command."""
@@ -32,6 +38,7 @@ def drift(
     as_json: Json = False,
     from_cluster: FromCluster = None,
     kubeconfig: Kubeconfig = None,
+    verbose: Verbose = False,
 ) -> None:
     """Compare the live systems with the spec. Example: `meshlab drift cluster.yaml`
 
@@ -49,32 +56,39 @@ def drift(
         deployment = binding.target if binding.has_deployed(topology) else None
         report = detect_drift(topology, state, deployment, RESOURCES_TIMEOUT_S)
         is_incomplete = any(comparison.source in ("kubernetes", "plan") for comparison in report.unchecked)
+        next_action = "change the cluster or the spec, so that they agree."
     else:
         binding = Binding(resolve_target(target, topology))
         require_modules("boto3", "grpc")
         with show_activity(f"comparing {binding.target.name} with {spec.name}"):
             report = binding.drift(topology, mode=mode, resources_timeout_s=RESOURCES_TIMEOUT_S)
         is_incomplete = bool(report.unchecked)
-    document = report.to_dict()
-    print_result(document, as_json, _format_drift(document))
+        command = ["meshlab", "plan", str(spec), "--target", target, *(["--mode", mode] if mode else [])]
+        next_action = f"`{shlex.join(command)}` shows what `apply` would change."
+    print_result(report.to_dict(), as_json, _format_drift(report, next_action, verbose))
     if report.differences:
         raise typer.Exit(CheckFailed.exit_code)
     if is_incomplete:
         raise typer.Exit(LiveError.exit_code)
 
 
-def _format_drift(document: dict[str, list[Any]]) -> str:
-    differences = [list(entry.values()) for entry in document["drift"]]
-    unseen = [list(entry.values()) for entry in document["unseen"]]
-    blocked_steps = [entry["step"] for entry in document["below"]]
-    if differences:
-        title = f"{len(differences)} difference{'' if len(differences) == 1 else 's'}"
-        lines = [table(title, ["step or component", "description", "difference"], differences)]
-    else:
-        lines = ["no differences found" if unseen else "no drift"]
-    if blocked_steps:
-        names = ", ".join(blocked_steps[:4]) + (" …" if len(blocked_steps) > 4 else "")
-        lines.append(f"{len(blocked_steps)} dependent steps could not be checked: {names}")
-    if unseen:
-        lines.append(table("not checked", ["step or component", "description", "reason"], unseen))
-    return "\n".join([*lines, *document["notes"]])
+def _format_drift(report: DriftReport, next_action: str, verbose: bool) -> str:
+    document = report.to_dict()
+    rows = [list(entry.values()) for entry in document["drift"]]
+    unchecked = [*document["unseen"], *(document["below"] if verbose else ())]
+    rows += [
+        [entry["step"], entry["title"], f"not checked: {entry['reason'].removeprefix('not checked: ')}"]
+        for entry in unchecked
+    ]
+    notes = document["notes"]
+    if blocked_steps := [entry["step"] for entry in document["below"]]:
+        count = format_count(len(blocked_steps), "dependent step")
+        notes.append(f"{count} could not be checked: {join_truncated(blocked_steps, 4)}")
+    return format_screen(
+        [f"{report.title}."],
+        ["step or component", "description", "difference"],
+        rows,
+        notes,
+        verbose=verbose,
+        closing=[f"Next: {next_action}"] if report.differences else [],
+    )

@@ -31,7 +31,9 @@ Override = Annotated[
 SkipCheck = Annotated[
     list[str] | None, typer.Option(metavar="ID", help="only warn if this `doctor` check fails (repeatable)")
 ]
-Until = Annotated[str | None, typer.Option(metavar="STEP", help="pause after this step (an id from `plan`)")]
+Until = Annotated[
+    str | None, typer.Option(metavar="STEP", help="pause after this step (an id from `plan --verbose`)")
+]
 OneStep = Annotated[bool, typer.Option("--step", help="run the next step, then pause")]
 PauseBeforeIrreversible = Annotated[
     bool,
@@ -144,6 +146,13 @@ InstallerImage = Annotated[
 Adopt = Annotated[
     bool,
     _maintenance_option("--adopt", "take ownership of the spec's resources that this state did not create"),
+]
+OmniRollout = Annotated[
+    bool,
+    typer.Option(
+        "--omni-rollout",
+        help="let Omni roll out config changes itself, without drains or a test on one machine first",
+    ),
 ]
 AwsOnly = Annotated[
     bool,

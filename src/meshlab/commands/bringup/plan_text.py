@@ -27,6 +27,7 @@ MAX_DIFF_LINES = 12
 def format_steps(plan: Plan, rows: Sequence[dict[str, Any]], *, show_all: bool, show_reasons: bool) -> str:
     """Return the table of a plan's steps. Completed and unchanged steps are listed only with `show_all`."""
     from meshlab.provision.plan.preview import format_seconds
+    from meshlab.provision.run.stops import is_irreversible
 
     if not rows:
         return "nothing to do"
@@ -45,7 +46,11 @@ def format_steps(plan: Plan, rows: Sequence[dict[str, Any]], *, show_all: bool, 
         *(["why"] if show_reasons else []),
         "step",
     ]
-    visible_rows = [row for row in rows if row not in hidden_rows]
+    visible_rows = [
+        row | {"irreversible": is_irreversible(plan, plan[row["step"]])}
+        for row in rows
+        if row not in hidden_rows
+    ]
     cells = [
         [
             row["title"],
@@ -58,22 +63,33 @@ def format_steps(plan: Plan, rows: Sequence[dict[str, Any]], *, show_all: bool, 
         ]
         for row in visible_rows
     ]
-    lines = [table("plan", columns, cells)]
+    lines = [table("", columns, cells)]
     if hidden_rows:
         lines.append(f"{len(hidden_rows)} more steps are done or up to date: --all shows them")
     return "\n".join([*lines, *_format_legend(visible_rows)])
 
 
 def format_diffs(plan: Plan, rows: Sequence[dict[str, Any]], *, show_all: bool) -> list[str]:
-    """Return a unified diff for each step that changes an existing resource, truncated unless `show_all` is set."""
+    """Return each distinct diff of an existing resource once, truncated unless `show_all` is set."""
     from meshlab.provision.plan.preview import format_diff
 
-    lines = []
+    step_ids_by_diff: dict[tuple[str, ...], list[str]] = {}
     for row in rows:
-        diff_lines = [] if row.get("stands") in COMPLETED_STATES else format_diff(plan, plan[row["step"]])
-        omitted_count = 0 if show_all else max(0, len(diff_lines) - MAX_DIFF_LINES)
-        lines += diff_lines[: len(diff_lines) - omitted_count]
-        lines += [f"  and {omitted_count} more lines: --all shows them"] if omitted_count else []
+        if row.get("stands") not in COMPLETED_STATES and (diff := format_diff(plan, plan[row["step"]])):
+            step_ids_by_diff.setdefault(tuple(diff[2:]), []).append(
+                row["step"]
+            )  # without the two header lines
+    lines = []
+    for first_id, *other_ids in step_ids_by_diff.values():
+        diff = format_diff(plan, plan[first_id])
+        omitted = [] if show_all else diff[MAX_DIFF_LINES:]
+        effects = [line for line in omitted if line.startswith("# ")]  # such as "needs a reboot"
+        lines += diff[: len(diff) - len(omitted)]
+        if omitted_count := len(omitted) - len(effects):
+            lines.append(f"  and {omitted_count} more lines: --all shows them")
+        lines += effects
+        if other_ids:
+            lines.append(f"# the same change in {', '.join(other_ids)}")
     return lines
 
 
@@ -118,5 +134,5 @@ def _format_legend(rows: Sequence[dict[str, Any]]) -> list[str]:
         if ruling in rulings
     ]
     if any(row["irreversible"] for row in rows):
-        lines.insert(0, "irreversible: cannot be undone, and is never retried without checking its result")
+        lines.insert(0, "irreversible: the step cannot be undone")
     return lines

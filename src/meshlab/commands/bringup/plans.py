@@ -33,6 +33,7 @@ from meshlab.commands.output import (
     write_output,
 )
 from meshlab.model.errors import InputError
+from meshlab.model.sanitize import join_truncated
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target
@@ -85,6 +86,8 @@ def plan(
     only: options.Only = None,
     kubeconfig: options.Kubeconfig = None,
     context: options.KubeContext = None,
+    verbose: Verbose = False,
+    omni_rollout: options.OmniRollout = False,
 ) -> None:
     """Preview a bring-up or maintenance operation without changing anything.
 
@@ -94,7 +97,7 @@ def plan(
     from meshlab.provision.guard.live_membership import evaluate_plan
     from meshlab.provision.plan.preview import build_step_rows, summarize_plan
     from meshlab.provision.protection.prediction import predict_interruptions
-    from meshlab.provision.run.approval_summary import format_cautions
+    from meshlab.provision.run.approval_summary import format_approval_summary, format_cautions
     from meshlab.provision.run.status import read_run_status
     from meshlab.provision.systems.operations import create_operation
     from meshlab.provision.systems.permissions import format_permissions
@@ -144,18 +147,24 @@ def plan(
         row | {"rights": format_permissions(create_operation(run_plan[row["step"]]).permissions())}
         for row in step_rows
     ]
+    headline, *details = format_approval_summary(run_plan, step_verdicts).splitlines()
+    if run_plan.empty:
+        headline, details = summarize_plan(run_plan), format_cautions(run_plan)
+    lists_steps = verbose or every or why
+    if lists_steps:
+        details.insert(0, plan_text.format_steps(run_plan, step_rows, show_all=every, show_reasons=why))
     text = "\n".join(
         [
             *plan_text.format_run_status(run_status),
-            summarize_plan(run_plan),
-            plan_text.format_steps(run_plan, step_rows, show_all=every, show_reasons=why),
+            headline,
+            *_format_refusals(run_plan, step_verdicts),
+            *details,
             *plan_text.format_diffs(run_plan, step_rows, show_all=every),
             *plan_text.describe_unreachable_steps(run_plan),
             *plan_text.format_approval_notices(run_plan, topology),
-            *format_cautions(run_plan),
-            *_format_refusals(run_plan, step_verdicts),
             *plan_text.format_destroy_notices(run_plan, request.leave_out),
-            _format_approval_hint(run_plan, command, open_run is not None),
+            *_format_approval_hint(run_plan, command, open_run is not None),
+            *([] if lists_steps or run_plan.empty else ["--verbose shows each step with its id."]),
         ]
     )
     document = _build_plan_document(run_plan, step_rows)
@@ -199,6 +208,7 @@ def apply(
     only: options.Only = None,
     kubeconfig: options.Kubeconfig = None,
     context: options.KubeContext = None,
+    omni_rollout: options.OmniRollout = False,
 ) -> None:
     """Bring up the cluster, run a maintenance operation, or resume a run.
 
@@ -219,14 +229,22 @@ def apply(
     command = request.format_command(str(spec), target, kubeconfig=kubeconfig, context=context)
     with show_activity(f"reading the state of {live_target.name}"):
         run_plan = request.plan(topology, live_target, mode)
-    for line in plan_text.format_approval_notices(run_plan, topology):
-        print_notice(line)
+    notices = plan_text.format_approval_notices(run_plan, topology)
     pause_options = PauseOptions(until, step, pause_before_irreversible)
     run = _execute_plan(
-        run_plan, topology, live_target, approve, yes, override, pause_options, verbose, skip_check or ()
+        run_plan,
+        topology,
+        live_target,
+        approve,
+        yes,
+        override,
+        pause_options,
+        verbose,
+        skip_check or (),
+        notices,
     )
     verification = format_verdict(run.results())
-    message = f"done: {len(run.plan)} steps"
+    message = f"{run.plan.name}: done, {len(run.plan)} steps"
     if verification:
         message += f", {verification}"
     if request.retire:
@@ -275,12 +293,12 @@ def destroy(
     command = request.format_command(str(spec), target, kubeconfig=kubeconfig, context=context)
     with show_activity(f"reading the state of {live_target.name}"):
         run_plan = request.plan(topology, live_target, mode)
-    for line in plan_text.format_approval_notices(run_plan, topology) if is_workloads_plan(run_plan) else ():
-        print_notice(line)
-    for line in plan_text.format_destroy_notices(run_plan, request.leave_out):
-        print_notice(line)
+    notices = plan_text.format_approval_notices(run_plan, topology) if is_workloads_plan(run_plan) else []
+    notices += plan_text.format_destroy_notices(run_plan, request.leave_out)
     pause_options = PauseOptions(until, step, pause_before_irreversible)
-    run = _execute_plan(run_plan, topology, live_target, approve, yes, override, pause_options, verbose)
+    run = _execute_plan(
+        run_plan, topology, live_target, approve, yes, override, pause_options, verbose, (), notices
+    )
     subject = "workloads" if is_workloads_plan(run_plan) else "cluster"
     lines = [
         "done: AWS resources deleted" if aws_only else f"done: {subject} destroyed",
@@ -336,30 +354,27 @@ def _output_policies(
 def _format_refusals(run_plan: Plan, step_verdicts: dict[str, GuardVerdict]) -> list[str]:
     from meshlab.provision.state.approval import format_approval_phrase
 
-    refusals = [
-        f"{name}: {verdict.text}" for name, verdict in step_verdicts.items() if verdict.ruling == "refused"
-    ]
-    if not refusals:
+    refused = [name for name, verdict in step_verdicts.items() if verdict.ruling == "refused"]
+    if not refused:
         return []
+    override = format_approval_phrase(run_plan, "override")
     return [
-        *refusals,
-        f'to override the safety check, add: --override "{format_approval_phrase(run_plan, "override")}"',
+        f"REFUSED: {join_truncated(refused, 3)} would endanger a quorum. Repair the cluster first, or accept that risk"
+        f' with --override "{override}"'
     ]
 
 
-def _format_approval_hint(run_plan: Plan, command: str, has_started: bool) -> str:
+def _format_approval_hint(run_plan: Plan, command: str, has_started: bool) -> list[str]:
     from meshlab.provision.state.approval import format_approval_phrase
 
+    approved_command = f'{command} --approve "{format_approval_phrase(run_plan)}"'
     if has_started:
-        return f"to continue: {command}"
-    if not run_plan.changes and any("probe" in step.settings for step in run_plan if step.intent == "check"):
-        phrase = format_approval_phrase(run_plan)
-        return f'nothing to change; to verify with temporary probe pods: {command} --approve "{phrase}"'
-    return (
-        f'to run it: {command} --approve "{format_approval_phrase(run_plan)}"'
-        if run_plan.changes
-        else "nothing to change"
-    )
+        return [f"to continue: {command}"]
+    if run_plan.changes:
+        return [f"to run it: {approved_command}"]
+    if any("probe" in step.settings for step in run_plan if step.intent == "check"):
+        return [f"to verify with temporary probe pods: {approved_command}"]
+    return []
 
 
 def _execute_plan(
@@ -372,11 +387,19 @@ def _execute_plan(
     pause_options: PauseOptions | None = None,
     verbose: bool = False,
     skip_checks: Sequence[str] = (),
+    notices: Sequence[str] = (),
 ) -> RunHandle:
-    """Get approval from ``--approve``, ``--yes`` or a prompt, and run the plan."""
-    from meshlab.provision.run.approval_summary import format_approval_summary
+    """Show the changes and `notices`, get approval from ``--approve``, ``--yes`` or a prompt, and run the plan."""
+    from meshlab.provision.run.approval_summary import format_cautions, format_changes, format_verdicts
+    from meshlab.provision.run.attach import RunHandle
     from meshlab.provision.run.interactive import run_interactively
 
+    def print_lines(*lines: str) -> None:
+        for line in lines:
+            print_notice(line)
+
+    has_started = RunHandle(run_plan, topology, target).started
+    print_lines(*([] if has_started or run_plan.empty else format_changes(run_plan)), *notices)
     return run_interactively(
         run_plan,
         topology,
@@ -384,7 +407,7 @@ def _execute_plan(
         lambda phrase: _ask_for_approval(target, yes, phrase),
         print_notice,
         override=override,
-        show_verdicts=lambda verdicts: print_notice(format_approval_summary(run_plan, verdicts)),
+        show_verdicts=lambda verdicts: print_lines(*format_verdicts(verdicts), *format_cautions(run_plan)),
         pause_options=pause_options,
         draw_status=None if verbose else update_status_line,
         offered_phrase=given_phrase,
@@ -407,8 +430,10 @@ def _ask_for_approval(target: Target, yes: bool, required_phrase: str) -> str:
             "the plan needs approval",
             f'approve with --approve "{required_phrase}"',
         )
-    options_hint = "--destroy" if command == "destroy" else "with the same options"
-    print_notice(f"for details, run `meshlab plan` {options_hint}; to approve, type: {required_phrase}")
+    options_hint = "with --destroy" if command == "destroy" else "with the same options"
+    print_notice(
+        f"for details, run `meshlab plan --verbose` {options_hint}; to approve, type: {required_phrase}"
+    )
     return input("> ")
 
 

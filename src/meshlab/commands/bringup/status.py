@@ -5,6 +5,8 @@ A "run" is the execution of a provisioning plan. The default target, ``embedded`
 
 from __future__ import annotations
 
+import shlex
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -16,12 +18,14 @@ from meshlab.commands.output import (
     Json,
     Spec,
     TargetName,
+    Verbose,
     load_topology,
     print_notice,
     print_result,
     resolve_target,
     show_activity,
 )
+from meshlab.commands.screen import format_screen
 from meshlab.commands.snapshot import FromCluster, Kubeconfig, read_state
 from meshlab.model.errors import InputError
 from meshlab.model.extras import require_modules
@@ -48,6 +52,7 @@ def status(
     as_json: Json = False,
     from_cluster: FromCluster = None,
     kubeconfig: Kubeconfig = None,
+    verbose: Verbose = False,
 ) -> None:
     """Show the current run and the cluster's health. Example: `meshlab status cluster.yaml`"""
     from meshlab.api.live.binding import Binding
@@ -57,7 +62,9 @@ def status(
     topology = load_topology(spec)
     if from_cluster is not None or kubeconfig is not None:
         report = ClusterStatus(topology, read_state(topology, kubeconfig, from_cluster, target))
-        return print_result(report.to_dict(), as_json, "\n".join(_format_components(report)))
+        triage = ["meshlab", "triage", "--from-cluster", *([from_cluster] if from_cluster else [])]
+        triage += ["--kubeconfig", str(kubeconfig)] if kubeconfig else []
+        return print_result(report.to_dict(), as_json, _format_status(report, triage, verbose))
     live_target = resolve_target(target, topology)
     require_modules("boto3", "grpc")
     if follow:
@@ -69,13 +76,17 @@ def status(
     if report.managed.local_error:
         raise report.managed.local_error
     lines = [
-        *_format_runs(report.managed, topology, spec, live_target, target),
-        _format_machines(report, topology, live_target),
-        *_format_components(report),
         *report.format_warnings(lambda request: request.format_command(str(spec), target)),
-        *_format_chains_and_certificate(report.managed),
+        *_format_runs(report.managed, topology, spec, live_target, target),
     ]
-    return print_result(report.to_dict(), as_json, "\n".join(lines))
+    if report.machines is None:
+        lines.append(
+            "cannot check the machines: no credentials are stored here; bring up or import the cluster first"
+        )
+    elif verbose:
+        lines += ["", _format_machines(report.machines, topology)]
+    advise = ["meshlab", "advise", str(spec), "--target", target]
+    return print_result(report.to_dict(), as_json, _format_status(report, advise, verbose, lines))
 
 
 def _format_runs(
@@ -135,26 +146,32 @@ def _format_resume_hint(
     )
 
 
-def _format_machines(report: ClusterStatus, topology: Topology, live_target: Target) -> str:
-    if report.machines is None:
-        return (
-            "cannot check the machines: no credentials are stored here; bring up or import the cluster first"
-        )
+def _format_machines(machines: dict[str, dict[str, str]], topology: Topology) -> str:
     groups = [group.name for group in topology.raft_groups]
     rows = [
         [name, *(state.replace("no part", "not participating") for state in states.values())]
-        for name, states in report.machines.items()
+        for name, states in machines.items()
     ]
-    return table(f"{topology.name} on {live_target.name}", ["machine", "Talos API", *groups], rows)
+    return table("", ["machine", "Talos API", *groups], rows)
 
 
-def _format_components(report: ClusterStatus) -> list[str]:
-    """Count the components and applications that are up, and list the others."""
-    names = list(report)
-    rows = [[name, report[name].state, report[name].detail] for name in names if report[name].state != "up"]
-    rows.sort(key=lambda row: row[1] == "unknown")
-    title = f"{len(names) - len(rows)} of {len(names)} components and applications are up"
-    return [table(title, ["component", "state", "detail"], rows) if rows else title, *report.coverage_notes]
+def _format_status(
+    report: ClusterStatus, next_command: Sequence[str], verbose: bool, required_lines: Sequence[str] = ()
+) -> str:
+    """List what is not up, failures first. `next_command` is suggested if there is a failure."""
+    rows = [[name, report[name].state, report[name].detail] for name in report if report[name].state != "up"]
+    rows.sort(key=lambda row: (row[1] == "unknown", row[1] == "degraded"))
+    has_failure = any(state != "unknown" for _, state, _ in rows)
+    details = _format_chains_and_certificate(report.managed) if verbose and report.managed else []
+    return format_screen(
+        [report.title, *required_lines],
+        ["component", "state", "detail"],
+        rows,
+        [*report.coverage_notes, *details],
+        verbose=verbose,
+        closing=[f"Next: {shlex.join(next_command)}"] if has_failure else [],
+        more="each machine" if report.machines else "",
+    )
 
 
 def _format_chains_and_certificate(managed: ManagedState) -> list[str]:

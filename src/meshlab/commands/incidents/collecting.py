@@ -16,17 +16,19 @@ from meshlab.commands.output import (
     Json,
     Spec,
     TargetName,
+    Verbose,
     ensure_writable,
     load_topology,
     print_result,
     resolve_target,
     show_activity,
 )
+from meshlab.commands.screen import format_screen
 from meshlab.model import InputError
 from meshlab.model.errors import LiveError
 from meshlab.model.extras import require_modules
+from meshlab.model.sanitize import format_count, join_truncated
 from meshlab.model.units import humanize_bytes
-from meshlab.views.text_table import text_table as table
 
 if TYPE_CHECKING:
     from meshlab.incident.collect.collection import CollectedEvidence
@@ -52,6 +54,7 @@ def collect(
         typer.Option("--add", metavar="FILE", help="also include this file, such as a Vault audit log"),
     ] = None,
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
     """Collect logs and state from the cluster. Example: `meshlab incident collect cluster.yaml --since 2h`
 
@@ -84,12 +87,12 @@ def collect(
     print_result(
         json.loads((output / MANIFEST).read_text(encoding="utf-8")),
         as_json,
-        "" if as_json else _summarize_collection(evidence, spec),
+        "" if as_json else _summarize_collection(evidence, spec, verbose),
     )
 
 
-def _summarize_collection(evidence: CollectedEvidence, spec: Path) -> str:
-    """Summarize the manifest, with one row per source, outcome and reason."""
+def _summarize_collection(evidence: CollectedEvidence, spec: Path, verbose: bool) -> str:
+    """Summarize the manifest, with one row per source, outcome and reason. Failures come first."""
     from meshlab.incident.collect.collection import FetchOutcome
 
     sources = list(dict.fromkeys(result.holder for result in evidence.results))
@@ -103,10 +106,16 @@ def _summarize_collection(evidence: CollectedEvidence, spec: Path) -> str:
         [source, outcome, str(len(sizes)), humanize_bytes(sum(sizes)) if any(sizes) else "", reason]
         for (source, outcome, reason), sizes in groups.items()
     ]
-    return "\n".join(
-        [
-            table("collected", ["source", "outcome", "items", "size", "reason"], rows),
-            f"the evidence is in {evidence.folder}: "
-            f"{shlex.join(['meshlab', 'incident', 'ingest', str(evidence.folder), '--spec', str(spec)])}",
-        ]
+    successes = (FetchOutcome.GOT, FetchOutcome.EMPTY)
+    rows.sort(key=lambda row: row[1] in successes)
+    answer = f"Collected {format_count(len(evidence.files), 'file')} in {evidence.folder}."
+    if incomplete := dict.fromkeys(source for source, outcome, _ in groups if outcome not in successes):
+        answer += f" Evidence is missing from {join_truncated(incomplete, 5)}."
+    ingest = shlex.join(["meshlab", "incident", "ingest", str(evidence.folder), "--spec", str(spec)])
+    return format_screen(
+        [answer],
+        ["source", "outcome", "items", "size", "reason"],
+        rows,
+        verbose=verbose,
+        closing=[f"Next: {ingest}"],
     )

@@ -21,6 +21,7 @@ from meshlab.commands.output import Json, ensure_writable, load_topology, print_
 from meshlab.commands.snapshot import FromCluster, Kubeconfig, Timeout, bind_context, parse_timeout
 from meshlab.model import InputError
 from meshlab.model.sanitize import sanitize_text
+from meshlab.views.terminal import count_screen_lines
 
 if TYPE_CHECKING:
     from meshlab.incident.report.from_logs.summary import Summary
@@ -215,9 +216,10 @@ def ingest(
     ensure_writable(output, folder=True)
     with _show_file_progress() as progress:
         summary = analyse_files(paths, output, at=time, progress=progress, **options).to_dict()
-    print_triage(select_episode(summary, time), as_json, verbose)
+    closing = sanitize_text(f"the incident is in {output}: meshlab incident {output} --report report.html")
+    print_triage(select_episode(summary, time), as_json, verbose, reserved_lines=count_screen_lines(closing))
     if not as_json:
-        print(sanitize_text(f"\nthe incident is in {output}: meshlab incident {output}"))
+        print(closing)
 
 
 def events(

@@ -39,8 +39,8 @@ class _Item:
     rank: int = _REQUIRED
 
 
-def render_overview(summary: Summary, causes_note: str = "") -> str:
-    """Return at most `MAX_LINES` lines of `MAX_WIDTH` columns. `causes_note` replaces the causes and the advice."""
+def render_overview(summary: Summary, causes_note: str = "", reserved_lines: int = 0) -> str:
+    """Return one screen, less `reserved_lines`. `causes_note` replaces the causes and the advice."""
     items = [_Item("", Entry(excerpt(summary["headline"], 3 * MAX_WIDTH - 30))), *_list_state(summary)]
     if causes_note:
         items.append(_Item("cause", Entry(causes_note)))
@@ -52,7 +52,7 @@ def render_overview(summary: Summary, causes_note: str = "") -> str:
     free_lines = MAX_LINES - 2  # the empty line after the headline, and the footer
     for item in sorted(items, key=lambda item: item.rank):
         height = sum(math.ceil(len(line) / MAX_WIDTH) for line in _render_item(item, MAX_WIDTH, True))
-        if height <= free_lines:
+        if height <= free_lines - (0 if item.rank == _REQUIRED else reserved_lines):
             shown.append(item)
             free_lines -= height
     width = min(get_terminal_width(), MAX_WIDTH)

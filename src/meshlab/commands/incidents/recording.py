@@ -8,6 +8,7 @@ from math import isinf
 from typing import TYPE_CHECKING, Self
 
 from meshlab.commands.output import print_notice, table, update_status_line
+from meshlab.commands.screen import format_screen
 
 if TYPE_CHECKING:
     from meshlab.incident.post_mortem import PostMortem
@@ -90,27 +91,24 @@ def format_diagnosis(result: PostMortem, show_all: bool) -> str:
         *(confirmed or [formatting.answer_line(result.explanation)]),
         *([check.describe()] if check.reproduces is False else []),
         *(
-            entry.text
-            for entry in formatting.describe_outages(
-                result.replay.outages, is_predicted=result.explanation.known
-            )
-        ),
-        *(
             f"{action.kind}: {action.text}" + f" ({action.why})" * bool(action.why)
             for action in formatting.select_urgent(result.report.actions)
         ),
-        "",
-        table(
-            "causes, most likely first",
-            ["cause", "probability", "log likelihood ratio", "indistinguishable from"],
-            rows,
-        ),
     ]
+    closing = list(get_overload_notes(result.report.observed))
     exclusions = result.explanation.discarded
     if show_all and exclusions:
-        lines += ["", table("ruled out", ["candidate", "reason"], [list(entry) for entry in exclusions])]
+        closing.append(table("ruled out", ["candidate", "reason"], [list(entry) for entry in exclusions]))
     elif len(listed_causes) < len(causes) or exclusions:
-        lines.append(
+        closing.append(
             f"{len(causes) - len(listed_causes)} less likely causes, {len(exclusions)} ruled out: --all shows them"
         )
-    return "\n".join([*lines, *get_overload_notes(result.report.observed)])
+    outages = formatting.describe_outages(result.replay.outages, is_predicted=result.explanation.known)
+    return format_screen(
+        lines,
+        ["cause", "probability", "log likelihood ratio", "indistinguishable from"],
+        rows,
+        [entry.text for entry in outages],
+        verbose=show_all,
+        closing=closing,
+    )

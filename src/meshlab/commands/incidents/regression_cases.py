@@ -69,7 +69,7 @@ def recheck(
     ranks = [new_result.rank for *_, new_result in results if new_result.rank]
     top_one = ranks.count(1)
     top_three = sum(rank <= 3 for rank in ranks)
-    text = table("saved cases", ["incident", "cause", "rank", "ranked first instead"], rows)
+    text = table("", ["incident", "cause", "rank", "ranked first instead"], rows)
     entries = [
         {
             "incident": str(folder),
@@ -82,7 +82,7 @@ def recheck(
     print_result(
         {"incidents": entries},
         as_json,
-        f"{text}\nof {len(results)} confirmed causes: {top_one} ranked first, {top_three} in the top three",
+        f"Of {len(results)} confirmed causes: {top_one} ranked first, {top_three} in the top three.\n{text}",
     )
     if not accept and (
         regressions := [

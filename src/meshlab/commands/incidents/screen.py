@@ -36,14 +36,16 @@ RECORDING_HINT = (
 )
 
 
-def print_triage(summary: Summary, as_json: bool, verbose: bool = False, **extra_keys: Any) -> None:
+def print_triage(
+    summary: Summary, as_json: bool, verbose: bool = False, *, reserved_lines: int = 0, **extra_keys: Any
+) -> None:
     """Print the overview, the whole diagnosis, or the JSON document extended with `extra_keys`."""
     if as_json:
         print_result(build_document(summary) | extra_keys, as_json, "")
     elif verbose:
         print(render_screen(summary))
     else:
-        print(render_overview(summary, RECORDING_HINT if summary.get("watched") else ""))
+        print(render_overview(summary, RECORDING_HINT if summary.get("watched") else "", reserved_lines))
 
 
 def build_document(summary: Summary) -> dict[str, Any]:

@@ -19,6 +19,7 @@ from meshlab.commands.output import (
     Json,
     Spec,
     TargetName,
+    Verbose,
     ensure_writable,
     load_topology,
     parse_duration_option,
@@ -26,8 +27,9 @@ from meshlab.commands.output import (
     print_result,
     resolve_target,
 )
+from meshlab.commands.screen import format_screen
+from meshlab.model.sanitize import format_count, join_truncated
 from meshlab.model.units import humanize_duration
-from meshlab.views.text_table import text_table as table
 
 if TYPE_CHECKING:
     from meshlab.incident.collect.observe.observer import Progress
@@ -47,6 +49,7 @@ def observe(
     interval: Interval = "500ms",
     target: TargetName = "embedded",
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
     """Record the health of a running cluster. Example: `meshlab observe cluster.yaml --for 90s`
 
@@ -54,7 +57,7 @@ def observe(
     """
     with RecordingProgress() as progress:
         timeline = _record_cluster(spec, seconds, output, interval, target, progress)
-    print_result(timeline.to_dict(), as_json, _summarize_recording(timeline, output))
+    print_result(timeline.to_dict(), as_json, _summarize_recording(timeline, output, verbose))
 
 
 def watch(
@@ -64,6 +67,7 @@ def watch(
     interval: Interval = "500ms",
     target: TargetName = "embedded",
     as_json: Annotated[bool, typer.Option("--json", help="print each change as one line of JSON")] = False,
+    verbose: Verbose = False,
 ) -> None:
     """Follow an incident live, with likely causes and advice. Example: `meshlab incident watch cluster.yaml`
 
@@ -74,7 +78,7 @@ def watch(
     if as_json:
         print(json.dumps(build_final_change(output)))
     else:
-        print_result(None, False, _summarize_recording(timeline, output))
+        print_result(None, False, _summarize_recording(timeline, output, verbose))
 
 
 def _record_cluster(
@@ -116,7 +120,7 @@ def _record_cluster(
         raise
 
 
-def _summarize_recording(timeline: Timeline, output: Path) -> str:
+def _summarize_recording(timeline: Timeline, output: Path, verbose: bool) -> str:
     """List the unhealthy periods and the location of the recording."""
     from meshlab.incident.collect.observe.timeline_builder import get_overload_notes
 
@@ -128,12 +132,17 @@ def _summarize_recording(timeline: Timeline, output: Path) -> str:
             humanize_duration(interval.length),
             interval.cause,
         ]
-        for interval in timeline.intervals
+        for interval in sorted(timeline.intervals, key=lambda interval: interval.start)
         if interval.state.value != "up"
     ]
-    text = (
-        table("unhealthy periods", ["component", "state", "from", "for", "cause"], rows)
-        if rows
-        else "everything was up"
+    names = list(dict.fromkeys(row[0] for row in rows))
+    answer = "everything was up"
+    if names:
+        answer = f"{format_count(len(names), 'component')} did not stay up: {join_truncated(names, 5)}"
+    return format_screen(
+        [f"During the recording, {answer}.", *get_overload_notes(timeline)],
+        ["component", "state", "from", "for", "cause"],
+        rows,
+        verbose=verbose,
+        closing=[format_saved_message(output)],
     )
-    return "\n".join([text, *get_overload_notes(timeline), format_saved_message(output)])

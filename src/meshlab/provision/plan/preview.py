@@ -12,7 +12,6 @@ from meshlab.provision.plan.step import Step
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    import pandas as pd
 
 IRREVERSIBLE_WARNING = "This step cannot be undone."
 
@@ -138,13 +137,6 @@ def build_step_rows(
     ]
 
 
-def build_step_frame(plan: Plan) -> pd.DataFrame:
-    """Return the plan as a data frame indexed by step id."""
-    import pandas as pd
-
-    return pd.DataFrame(build_step_rows(plan)).set_index("step")
-
-
 def summarize_plan(plan: Plan) -> str:
     """Summarize a plan's changes and cost in one sentence."""
     if not plan.actions:
@@ -156,9 +148,12 @@ def summarize_plan(plan: Plan) -> str:
         label = "not checked" if step in plan.unlooked else str(action)
         counts[label] = counts.get(label, 0) + 1
     breakdown = ", ".join(f"{count} {name}" for name, count in sorted(counts.items()))
-    unchecked_note = (
-        f", and up to {plan.unreachable_cost:,.2f} for resources that could not be checked"
-        if plan.unreachable_cost
-        else ""
-    )
-    return f"{len(plan)} steps: {breakdown}; {format_monthly_cost(plan.monthly_cost, plan.unpriced)}{unchecked_note}."
+    return f"{len(plan)} steps: {breakdown}; {format_plan_cost(plan)}."
+
+
+def format_plan_cost(plan: Plan) -> str:
+    """Describe the change in monthly cost, and what unchecked resources may add to it."""
+    cost = format_monthly_cost(plan.monthly_cost, plan.unpriced)
+    if plan.unreachable_cost:
+        return f"{cost}, and up to {plan.unreachable_cost:,.2f} for resources that could not be checked"
+    return cost

@@ -8,14 +8,16 @@ from collections.abc import Mapping
 from meshlab.provision.guard.rule import GuardVerdict, format_ruling
 from meshlab.provision.plan.data_loss import format_data_losses
 from meshlab.provision.plan.plan import Action, Plan
-from meshlab.provision.plan.preview import format_monthly_cost, format_seconds
+from meshlab.provision.plan.preview import format_monthly_cost, format_plan_cost, format_seconds
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.progress import is_check
+from meshlab.provision.run.stops import is_irreversible
 from meshlab.provision.run.timelines import estimate_remaining_s
 from meshlab.provision.systems.workloads import get_server
 
 MAX_LISTED_CHANGES = 20
-"""Plans with more changes are summarized by system only."""
+"""Plans with more changes name only the steps that alter, delete or adopt something that exists."""
+_MAX_TITLE_LINES = 8
 RULING_DESCRIPTIONS = {
     "not-founded": "affects a voter of a Raft group that is not bootstrapped yet",
     "safe": "takes a voter out of service, but keeps quorum",
@@ -27,11 +29,17 @@ RULING_DESCRIPTIONS = {
 
 def format_approval_summary(plan: Plan, verdicts: Mapping[str, GuardVerdict] | None = None) -> str:
     """Summarize a plan's changes by system, irreversible steps, cost and guard verdicts."""
+    return "\n".join([*format_changes(plan), *format_verdicts(verdicts or {}), *format_cautions(plan)])
+
+
+def format_changes(plan: Plan) -> list[str]:
+    """Return the plan in one sentence, its changes by system, and every step that cannot be undone."""
     duration = format_seconds(estimate_remaining_s(plan, ()))
     place = get_server(plan) or plan.target
-    lines = [
-        f"{plan.name} on {place}: {format_change_count(plan)}; about {duration}{_format_plan_cost(plan)}"
-    ]
+    cost = (
+        f"; {format_plan_cost(plan)}" if plan.monthly_cost or plan.unpriced or plan.unreachable_cost else ""
+    )
+    lines = [f"{plan.name} on {place}: {format_change_count(plan)}; about {duration}{cost}"]
     by_system: dict[str, list[Step]] = {}
     writes = list_writes(plan)
     for step in writes:
@@ -39,15 +47,24 @@ def format_approval_summary(plan: Plan, verdicts: Mapping[str, GuardVerdict] | N
     width = max(map(len, by_system), default=0)
     for system, steps in by_system.items():
         lines.append(f"  {system:{width}}  {_format_action_counts(plan, steps)}{_format_steps_cost(steps)}")
-        if len(writes) <= MAX_LISTED_CHANGES or steps[0].operation == "strongbox.adopt":
-            lines += [f"  {'':{width}}    {step.title}" for step in steps]
-    irreversible = [step for step in plan.changes if step.irreversible]
-    if irreversible:
-        lines.append("irreversible, run only once per cluster:")
-        lines += [f"  {step.title} ({step.id})" for step in irreversible]
+        titles = [
+            step.title for step in steps if len(writes) <= MAX_LISTED_CHANGES or _affects_existing(plan, step)
+        ]
+        if len(writes) <= _MAX_TITLE_LINES:
+            lines += [f"  {'':{width}}    {title}" for title in titles]
+        elif titles:
+            lines[-1] += f": {'; '.join(titles)}"
     if plan.purpose == "destroy":
         lines.append("irreversible: deleted resources and their data cannot be recovered")
-    return "\n".join([*lines, *format_verdicts(verdicts or {}), *format_cautions(plan)])
+    elif irreversible := [step for step in plan.changes if is_irreversible(plan, step)]:
+        lines.append("irreversible:")
+        lines += [f"  {step.title} ({step.id})" for step in irreversible]
+    return lines
+
+
+def _affects_existing(plan: Plan, step: Step) -> bool:
+    is_altered = plan.actions.get(step.id) not in (None, Action.CREATE, Action.UNREACHABLE)
+    return is_altered or step.intent == "remove" or step.operation == "strongbox.adopt"
 
 
 def format_cautions(plan: Plan) -> list[str]:
@@ -115,8 +132,3 @@ def _format_steps_cost(steps: list[Step]) -> str:
     cost = sum(-step.cost.monthly if step.intent == "remove" else step.cost.monthly for step in steps)
     unpriced = dict.fromkeys(step.cost.missing for step in steps if step.cost.missing)
     return f", {format_monthly_cost(cost, unpriced)}" if cost or unpriced else ""
-
-
-def _format_plan_cost(plan: Plan) -> str:
-    priced = plan.monthly_cost or plan.unpriced
-    return f"; {format_monthly_cost(plan.monthly_cost, plan.unpriced)}" if priced else ""

@@ -1,0 +1,122 @@
+"""The live and incident commands fit on one screen, and never leave out what the user approves."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+
+import pytest
+from typer.testing import CliRunner
+
+import meshlab
+from fakes.user_clients import state  # noqa: F401
+from meshlab.api.provisioning.plans import ClusterPlan
+from meshlab.cli import app
+from meshlab.commands.bringup import plan_text
+from meshlab.live.target import Target
+from meshlab.model.spec import data_file
+from meshlab.provision.guard.rule import GuardVerdict
+from meshlab.provision.plan.data_loss import DataLoss
+from meshlab.provision.plan.plan import Action
+from meshlab.provision.plan.preview import build_step_rows
+from meshlab.provision.request import PlanRequest
+from meshlab.views.terminal import SCREEN_LINES, SCREEN_WIDTH, count_screen_lines
+from support.addresses import network
+from support.provision.doctor_lab import lab  # noqa: F401
+
+# ruff: noqa: F811
+pytestmark = pytest.mark.usefixtures("state")
+
+
+@pytest.fixture(autouse=True)
+def screen_width(monkeypatch):
+    monkeypatch.setenv("COLUMNS", str(SCREEN_WIDTH))
+
+
+@pytest.fixture(scope="module")
+def bring_up():
+    return meshlab.reference().plan(mode="omni")
+
+
+@pytest.fixture
+def print_plan(tmp_path, monkeypatch):
+    """Return the output of `meshlab plan` for a given plan and the guard's verdicts."""
+    Target.for_loopback(tmp_path).save(tmp_path / "target.json")
+
+    def run(plan, *options, verdicts=()):
+        by_step = {verdict.step: verdict for verdict in verdicts}
+        monkeypatch.setattr(PlanRequest, "plan", lambda *_: plan)
+        monkeypatch.setattr("meshlab.provision.guard.live_membership.evaluate_plan", lambda *_: by_step)
+        arguments = ["plan", "reference", "--target", str(tmp_path / "target.json"), *options]
+        return CliRunner().invoke(app, arguments, catch_exceptions=False).stdout
+
+    return run
+
+
+def unwrap(text):
+    return " ".join(text.split())
+
+
+def test_a_bring_up_fits_and_names_every_irreversible_step(bring_up, print_plan):
+    irreversible = bring_up.to_frame().query("irreversible").index
+    assert "omni/cluster" in irreversible
+    for text in (print_plan(bring_up.plan), repr(bring_up)):
+        assert text.startswith(bring_up.plan.name) and count_screen_lines(text) <= SCREEN_LINES
+        assert all(step in text for step in irreversible) and "aws/gateway" not in text
+    assert "aws/gateway" in print_plan(bring_up.plan, "--verbose")
+
+
+def test_refusals_and_data_loss_stay_visible_beyond_one_screen(bring_up, print_plan):
+    verdicts = [
+        GuardVerdict(step.id, "refused", f"reason {step.id}", "etcd") for step in bring_up.plan.steps[:30]
+    ]
+    losses = tuple(DataLoss("omni/cluster", "worker-1", f"shop/data-{n}", "volume") for n in range(30))
+    plan = replace(bring_up.plan, losses=losses)
+    output = print_plan(plan, verdicts=verdicts)
+    assert "REFUSED" in "".join(output.splitlines()[:3])
+    for text in map(unwrap, (output, repr(ClusterPlan(plan, bring_up.topology, None, verdicts)))):
+        assert all(f"reason {verdict.step}" in text for verdict in verdicts)
+        assert all(f"wipe {loss.name}" in text for loss in losses)
+
+
+def test_a_long_plan_names_what_it_alters_or_deletes(bring_up, print_plan):
+    actions = {step.id: Action.CREATE for step in bring_up.plan} | {"aws/routes": Action.CHANGE}
+    assert bring_up.plan["aws/routes"].title in unwrap(print_plan(replace(bring_up.plan, actions=actions)))
+    destroy = meshlab.reference().plan(destroy=True, mode="direct").plan
+    text = print_plan(destroy)
+    assert all(step.title in unwrap(text) for step in destroy if step.intent == "remove")
+    assert count_screen_lines(text) <= SCREEN_LINES
+
+
+def test_equal_diffs_are_shown_once_and_keep_their_effects(bring_up, monkeypatch):
+    body = [*(f"+ key{number}" for number in range(30)), "# needs a reboot"]
+    monkeypatch.setattr(
+        "meshlab.provision.plan.preview.format_diff", lambda _, step: [step.id, step.id, *body]
+    )
+    rows = build_step_rows(bring_up.plan)[:3]
+    text = "\n".join(plan_text.format_diffs(bring_up.plan, rows, show_all=False))
+    assert text.count(body[0]) == text.count(body[-1]) == 1
+    assert all(row["step"] in text for row in rows)
+
+
+@pytest.mark.long
+def test_previews_of_a_new_cluster_fit(lab):
+    cluster = lab.start(aws={}, edit=("10.20.", f"{network(6)}."))
+    outputs = {command: lab.command(command).stdout for command in ("plan", "doctor", "status", "drift")}
+    assert all(0 < count_screen_lines(text) <= SCREEN_LINES for text in outputs.values()), outputs
+    assert unwrap(outputs["status"]).startswith(cluster.status().title)
+    document = json.loads(lab.command("drift", "--json").stdout)
+    full_text = lab.command("drift", "--verbose").stdout
+    assert all(row["step"] in full_text for row in (*document["drift"], *document["unseen"]))
+
+
+@pytest.mark.long
+def test_incident_commands_fit(tmp_path):
+    folder = str(tmp_path / "incident")
+    for arguments in (
+        ["incident", "ingest", str(data_file("examples") / "slow-disk"), "-o", folder],
+        ["triage", folder],
+        *(["incident", command, folder] for command in ("explain", "cause", "edit")),
+    ):
+        text = CliRunner().invoke(app, arguments, catch_exceptions=False).stdout
+        assert 0 < count_screen_lines(text) <= SCREEN_LINES, text
