@@ -17,6 +17,7 @@ from meshlab.api.result import finish_plot, format_name_list, raise_missing_attr
 from meshlab.keywords import accepts_spec_keys
 from meshlab.model import Component, InputError, Topology, UnknownComponent
 from meshlab.model.spec import schema
+from meshlab.model.spec.talos_options import save_private_patches, without_private_patches
 from meshlab.model.topology import C
 from meshlab.planning.reference_date import resolve_date
 from meshlab.planning.tables import find_table_files
@@ -369,7 +370,6 @@ class Design(Topology):
         'hybrid'
         """
         from meshlab.model.spec import dump
-        from meshlab.model.spec.talos_options import save_private_patches
 
         path = arguments.check_path("file", file)
         spec = edits.relocate_files(self.topology, path.parent)
@@ -381,13 +381,15 @@ class Design(Topology):
     def to_dict(self) -> dict[str, Any]:
         """Return the spec as plain data, which `meshlab.load` accepts. File names start from the working directory.
 
+        Imported patches that may contain secrets are left out. Use `save` to keep them.
+
         Examples
         --------
         >>> import meshlab
         >>> meshlab.reference().to_dict()["machines"][0]["memory"]
         '16GiB'
         """
-        return edits.relocate_files(self.topology, Path())
+        return edits.relocate_files(without_private_patches(self.topology), Path())
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per machine. A size that the spec does not give is NaN.

@@ -49,6 +49,7 @@ def test_secret_goes_to_a_private_file(name, tmp_path):
 
 def test_edited_cluster_keeps_the_patch_private(tmp_path):
     cluster = meshlab.import_design(write_talconfig(tmp_path, PATCHES["file"])).update("cp-1", memory="32GiB")
+    assert SECRET not in f"{cluster.to_dict()} {cluster!r}"
     check_saved(cluster.save(tmp_path / "cluster.yaml"))
 
 
