@@ -76,10 +76,11 @@ def _format_drift(report: DriftReport, next_action: str, verbose: bool) -> str:
     document = report.to_dict()
     rows = [list(entry.values()) for entry in document["drift"]]
     unchecked = [*document["unseen"], *(document["below"] if verbose else ())]
-    rows += [
-        [entry["step"], entry["title"], f"not checked: {entry['reason'].removeprefix('not checked: ')}"]
-        for entry in unchecked
-    ]
+    for entry in unchecked:
+        prefix = "" if entry["reason"].startswith("not checked") else "not checked: "
+        rows.append([entry["step"], entry["title"], prefix + entry["reason"]])
+    if not report.differences:
+        next_action = "`meshlab status` shows which systems cannot be read."
     notes = document["notes"]
     if blocked_steps := [entry["step"] for entry in document["below"]]:
         count = format_count(len(blocked_steps), "dependent step")
@@ -90,5 +91,5 @@ def _format_drift(report: DriftReport, next_action: str, verbose: bool) -> str:
         rows,
         notes,
         verbose=verbose,
-        closing=[f"Next: {next_action}"] if report.differences else [],
+        closing=[f"Next: {next_action}"] if report else [],
     )

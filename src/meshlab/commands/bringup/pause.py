@@ -67,11 +67,13 @@ def pause(
     with suppress(InputError):  # pausing must work even if the stored plan is unreadable
         run_status = attach(live_target, topology.name, open_run_ids[-1]).read_status()
         is_paused, billing = run_status.paused, run_status.billing
-    message = f"{open_run_ids[-1]}: " + (
+    message = f"Run {open_run_ids[-1]} is " + (
         "resumed" if release else "paused: active steps finish, and no new steps start"
     )
     if release and runner_alive and is_paused:
         message += "; still paused at its stop point: `meshlab status` shows how to continue"
+    if runner_alive and not release:
+        message += "; to continue, add --resume"
     if not runner_alive:
         message += "; no runner process is active: to continue, repeat the command that started the run"
     document = {

@@ -38,7 +38,6 @@ from meshlab.model.sanitize import join_truncated
 if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
-    from meshlab.provision.guard.rule import GuardVerdict
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.run.attach import RunHandle
     from meshlab.provision.run.start import PauseOptions
@@ -150,20 +149,22 @@ def plan(
     headline, *details = format_approval_summary(run_plan, step_verdicts).splitlines()
     if run_plan.empty:
         headline, details = summarize_plan(run_plan), format_cautions(run_plan)
+    if refused := [name for name, verdict in step_verdicts.items() if verdict.ruling == "refused"]:
+        headline += f"\nREFUSED: {join_truncated(refused, 3)} would endanger a quorum."
     lists_steps = verbose or every or why
     if lists_steps:
+        details += [f"also lost: {loss}" for loss in run_plan.losses if f"  {loss}" not in details]
         details.insert(0, plan_text.format_steps(run_plan, step_rows, show_all=every, show_reasons=why))
     text = "\n".join(
         [
             *plan_text.format_run_status(run_status),
             headline,
-            *_format_refusals(run_plan, step_verdicts),
             *details,
             *plan_text.format_diffs(run_plan, step_rows, show_all=every),
             *plan_text.describe_unreachable_steps(run_plan),
             *plan_text.format_approval_notices(run_plan, topology),
             *plan_text.format_destroy_notices(run_plan, request.leave_out),
-            *_format_approval_hint(run_plan, command, open_run is not None),
+            *_format_approval_hint(run_plan, command, open_run is not None, bool(refused)),
             *([] if lists_steps or run_plan.empty else ["--verbose shows each step with its id."]),
         ]
     )
@@ -351,23 +352,17 @@ def _output_policies(
     print_result(files, as_json, f"wrote {', '.join(str(folder / name) for name in files)}")
 
 
-def _format_refusals(run_plan: Plan, step_verdicts: dict[str, GuardVerdict]) -> list[str]:
-    from meshlab.provision.state.approval import format_approval_phrase
-
-    refused = [name for name, verdict in step_verdicts.items() if verdict.ruling == "refused"]
-    if not refused:
-        return []
-    override = format_approval_phrase(run_plan, "override")
-    return [
-        f"REFUSED: {join_truncated(refused, 3)} would endanger a quorum. Repair the cluster first, or accept that risk"
-        f' with --override "{override}"'
-    ]
-
-
-def _format_approval_hint(run_plan: Plan, command: str, has_started: bool) -> list[str]:
+def _format_approval_hint(run_plan: Plan, command: str, has_started: bool, is_refused: bool) -> list[str]:
     from meshlab.provision.state.approval import format_approval_phrase
 
     approved_command = f'{command} --approve "{format_approval_phrase(run_plan)}"'
+    if is_refused:
+        next_action = f"continue: {command}" if has_started else "plan again"
+        override = format_approval_phrase(run_plan, "override")
+        return [
+            f"first remove the cause of the refusal, then {next_action}",
+            f'to risk quorum loss instead: {approved_command} --override "{override}"',
+        ]
     if has_started:
         return [f"to continue: {command}"]
     if run_plan.changes:

@@ -17,7 +17,6 @@ from meshlab.provision.systems.workloads import get_server
 
 MAX_LISTED_CHANGES = 20
 """Plans with more changes name only the steps that alter, delete or adopt something that exists."""
-_MAX_TITLE_LINES = 8
 RULING_DESCRIPTIONS = {
     "not-founded": "affects a voter of a Raft group that is not bootstrapped yet",
     "safe": "takes a voter out of service, but keeps quorum",
@@ -50,9 +49,7 @@ def format_changes(plan: Plan) -> list[str]:
         titles = [
             step.title for step in steps if len(writes) <= MAX_LISTED_CHANGES or _affects_existing(plan, step)
         ]
-        if len(writes) <= _MAX_TITLE_LINES:
-            lines += [f"  {'':{width}}    {title}" for title in titles]
-        elif titles:
+        if titles:
             lines[-1] += f": {'; '.join(titles)}"
     if plan.purpose == "destroy":
         lines.append("irreversible: deleted resources and their data cannot be recovered")
