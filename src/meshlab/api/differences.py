@@ -69,6 +69,8 @@ class SnapshotDiff(Result):
         lines = list(self._iter_lines(verbose))
         if not verbose:
             lines = [shorten(line, MAX_WIDTH) for line in lines[:MAX_LINES]]
+            if lines and not lines[-1].startswith("  "):  # an object whose differences were cut off
+                lines.pop()
             total = sum(len(differences) for _, differences in self._objects)
             if rest := total - sum(line.startswith("  ") for line in lines):
                 lines.append(f"({rest} more: --verbose, or .to_frame())")

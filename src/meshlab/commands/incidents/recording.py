@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from meshlab.incident.post_mortem import PostMortem
 
 MAX_CAUSES_SHOWN = 5
+MAX_LEADING_OUTAGES = 4
 LOG_INTERVAL_S = 20.0
 
 
@@ -87,9 +88,11 @@ def format_diagnosis(result: PostMortem, show_all: bool) -> str:
         rows.append([formatting.UNKNOWN_CAUSE, unknown_share, "", ""])
     confirmed = [f"cause: {cause_line(cause)}" for cause in list_confirmed(result.ranking)]
     check = result.report.facts.replay_check
+    outages = list(formatting.describe_outages(result.replay.outages, is_predicted=result.explanation.known))
     lines = [
         *(confirmed or [formatting.answer_line(result.explanation)]),
         *([check.describe()] if check.reproduces is False else []),
+        *(entry.text for entry in outages[:MAX_LEADING_OUTAGES]),
         *(
             f"{action.kind}: {action.text}" + f" ({action.why})" * bool(action.why)
             for action in formatting.select_urgent(result.report.actions)
@@ -103,12 +106,11 @@ def format_diagnosis(result: PostMortem, show_all: bool) -> str:
         closing.append(
             f"{len(causes) - len(listed_causes)} less likely causes, {len(exclusions)} ruled out: --all shows them"
         )
-    outages = formatting.describe_outages(result.replay.outages, is_predicted=result.explanation.known)
     return format_screen(
         lines,
         ["cause", "probability", "log likelihood ratio", "indistinguishable from"],
         rows,
-        [entry.text for entry in outages],
+        [entry.text for entry in outages[MAX_LEADING_OUTAGES:]],
         verbose=show_all,
         closing=closing,
     )
