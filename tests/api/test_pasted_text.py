@@ -9,6 +9,7 @@ import pytest
 import meshlab
 from meshlab.api.result import Table
 from meshlab.model.spec import data_file, parse
+from meshlab.planning.cost.price_notes import list_bill_notes
 from meshlab.simulate import parse_scenario
 
 SPEC = """\
@@ -106,3 +107,9 @@ def test_notebook_tables_show_text_literally(text):
     html = Table("title", pd.DataFrame({text: [text]}, index=[text]))._repr_html_()
     page = ElementTree.fromstring(f"<div>{html}</div>")
     assert [tag.text for tag in page.iter() if "mathjax_ignore" in tag.get("class", "")] == [text] * 3
+
+
+def test_a_misspelt_lead_time_is_reported():
+    rows = [{"item": item, "price": "2 weeks"} for item in ("lead-time-sever", "lead-time-vm")]
+    notes = " ".join(list_bill_notes(meshlab.reference().with_inputs(prices=rows).topology))
+    assert "lead-time-sever" in notes and "lead-time-vm" not in notes

@@ -36,7 +36,7 @@ def list_bill_notes(topology: Topology, live_price_keys: Iterable[str] = ()) -> 
     sampler = PriceSampler(2, 0, topology=topology)
     compute_monthly_total(topology, sampler)
     for item in sampler.list_items():
-        if item.startswith("lead-time-"):  # the purchase schedule uses these rows
+        if item in ("lead-time-cloud", "lead-time-vm", "lead-time-server"):  # used by the purchase schedule
             sampler.sample_price(item)
     notes = [
         *describe_unused_entries(topology, "prices", sampler.get_used_origins()),
