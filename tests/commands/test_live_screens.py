@@ -13,6 +13,8 @@ from fakes.user_clients import state  # noqa: F401
 from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.cli import app
 from meshlab.commands.bringup import plan_text
+from meshlab.live import yaml_text
+from meshlab.live.clients import Clients
 from meshlab.live.target import Target
 from meshlab.model.spec import data_file
 from meshlab.provision.guard.rule import GuardVerdict
@@ -41,13 +43,14 @@ def bring_up():
 @pytest.fixture
 def print_plan(tmp_path, monkeypatch):
     """Return the output of `meshlab plan` for a given plan and the guard's verdicts."""
-    Target.for_loopback(tmp_path).save(tmp_path / "target.json")
+    target = Target("offline", tmp_path, clients=Clients())  # without clients, nothing can be contacted
+    monkeypatch.setattr("meshlab.commands.bringup.plans.resolve_target", lambda *_: target)
 
     def run(plan, *options, verdicts=()):
         by_step = {verdict.step: verdict for verdict in verdicts}
         monkeypatch.setattr(PlanRequest, "plan", lambda *_: plan)
         monkeypatch.setattr("meshlab.provision.guard.live_membership.evaluate_plan", lambda *_: by_step)
-        arguments = ["plan", "reference", "--target", str(tmp_path / "target.json"), *options]
+        arguments = ["plan", "reference", *options]
         return CliRunner().invoke(app, arguments, catch_exceptions=False).stdout
 
     return run
@@ -97,6 +100,13 @@ def test_equal_diffs_are_shown_once_and_keep_their_effects(bring_up, monkeypatch
     text = "\n".join(plan_text.format_diffs(bring_up.plan, rows, show_all=False))
     assert text.count(body[0]) == text.count(body[-1]) == 1
     assert all(row["step"] in text for row in rows)
+
+
+def test_previews_show_embedded_files_on_their_own_lines(bring_up):
+    assert "\\n" not in bring_up.preview("omni/cluster").content
+    for step in bring_up.plan:
+        if "manifest" in step.settings:
+            assert yaml_text.load(bring_up.preview(step.id).content) == step.settings["manifest"]
 
 
 @pytest.mark.long

@@ -50,6 +50,9 @@ _PATCH_HEADER = (
 _ENCRYPTION_HEADER = (
     "# Unlike `meshlab apply`, this template does not encrypt user volumes: that needs Omni's KMS URL.\n"
 )
+_QUOTED_LINES_PATTERN = re.compile(
+    r'^(?P<indent>[ -]*)(?P<key>[\w./-]+: |- )(?=.*\\n)(?P<value>"(?:[^"\\\n]|\\["\\n])+")$', re.MULTILINE
+)
 _PREVIEW_HEADERS = {
     "omni.cluster": "# Machine names stand for their UUIDs. Volume encryption and registry logins are not shown.\n",
     "talos.config": "# Merged in this order into the Talos defaults and the cluster's secrets.\n",
@@ -88,6 +91,21 @@ def export_files(topology: Topology, target: Target, mode: Mode | None = None) -
 
 def render_step_content(step: Step, topology: Topology) -> str:
     """Return the manifest, template or settings that a step sends, as YAML without secrets; empty for checks."""
+    return _QUOTED_LINES_PATTERN.sub(_to_block_scalar, _dump_step(step, topology))
+
+
+def _to_block_scalar(match: re.Match[str]) -> str:
+    """Show an embedded patch or script on its own lines, if a block scalar has exactly the same value."""
+    text = yaml_text.load(match["value"])
+    lines = text.removesuffix("\n").split("\n")
+    if text[0].isspace() or not lines[-1].strip() or not all(line.isprintable() for line in lines):
+        return match[0]
+    indent = " " * (len(match["indent"]) + 2)
+    header = match["indent"] + match["key"] + ("|" if text.endswith("\n") else "|-")
+    return "\n".join([header, *(indent + line for line in lines)])
+
+
+def _dump_step(step: Step, topology: Topology) -> str:
     settings = {key: value for key, value in step.settings.items() if key != CLUSTER_UID}
     if step.intent != "ensure" or not settings or step.operation not in OPERATIONS or is_wait_step(step):
         return ""

@@ -67,7 +67,8 @@ def _affects_existing(plan: Plan, step: Step) -> bool:
 def format_cautions(plan: Plan) -> list[str]:
     """Return the caution of each change or check that has one, and the data that the plan destroys."""
     steps = [*plan.changes, *(step for step in plan if step.intent == "check")]
-    return [f"caution: {step.caution}" for step in steps if step.caution] + format_data_losses(plan.losses)
+    cautions = dict.fromkeys(step.caution for step in steps if step.caution)
+    return [f"caution: {caution}" for caution in cautions] + format_data_losses(plan.losses)
 
 
 def list_writes(plan: Plan) -> list[Step]:
