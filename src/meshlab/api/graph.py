@@ -12,7 +12,7 @@ import networkx as nx
 
 from meshlab.model import Component, InputError, Link, Machine, Topology, Zone
 from meshlab.model.dependencies.edges import list_dependencies, list_dependency_notes
-from meshlab.model.serving import path_components
+from meshlab.model.reachability import path_components
 from meshlab.planning.latency.all_pairs import NEIGHBOUR
 from meshlab.planning.latency.network import WIREGUARD_DELAY
 
