@@ -17,6 +17,7 @@ from meshlab.api.result import finish_plot, format_name_list, raise_missing_attr
 from meshlab.keywords import accepts_spec_keys
 from meshlab.model import Component, InputError, Topology, UnknownComponent
 from meshlab.model.spec import schema
+from meshlab.model.spec.base import SpecModel
 from meshlab.model.spec.talos_options import save_private_patches, without_private_patches
 from meshlab.model.topology import C
 from meshlab.planning.reference_date import resolve_date
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
     from meshlab.importers.interface import Gap
 
-UPDATABLE_SECTIONS = (
+UPDATABLE_SECTIONS: tuple[type[SpecModel], ...] = (
     *schema.ComponentSpec.__subclasses__(),
     schema.WorkloadSpec,
     schema.VersionsSpec,

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.api.arguments import Names, explain_missing_extras
 from meshlab.api.provisioning.options import build_request, flags_to_keywords
 from meshlab.api.provisioning.runs import Run, advance_and_wait
-from meshlab.api.result import MAX_REPR_LENGTH, Result, build_frame, finish_plot
+from meshlab.api.result import Result, build_frame, finish_plot, fits_repr
 from meshlab.live.clients import Clients, describe_unbound
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import Topology
@@ -45,7 +45,6 @@ from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.workloads import get_server, is_workloads_plan
 from meshlab.reporting.html import render_literal
-from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -529,7 +528,7 @@ class ClusterPlan(Result):
         notes = [f"Note: {note}" for note in self.notes]
         table = self._display_frame().to_string(float_format="{:,.0f}".format, na_rep="-", index_names=False)
         text = "\n".join([self.title, table, *notes])
-        if self.empty or len(text) > MAX_REPR_LENGTH or count_screen_lines(text) > SCREEN_LINES:
+        if self.empty or not fits_repr(text):
             return "\n".join([self.title, *notes, "The steps are in .to_frame()."])
         return text
 
