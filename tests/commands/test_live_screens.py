@@ -83,9 +83,9 @@ def test_refusals_and_data_loss_stay_visible_beyond_one_screen(bring_up, print_p
 
 
 def test_a_long_plan_names_what_it_alters_or_deletes(bring_up, print_plan):
+    destroy = meshlab.reference().plan(destroy=True, mode="direct").plan
     actions = {step.id: Action.CREATE for step in bring_up.plan} | {"aws/routes": Action.CHANGE}
     assert bring_up.plan["aws/routes"].title in unwrap(print_plan(replace(bring_up.plan, actions=actions)))
-    destroy = meshlab.reference().plan(destroy=True, mode="direct").plan
     text = print_plan(destroy)
     assert all(step.title in unwrap(text) for step in destroy if step.intent == "remove")
     assert count_screen_lines(text) <= SCREEN_LINES

@@ -354,7 +354,7 @@ class ClusterPlan(Result):
             for drain in preview_drains(self.plan, self.topology)
             if plan_step.id in drain.steps
         )
-        content = render_step_content(plan_step, self.topology).rstrip()
+        content = render_step_content(plan_step, self.topology)
         return StepPreview("\n".join([text, *pods, *(["Content:", content] if content else [])]), content)
 
     def drains(self) -> pd.DataFrame:
