@@ -24,6 +24,7 @@ from meshlab.provision import planner
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.compare import compare
 from meshlab.provision.export.policies import collect_permissions
+from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance.config_rollout import find_rollout
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.observed_state import ObservedState
@@ -339,6 +340,10 @@ def test_config_that_talos_rejects_stops_its_omni_turn_also_on_resuming(tmp_path
         set_patches(site, "master-1", API_FLAG)
         plan = plan_bringup(site.topology, site.target)
         turn = plan["omni/master-1-config"]
+        assert {"omni/talosconfig", "omni/kubeconfig"} <= plan.ancestors(turn.id)
+        assert [verdict.step for verdict in Guard(site.topology).refusals(plan)] == [turn.id], (
+            "the only voter"
+        )
         plan = replace(plan, steps=(*(step for step in plan if step.id in plan.ancestors(turn.id)), turn))
         monkeypatch.setattr(machines["master-1"], "validate_config", reject)
         for _ in range(2):

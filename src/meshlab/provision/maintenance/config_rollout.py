@@ -35,6 +35,7 @@ _RESTART_EFFECTS = (SettingEffect.RESTARTS, SettingEffect.RESTARTS_KUBELET, Sett
 _SATISFIED = (Action.UNCHANGED, Action.ADOPT)
 _RECOVERY_REASON = "runs if the config change has made it necessary"
 _OMNI_STEP = "omni/cluster"
+_OMNI_CREDENTIAL_STEPS = ("omni/talosconfig", "omni/kubeconfig")
 _ROLLOUT_SETTINGS = {"may_reboot", "unchecked", "omni_rollout"}
 _OMNI_ROLLOUT_CAUTION = (
     "Omni rolls out config changes itself (--omni-rollout): pods are not drained, no boot is tested, and a failing"
@@ -208,6 +209,12 @@ def _add_turns(builder: PlanBuilder, observed: ObservedState, rollout: Rollout, 
     reboots = _select_reboots(machines, rollout, can_stage=is_direct)
     interrupted = reboots | {name for name, edits in rollout.edits.items() if not applies_in_place(edits)}
     previous = _add_waits_for_earlier_turns(builder, observed, rollout)
+    if not is_direct:  # The turns need credentials, which must therefore not wait for the sync.
+        previous += _OMNI_CREDENTIAL_STEPS
+        builder.steps = [
+            replace(step, needs=("omni/account",)) if step.id in _OMNI_CREDENTIAL_STEPS else step
+            for step in builder.steps
+        ]
     for machine in machines:
         edits = rollout.edits[machine.name]
         may_reboot = machine.name in reboots
