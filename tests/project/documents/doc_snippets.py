@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import doctest
 import re
 import shlex
 from collections.abc import Iterator
@@ -88,3 +89,9 @@ def split_commands(text: str) -> list[ShellCommand]:
             else:
                 words.append(token)
     return parsed
+
+
+def assert_matches(sample: str, printed: str) -> None:
+    """Compare output with a documented sample, in which `...` stands for omitted text."""
+    flags = doctest.ELLIPSIS | doctest.NORMALIZE_WHITESPACE
+    assert doctest.OutputChecker().check_output(sample, printed, flags), f"the output is now:\n{printed}"

@@ -3,28 +3,23 @@
 from __future__ import annotations
 
 import copy
-import doctest
 import runpy
 from datetime import date
 from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from doc_snippets import ROOT, CodeBlock, find_blocks
+from doc_snippets import ROOT, CodeBlock, assert_matches, find_blocks
 
 import meshlab
 from meshlab import cli
 
+pytestmark = pytest.mark.long
 README_EXAMPLES = [
     pytest.param(code, output, id=code.name)
     for code, output in pairwise(block for block in find_blocks() if block.document == "README.md")
     if (code.language, output.language) == ("python", "text")
 ]
-
-
-def assert_matches(sample: str, printed: str) -> None:
-    flags = doctest.ELLIPSIS | doctest.NORMALIZE_WHITESPACE
-    assert doctest.OutputChecker().check_output(sample, printed, flags), f"the output is now:\n{printed}"
 
 
 @pytest.mark.parametrize(("code", "output"), README_EXAMPLES)
@@ -33,7 +28,6 @@ def test_readme_output(code: CodeBlock, output: CodeBlock, capsys: pytest.Captur
     assert_matches(output.text, capsys.readouterr().out)
 
 
-@pytest.mark.long
 def test_starter_needs_a_third_worker_in_eleven_months() -> None:
     today = date(2026, 12, 31)
     sizing = meshlab.starter().size_workers(on=today)

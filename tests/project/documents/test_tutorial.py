@@ -11,40 +11,25 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from doc_snippets import ROOT, find_block, find_blocks, split_commands
+from doc_snippets import ROOT, assert_matches, find_block, split_commands
 
-from meshlab import load_scenario, reference, review
+from meshlab import cli, reference, review
 from meshlab.availability import availability
-from meshlab.simulate import simulate
 from support.clock import until
 from support.e2e_cluster import load_isolated_reference
 
 TEXT = (ROOT / "docs" / "tutorial.md").read_text()
 
 
-def test_downtime_after_control_plane_node_loss() -> None:
-    cluster = reference()
-    scenario = load_scenario(ROOT / "data" / "scenarios" / "lose-master.yaml", cluster)
-    services = simulate(cluster, scenario, replicates=100, seed=0).services
-    documented = re.findall(
-        r"^([a-z-]+) +([\d.]+) +([\d.]+) +([\d.]+) +([\d.]+) +([\d.]+)$",
-        next(block.text for block in find_blocks("text") if "availability" in block.text),
-        re.M,
-    )
-    down = {name: outage for name, outage in services.items() if outage.mean}
-    assert documented == [
-        (
-            name,
-            f"{outage.mean:.1f}",
-            f"{outage.p05:.1f}",
-            f"{outage.p50:.1f}",
-            f"{outage.p95:.1f}",
-            f"{outage.availability:.6f}",
-        )
-        for name, outage in down.items()
-    ]
-    assert "The other five services stay available" in TEXT
-    assert len(services) - len(down) == 5
+def test_downtime_after_control_plane_node_loss(
+    monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    simulate, _ = read_step(4)
+    monkeypatch.setenv("COLUMNS", "120")
+    monkeypatch.setattr("sys.argv", [word.replace("cluster.yaml", "reference") for word in simulate])
+    with pytest.raises(SystemExit):
+        cli.main()
+    assert_matches(find_block("text", "lose-master").text, capfd.readouterr().out)
 
 
 def test_review_finding_count() -> None:

@@ -12,6 +12,7 @@ from doc_snippets import ROOT, CodeBlock, find_block, find_blocks
 import meshlab
 from meshlab.live.registry_auth import read_logins
 
+pytestmark = pytest.mark.long
 TESTED_ELSEWHERE = ("docs/contributing.md", "docs/faults.md")  # test_contributing.py, test_user_rules.py
 BLOCKS = [block for block in find_blocks("yaml") if block.document not in TESTED_ELSEWHERE]
 BASE_SPECS = {"vpc-id": "examples/existing-vpc.yaml", "BondConfig": "examples/colocation.yaml"}
