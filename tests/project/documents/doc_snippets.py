@@ -5,7 +5,8 @@ from __future__ import annotations
 import doctest
 import re
 import shlex
-from collections.abc import Iterator
+import subprocess
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -89,6 +90,14 @@ def split_commands(text: str) -> list[ShellCommand]:
             else:
                 words.append(token)
     return parsed
+
+
+def run(words: Sequence[str], *options: str) -> str:
+    """Run a documented command, and approve its plan if it has one."""
+    approval = ["--yes"] if words[1] in ("apply", "destroy") else []
+    result = subprocess.run([*words, *approval, *options], capture_output=True, text=True)
+    assert result.returncode == 0, f"{words}\n{result.stdout[-2000:]}{result.stderr[-2000:]}"
+    return result.stdout
 
 
 def assert_matches(sample: str, printed: str) -> None:

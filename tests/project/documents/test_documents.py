@@ -67,7 +67,7 @@ ONLY_PARSED = {
     "--live": "asks a running cluster; tests/provision/test_adopt.py",
     "--scheduler": "needs a Dask cluster; tests/availability/test_sampling_scheduler.py",
 }
-"""Documented commands and options that are not run here, with the reason."""
+"""Documented commands and options that are not run here, with the reason. See also test_live_guides.py."""
 OTHER_PROGRAMS = {
     "make": "minutes; that the target exists is tested",
     "pip": "installs; that the extra exists is tested",

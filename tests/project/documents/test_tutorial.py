@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from doc_snippets import ROOT, assert_matches, find_block, split_commands
+from doc_snippets import ROOT, assert_matches, find_block, run, split_commands
 
 from meshlab import cli, reference, review
 from meshlab.availability import availability
@@ -54,14 +54,6 @@ def read_step(number: int) -> list[tuple[str, ...]]:
     section = TEXT.partition(f"\n## {number}. ")[2].partition("\n## ")[0]
     blocks = re.findall(r"```sh\n(.*?)```", section, re.S)
     return [command.words for command in split_commands("".join(blocks))]
-
-
-def run(words: Sequence[str], *options: str) -> str:
-    """Run a documented command, and approve its plan if it has one."""
-    approval = ["--yes"] if words[1] in ("apply", "destroy") else []
-    result = subprocess.run([*words, *approval, *options], capture_output=True, text=True)
-    assert result.returncode == 0, f"{words}\n{result.stdout[-2000:]}{result.stderr[-2000:]}"
-    return result.stdout
 
 
 def record_outage() -> None:
