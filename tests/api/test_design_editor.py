@@ -261,3 +261,11 @@ def test_purchases_follow_the_edits() -> None:
     editor.edit(editor.cluster.add_machine("worker-3", like="worker-2"))
     assert editor.settle()
     assert before != editor._purchases.value == render_purchases(editor.cluster.topology, editor.horizon, 1.0)
+
+
+@pytest.mark.long
+def test_no_saving_removes_a_worker_that_the_horizon_needs() -> None:
+    topology = meshlab.starter().add_machine("worker-3", like="worker-2").topology
+    day_s = 86_400
+    assert "worker-3" in render_purchases(topology, 90 * day_s, 1.0)
+    assert "worker-3" not in render_purchases(topology, 730 * day_s, 1.0)

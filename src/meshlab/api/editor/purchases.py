@@ -15,5 +15,5 @@ def render_purchases(topology: Topology, horizon: float, growth: float) -> str:
     orders = build_schedule(sizing).orders
     lines = [f"By {order.order_by}: {order.description} ({order.change.price})" for order in orders]
     lines = lines or [sizing.headroom.answer, *sizing.fix_lines]
-    lines.append(find_savings(topology, sizing.day, growth=growth).summary)
+    lines.append(find_savings(topology, sizing.day, horizon, growth=growth).summary)
     return "<p>" + "<br>".join(render_message(f"{line}.") for line in lines) + "</p>"
