@@ -86,6 +86,7 @@ def test_clock_is_checked_right_after_reboot(
     ("plan_request", "state", "message"),
     [
         (WIPE_REQUEST, (None,), "master-1 is unreachable"),
+        (WIPE_REQUEST, (NodeHealthReport({}, 0.0),), "master-1 is unknown"),
         (WIPE_REQUEST, (NodeHealthReport({"/var": 0.4}, 0.0),), "no wipe .* master-1 .* 40%"),
         (
             WIPE_REQUEST,

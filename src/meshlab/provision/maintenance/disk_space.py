@@ -71,12 +71,14 @@ def _add_steps(builder: PlanBuilder, observed: ObservedState, machine: Machine, 
     if name not in observed.node_health:
         raise CannotPlan(f"{name} is unreachable; check `meshlab status`")
     usage = observed.node_health[name].volume_usage
+    if not usage:
+        raise CannotPlan(f"the disk usage of {name} is unknown; check `talosctl -n {machine.address} mounts`")
     if usage.get(EPHEMERAL_MOUNT, 0.0) < VOLUME_FULL_THRESHOLD:
         full_mounts = [mount for mount, fraction in usage.items() if fraction >= VOLUME_FULL_THRESHOLD]
         raise CannotPlan(
             f"{', '.join(full_mounts)} is full on {name}, not EPHEMERAL: {USER_VOLUME_FULL_HINT}"
             if full_mounts
-            else f"no wipe is needed: the fullest volume on {name} is at {max(usage.values(), default=0.0):.0%}"
+            else f"no wipe is needed: the fullest volume on {name} is at {max(usage.values()):.0%}"
         )
     if builder.mode == "omni":
         raise CannotPlan(_explain_omni_wipe(builder.topology, name))
