@@ -181,7 +181,9 @@ class Capacity(Result):
         if not self._fit_summary.shortages and headroom.status != "lost":
             reason = "the import is incomplete" if self.coverage.missing else "some sizes are not specified"
             sentences.append(
-                "Everything in the spec fits today" if self.fits else f"Fit is unknown: {reason}"
+                "Everything in the spec fits today"
+                if self.fits
+                else f"Whether everything fits today is unknown: {reason}"
             )
         return sentences
 

@@ -80,9 +80,7 @@ def import_snapshot(snapshot: Snapshot, *, running: bool = False) -> PartialSpec
     running = running or is_running_cluster(snapshot)
     gaps = [*nodes.gaps, *(coverage_gaps(index, groups) if running else ())]
     if running and groups and not has_webhook_configurations(index):
-        gaps.append(
-            f"{ADMISSION}: their configurations were not read, so only well-known ones can block new pods"
-        )
+        gaps.append(f"{ADMISSION}: their configurations were not read, so only well-known ones are modelled")
     notes = [*snapshot.source_notes, *nodes.left_out, *index.notes, *_skipped_objects(snapshot)]
     releases = find_unrendered(snapshot)
     for kind, count in Counter(release.kind for release in releases).items():

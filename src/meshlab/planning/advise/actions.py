@@ -124,7 +124,7 @@ def _plan_restore(
     return RecoveryAction(
         "bring-back",
         f"bring back {component_name}",
-        f"the data on {join_names(restored_voters)} is intact: only a short Raft catch-up is needed",
+        f"if the data on {join_names(restored_voters)} is intact, only a short Raft catch-up is needed",
         tuple(steps),
         estimate_exposure(durations, status.critical_components),
         status_after.margin,

@@ -49,7 +49,10 @@ def describe_connections(topology: Topology, connections: Iterable[Connection]) 
                 f"The estimate assumes {path.mtu}."
             )
         elif connection.between_pods and not pod_mtu and topology.overlay:
-            notes.append(f"`pod-mtu` is not stated, and is assumed to be {path.mtu}, which fits the tunnel.")
+            notes.append(
+                f"`pod-mtu` is not stated, and is assumed to be {path.mtu}. "
+                "The CNI's default may not fit the tunnel: see `review`."
+            )
     return notes
 
 

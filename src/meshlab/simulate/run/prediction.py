@@ -46,8 +46,8 @@ class Prediction:
             )
         if degraded := [name for name, outlook in self.services.items() if outlook.still_degraded]:
             notes.append(
-                f"Still degraded at the end of at least one replicate: {join_truncated(degraded)}. "
-                "That time degraded is a lower bound."
+                f"Still degraded at the end of at least one run: {join_truncated(degraded)}. "
+                "The degraded time is a lower bound."
             )
         events = [event for timeline in self.timelines for event in timeline.events]
         pending = {event.component: event.text for event in events if event.kind == "pending"}

@@ -26,7 +26,7 @@ _CHECKED = {
     "deployment": "Deployments",
     "statefulset": "StatefulSets",
     "daemonset": "DaemonSets",
-    "apiserver": "API servers",
+    "apiserver": "API endpoints",  # one endpoint can hide several servers
     "autopilot": "Vault Raft members",
     "etcd": "etcd members",
     "seal": "Vault servers",

@@ -27,7 +27,7 @@ _SCALING_PATTERN = re.compile(
 """Kubernetes versions write "to 3", "to 3 from 1" or "from 1 to 3"."""
 _DELETED_POD_PATTERN = re.compile(r"delete Pod \S+-(\d{1,9}) in StatefulSet", re.IGNORECASE)
 _EDITED_KINDS = ("Service", "ResourceQuota", "LimitRange", "HorizontalPodAutoscaler", "CronJob", "Node")
-_CONTROLLERS = ("kube-controller-manager", "kubelet", "machined")
+_CONTROLLERS = ("kube-apiserver", "kube-controller-manager", "kubelet", "machined")
 
 
 class _ScalingStep(NamedTuple):
