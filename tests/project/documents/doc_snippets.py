@@ -94,7 +94,7 @@ def split_commands(text: str) -> list[ShellCommand]:
 
 def run(words: Sequence[str], *options: str) -> str:
     """Run a documented command, and approve its plan if it has one."""
-    approval = ["--yes"] if words[1] in ("apply", "destroy") else []
+    approval = ["--yes"] if words[1] in ("apply", "destroy") and "--approve" not in options else []
     result = subprocess.run([*words, *approval, *options], capture_output=True, text=True)
     assert result.returncode == 0, f"{words}\n{result.stdout[-2000:]}{result.stderr[-2000:]}"
     return result.stdout

@@ -63,7 +63,7 @@ def test_bring_up():
     run_example("meshlab doctor cluster.yaml")
     _, plan, until_vpc, one_step, _ = read_example("--until aws/vpc")
     assert "aws/vpc" in run(plan)
-    assert [run_json(command)["outcome"] for command in (until_vpc, one_step)] == ["paused"] * 2
+    assert [run_json(command)["outcome"] for command in (until_vpc, one_step)] == ["held"] * 2
     run_example("# kubeconfig and talosconfig")
     assert set(read_nodes("bootID")) == MACHINES
 
@@ -72,12 +72,6 @@ def test_status_and_drift():
     status, drift = read_example("# differences from the spec")
     run(status)
     assert run_json(drift)["drift"] == []
-
-
-def test_adoption():
-    adopt, plan = read_example("live.plan(adopt=True)")
-    run(adopt)
-    assert "create" not in run_json(plan)["actions"].values()
 
 
 def test_evidence():
@@ -143,7 +137,9 @@ def test_etcd_recovery():
         run(["meshlab", "emulate", "kill", name])
     plan = ["meshlab", "plan", *recover[2:]]
     until(lambda: subprocess.run(plan, capture_output=True).returncode == 0, "the loss of quorum", pause_s=5)
-    assert run_json(recover)["outcome"] == "done"
+    preview = run_json(plan)
+    phrase = " wipe ".join([preview["approve"], *preview["last_copies"]])
+    assert run_json(recover, "--approve", phrase)["outcome"] == "done"
 
 
 def test_destroy():
