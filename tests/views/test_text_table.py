@@ -124,3 +124,10 @@ def test_keywords_in_prose_are_not_coloured(columns, monkeypatch):
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.delenv("NO_COLOR", raising=False)
     assert "\x1b" not in format_for_terminal("the link is down for good, no error", FakeTerminal())
+
+
+def test_wrapped_table_is_the_same_in_a_kernel(monkeypatch) -> None:
+    table = (["check", "detail"], [["disk", "word " * 60]])
+    expected = text_table(*table)
+    monkeypatch.setattr("builtins.get_ipython", type("ZMQInteractiveShell", (), {}), raising=False)
+    assert text_table(*table) == expected

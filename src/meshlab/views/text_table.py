@@ -68,7 +68,11 @@ def _render_grid(columns: Sequence[str], rows: Sequence[Sequence[str]], widths: 
         )
     stream = StringIO()
     total_width = sum(widths) + COLUMN_GAP * len(widths)
-    Console(file=stream, width=total_width, color_system=None, legacy_windows=False).print(grid)
+    # In a kernel, Rich would display the table instead of writing it to the stream.
+    console = Console(
+        file=stream, width=total_width, color_system=None, legacy_windows=False, force_jupyter=False
+    )
+    console.print(grid)
     return "\n".join(
         line[: total_width - COLUMN_GAP].rstrip() for line in stream.getvalue().rstrip().splitlines()
     )
