@@ -11,11 +11,11 @@ from functools import partial
 from random import Random
 
 from fakes.probe_samples import REFUSED, TIMED_OUT, ProbeResponse, merge_samples, sample_probe
-from meshlab.incident.collect.observe.live_probes import BLOCK_INTERVALS_S
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.rank.simulation.candidates import Candidate
 from meshlab.incident.rank.simulation.hypotheses import TimedFault, build_scenario
 from meshlab.model import State, Timeline, Topology, Workload
+from meshlab.model.profiles import CHAINS
 from meshlab.parameters import Parameters
 from meshlab.simulate import Scenario
 from meshlab.simulate.run.run import simulate_with_parts
@@ -257,5 +257,5 @@ class _SimulatedResponder:
             "syncing": state is State.SYNCING,
             "height": self._progress_counters[chain.name],
         }
-        response |= {"waited_s": latency_s, "block_s": BLOCK_INTERVALS_S[chain.role]}
+        response |= {"waited_s": latency_s, "block_s": CHAINS[chain.role].block_interval}
         return self._get_pod_failure(machine, state, time) or ("answered", response, latency_s)
