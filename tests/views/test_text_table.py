@@ -127,7 +127,7 @@ def test_keywords_in_prose_are_not_coloured(columns, monkeypatch):
 
 
 def test_wrapped_table_is_the_same_in_a_kernel(monkeypatch) -> None:
-    table = (["check", "detail"], [["disk", "word " * 60]])
+    table = ("Checks", ["check", "detail"], [["disk", "word " * 60]])
     expected = text_table(*table)
     monkeypatch.setattr("builtins.get_ipython", type("ZMQInteractiveShell", (), {}), raising=False)
     assert text_table(*table) == expected
