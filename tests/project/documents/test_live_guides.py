@@ -53,6 +53,10 @@ def run_json(command, *options):
     return json.loads(run(command, *options, "--json"))
 
 
+def succeeds(command):
+    return subprocess.run(command, capture_output=True).returncode == 0
+
+
 def read_nodes(field):
     run(["meshlab", "emulate", "kubeconfig", "-o", "kubeconfig"])
     nodes = json.loads(run(["kubectl", "--kubeconfig=kubeconfig", "get", "nodes", "-ojson"]))["items"]
@@ -71,7 +75,7 @@ def test_bring_up():
 def test_status_and_drift():
     status, drift = read_example("# differences from the spec")
     run(status)
-    assert run_json(drift)["drift"] == []
+    until(lambda: succeeds(drift), "a complete check that finds no drift", pause_s=5)
 
 
 def test_evidence():
@@ -96,7 +100,10 @@ def test_retirement():
 def test_snapshots():
     save, plan_restore = read_example("--snapshot etcd")
     run(save)
-    name = re.search(r"vault-\d{8}T\w+-\w+", run([*save[:-1], "vault"]))[0]
+    progress = subprocess.run(
+        [*save[:-1], "vault", "--yes"], capture_output=True, text=True, check=True
+    ).stderr
+    name = re.search(r"vault-\d{8}T\w+-\w+", progress)[0]
     assert name in json.dumps(run_json([*plan_restore[:-1], name])["steps"])
 
 
@@ -136,7 +143,7 @@ def test_etcd_recovery():
     for name in ("master-2", "master-3"):
         run(["meshlab", "emulate", "kill", name])
     plan = ["meshlab", "plan", *recover[2:]]
-    until(lambda: subprocess.run(plan, capture_output=True).returncode == 0, "the loss of quorum", pause_s=5)
+    until(lambda: succeeds(plan), "the loss of quorum", pause_s=5)
     preview = run_json(plan)
     phrase = " wipe ".join([preview["approve"], *preview["last_copies"]])
     assert run_json(recover, "--approve", phrase)["outcome"] == "done"
