@@ -72,7 +72,7 @@ def test_zone_is_failed_and_the_design_fixed_and_saved(lab: JupyterLabServer, ta
     expect(verdicts.get_by_role("row", name=re.compile("^etcd"))).to_contain_text("degraded")
     expect(find_component(panel, "us-east-1a")).to_have_attribute("aria-pressed", "true")
     find_component(panel, "cp-1").hover()
-    expect(panel.get_by_role("tooltip")).to_contain_text(re.compile("cp-1.*down.*m6i.xlarge"))
+    expect(panel.get_by_role("tooltip")).to_contain_text(re.compile("cp-1.*down.*m6i.2xlarge"))
 
     panel.get_by_role("button", name="Click to edit").click()
     find_component(panel, "worker-2").click()
