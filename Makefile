@@ -81,7 +81,8 @@ test-long: $(READY)
 # Each worker starts a cluster. They run apart from the other tests, because a worker moves into its cluster's network.
 CLUSTER_WHICH ?= not nightly
 test-cluster: $(READY)
-	@$(BIN)/python -m pytest -q -n 3 --dist loadgroup --durations=$(SLOWEST) -m "$(CLUSTER_WHICH)" $(or $(ONLY),tests/cluster)
+	@$(BIN)/python -m pytest -q -n 3 --dist loadscope --no-loadscope-reorder --durations=$(SLOWEST) \
+	  -m "$(CLUSTER_WHICH)" $(or $(ONLY),tests/cluster)
 
 # Check generated configuration and the emulators against the vendors' programs, which docs/contributing.md lists:
 # make test-vendor MESHLAB_TALOSCTL=/path/to/talosctl.

@@ -61,6 +61,9 @@ sys.modules.setdefault("rfc3987_syntax", None)
 ROOT = Path(__file__).parent
 SLOW = set((ROOT / "slow.txt").read_text().splitlines())
 LONGEST_FIRST = (
+    "cluster/test_vault_stays_up.py",
+    "cluster/test_deploy_workloads.py",
+    "cluster/test_real_waits.py",
     "notebooks/test_embedded.py",
     "provision/e2e/test_bring_up_and_destroy.py",
     "provision/systems/aws/test_steps_aws.py",

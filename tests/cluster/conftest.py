@@ -13,12 +13,6 @@ from support.real_cluster.bootstrap import ATTACH_VARIABLE, attach, start_cluste
 from support.real_cluster.sandbox import explain_missing_support
 
 
-def pytest_itemcollected(item):
-    """Run the tests that name no group on one worker, and so on one cluster."""
-    if not item.get_closest_marker("xdist_group"):
-        item.add_marker(pytest.mark.xdist_group("shared"))
-
-
 @pytest.fixture(scope="session")
 def cluster_support():
     """Skip without root or kernel support. Any later failure to start is an error."""

@@ -19,8 +19,6 @@ RELEASED_PROBE = "standbyok=true&perfstandbyok=true&sealedcode=204&uninitcode=20
 SECRET = {"password": "written first"}
 PODS = ("pods", "--namespace=vault")
 OUTAGE_S = 70
-PROGRAMS = [pytest.param(name, marks=pytest.mark.xdist_group(name)) for name in ("vault", "bao")]
-"""Each gets a cluster of its own, because these tests mostly wait."""
 
 
 def get_pods(cluster):
@@ -51,11 +49,11 @@ def assert_quorum_and_secret(live, without=""):
     assert call_active(live, lambda client: client.read("kv/data/first"), without)["data"] == SECRET
 
 
-@pytest.fixture(scope="module", params=PROGRAMS)
+@pytest.fixture(scope="class")
 def vault(request, real_cluster, tmp_path_factory):
     """A Vault that was deployed with the pod template of 0.2.0, given a secret, and then updated."""
-    folder = tmp_path_factory.mktemp(request.param)
-    spec = write_vault_spec(real_cluster, folder / "cluster.yaml", request.param)
+    folder = tmp_path_factory.mktemp(request.cls.program)
+    spec = write_vault_spec(real_cluster, folder / "cluster.yaml", request.cls.program)
     live = meshlab.load(spec).bind(kubernetes=real_cluster.kubeconfig, state_dir=folder / "state")
     with removing_workloads(real_cluster):
         with pytest.MonkeyPatch.context() as patch:
@@ -71,56 +69,71 @@ def vault(request, real_cluster, tmp_path_factory):
             unsealed_counts.append(count_unsealed(real_cluster))
             time.sleep(2)
         assert run.wait().state == "done"
-        yield SimpleNamespace(live=live, program=request.param, unsealed_counts=unsealed_counts)
+        yield SimpleNamespace(live=live, program=request.cls.program, unsealed_counts=unsealed_counts)
 
 
-def test_pods_get_the_new_probe_one_at_a_time(real_cluster, vault):
-    assert min(vault.unsealed_counts) == 2
-    paths = [get_liveness_probe(pod)["httpGet"]["path"] for pod in real_cluster.get(*PODS)]
-    assert paths == [f"/v1/sys/health?{manifests.LIVENESS_QUERY}"] * 3
-    assert_quorum_and_secret(vault.live)
-    assert vault.live.plan(only="workloads").empty
+class StaysUp:
+    """These tests mostly wait. With one subclass per program, each runs on a worker of its own."""
 
+    def test_pods_get_the_new_probe_one_at_a_time(self, real_cluster, vault):
+        assert min(vault.unsealed_counts) == 2
+        paths = [get_liveness_probe(pod)["httpGet"]["path"] for pod in real_cluster.get(*PODS)]
+        assert paths == [f"/v1/sys/health?{manifests.LIVENESS_QUERY}"] * 3
+        assert_quorum_and_secret(vault.live)
+        assert vault.live.plan(only="workloads").empty
 
-def test_no_server_is_killed_while_the_cluster_port_is_cut(real_cluster, vault):
-    real_cluster.wait_until_ready(3, *PODS)
-    before = get_container_ids(real_cluster)
-    # The outage must last until the kubelet could have killed a standby. One of the two oldest servers is one.
-    starts = sorted(item["state"]["running"]["startedAt"] for item in get_containers(real_cluster).values())
-    probe = get_liveness_probe(real_cluster.get(*PODS)[0])
-    kill_delay_s = probe["initialDelaySeconds"] + (probe["failureThreshold"] + 1) * probe["periodSeconds"]
-    with real_cluster.drop_port(manifests.CLUSTER_PORT):
-        end = max(time.time() + OUTAGE_S, datetime.fromisoformat(starts[1]).timestamp() + kill_delay_s)
-        active = "--selector=" + ("vault-active=true" if vault.program == "vault" else "openbao-active=true")
-        until(lambda: not real_cluster.get(*PODS, active), "the loss of the leader", pause_s=2)
-        time.sleep(max(0, end - time.time()))
+    def test_no_server_is_killed_while_the_cluster_port_is_cut(self, real_cluster, vault):
+        real_cluster.wait_until_ready(3, *PODS)
+        before = get_container_ids(real_cluster)
+        # The outage must last until the kubelet could have killed a standby. One of the two oldest servers is one.
+        starts = sorted(
+            item["state"]["running"]["startedAt"] for item in get_containers(real_cluster).values()
+        )
+        probe = get_liveness_probe(real_cluster.get(*PODS)[0])
+        kill_delay_s = probe["initialDelaySeconds"] + (probe["failureThreshold"] + 1) * probe["periodSeconds"]
+        with real_cluster.drop_port(manifests.CLUSTER_PORT):
+            end = max(time.time() + OUTAGE_S, datetime.fromisoformat(starts[1]).timestamp() + kill_delay_s)
+            active = "--selector=" + (
+                "vault-active=true" if vault.program == "vault" else "openbao-active=true"
+            )
+            until(lambda: not real_cluster.get(*PODS, active), "the loss of the leader", pause_s=2)
+            time.sleep(max(0, end - time.time()))
+            assert get_container_ids(real_cluster) == before
+        assert_quorum_and_secret(vault.live)
+        real_cluster.wait_until_ready(3, *PODS)
         assert get_container_ids(real_cluster) == before
-    assert_quorum_and_secret(vault.live)
-    real_cluster.wait_until_ready(3, *PODS)
-    assert get_container_ids(real_cluster) == before
+
+    def test_the_others_take_over_when_the_active_node_is_lost(self, real_cluster, vault):
+        nodes = {name: pod["spec"]["nodeName"] for name, pod in get_pods(real_cluster).items()}
+
+        def leave_control_plane(client):
+            """Vault is reached through the only API server, so that node must stay."""
+            if nodes[client.name] == "cp-1":
+                client.step_down()
+            return nodes[client.name] != "cp-1"
+
+        until(lambda: call_active(vault.live, leave_control_plane), "a leader on a worker", pause_s=5)
+        active = call_active(vault.live, lambda client: client.name)
+        before = get_container_ids(real_cluster)
+        with real_cluster.stop_node(nodes[active]):
+            assert_quorum_and_secret(vault.live, without=active)
+
+        def has_restarted():
+            container = get_containers(real_cluster)[active]
+            return "running" in container["state"] and container["containerID"] != before[active]
+
+        until(has_restarted, "the restart of the lost server", pause_s=1)
+        assert not is_ready(get_pods(real_cluster)[active])
+        apply(vault.live)
+        real_cluster.wait_until_ready(3, *PODS)
+        assert [name for name, id in get_container_ids(real_cluster).items() if id != before[name]] == [
+            active
+        ]
 
 
-def test_the_others_take_over_when_the_active_node_is_lost(real_cluster, vault):
-    nodes = {name: pod["spec"]["nodeName"] for name, pod in get_pods(real_cluster).items()}
+class TestHashiCorpVault(StaysUp):
+    program = "vault"
 
-    def leave_control_plane(client):
-        """Vault is reached through the only API server, so that node must stay."""
-        if nodes[client.name] == "cp-1":
-            client.step_down()
-        return nodes[client.name] != "cp-1"
 
-    until(lambda: call_active(vault.live, leave_control_plane), "a leader on a worker", pause_s=5)
-    active = call_active(vault.live, lambda client: client.name)
-    before = get_container_ids(real_cluster)
-    with real_cluster.stop_node(nodes[active]):
-        assert_quorum_and_secret(vault.live, without=active)
-
-    def has_restarted():
-        container = get_containers(real_cluster)[active]
-        return "running" in container["state"] and container["containerID"] != before[active]
-
-    until(has_restarted, "the restart of the lost server", pause_s=1)
-    assert not is_ready(get_pods(real_cluster)[active])
-    apply(vault.live)
-    real_cluster.wait_until_ready(3, *PODS)
-    assert [name for name, id in get_container_ids(real_cluster).items() if id != before[name]] == [active]
+class TestOpenBao(StaysUp):
+    program = "bao"
