@@ -36,6 +36,7 @@ from plan_panel import PlanPanel
 import meshlab
 from meshlab.emulate import lifecycle
 from meshlab.live.target import Target
+from meshlab.provision.state.lease import is_lock_held
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
 from support import needs
@@ -80,7 +81,7 @@ class BringUpObservations:
     stops: list[str] = field(default_factory=list)
     first_step: str = ""
     step_list_scroll_px: float = 0.0
-    calls: tuple[int, int] = (0, 0)
+    calls: tuple[list[str], list[str]] = ([], [])
     used_browser: bool = False
 
 
@@ -147,10 +148,13 @@ def execute(script: ModuleType, name: str, folder: Path, parameter: tuple[str, s
     return notebook
 
 
-def count_mutating_calls() -> int:
-    """Return the number of mutating calls to the AWS emulator so far."""
+def list_mutating_calls() -> list[str]:
+    """Return the mutating calls to the AWS emulator, once no run is active."""
+    # A runner releases its lease in AWS after it has reported the outcome.
+    workspace = Workspace.ensure(Target.embedded(), "hybrid")
+    wait_until(lambda: not is_lock_held(workspace), WAIT_TIMEOUT_S, "the runner's exit")
     lines = (lifecycle.state_dir() / "aws-requests.jsonl").read_text().splitlines()
-    return sum(call["mutating"] and not call["dry_run"] for call in map(json.loads, lines))
+    return [call["operation"] for call in map(json.loads, lines) if call["mutating"] and not call["dry_run"]]
 
 
 def bring_up_in_browser(server: JupyterLabServer, observations: BringUpObservations) -> None:
@@ -218,14 +222,14 @@ def bring_up_in_browser(server: JupyterLabServer, observations: BringUpObservati
             run_all(tab)
             return not any(PROBE_TIMED_OUT.search(error) for error in get_tracebacks(tab))
 
-        before = count_mutating_calls()
+        before = list_mutating_calls()
         wait_until(
             rerun_and_verify,
             2 * WAIT_TIMEOUT_S,
             "a response to every probe",
             lambda: str(get_tracebacks(tab)),
         )
-        observations.calls = (before, count_mutating_calls())
+        observations.calls = (before, list_mutating_calls())
         assert get_tracebacks(tab) == []
         tables = [str(output.get("data", {}).get("text/html", "")) for output in get_outputs(tab)]
         observations.verification_html = next(
@@ -289,15 +293,16 @@ def test_panel_is_stable_accessible_and_auto_scrolls(browser_run: BringUpObserva
 @pytest.mark.browser
 def test_rerun_makes_no_mutating_calls(browser_run: BringUpObservations) -> None:
     before, after = browser_run.calls
-    assert before == after > 10
+    assert "RunInstances" in before
+    assert after == before
 
 
 def test_bring_up_is_idempotent_and_matches_saved_output(
     cluster: BringUpObservations, script: ModuleType
 ) -> None:
-    before = count_mutating_calls()
+    before = list_mutating_calls()
     executed = execute(script, BRING_UP, cluster.folder)
-    assert count_mutating_calls() == before
+    assert list_mutating_calls() == before
     assert find_leaked_secrets(executed) == []
     assert (
         script.diff_notebooks(script.read_committed(BRING_UP), script.strip_transient_output(executed)) == []
