@@ -44,10 +44,12 @@ def find_secret_value_spans(data: bytes, offset: int, *, has_more_input: bool) -
         scanner = _JsonScanner(data[quote_start : offset + 1])
         offset = quote_start
     else:
-        line_start = data.rfind(b"\n", 0, offset) + 1
-        if data[line_start:offset].removesuffix(b"string").strip(b" -"):
+        if data.endswith(b"string", 0, offset):
+            offset -= len(b"string")
+        while offset and data[offset - 1] in b" -":
+            offset -= 1
+        if offset and not data.endswith(b"\n", 0, offset):
             return []  # A longer key, such as "metadata:".
-        offset = line_start
     spans: list[Span] = []
     is_secret = False
     seen: set[bytes] = set()

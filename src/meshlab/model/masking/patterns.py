@@ -116,8 +116,7 @@ def _is_unquoted_yaml_entry(match: Match) -> bool:
 
 def _get_line_prefix(match: Match) -> bytes:
     """Return up to 200 bytes that precede the match on its line."""
-    data = match.string
-    return data[max(data.rfind(b"\n", 0, match.start()) + 1, match.start() - 200) : match.start()]
+    return match.string[max(0, match.start() - 200) : match.start()].rpartition(b"\n")[2]
 
 
 def _find_yaml_scalar_spans(match: Match, has_more_input: bool) -> list[Span]:

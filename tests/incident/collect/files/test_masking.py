@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import base64
+import cProfile
+import gc
 import json
-import time
 from collections import Counter
 
 import pytest
@@ -187,17 +188,18 @@ def test_length_is_preserved(parts: list[bytes]) -> None:
         b'\\"',
     ],
 )
-def test_masking_takes_linear_time(piece: bytes) -> None:
-    """Eight times the input should take about 8 times as long. Quadratic time would take 64."""
+def test_masking_makes_a_linear_number_of_calls(piece: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A quadratic scan makes 64 times the calls for 8 times the input. benchmarks/ingest.py measures time."""
+    monkeypatch.setattr(module, "_MIN_PREFILTER_BYTES", 0)  # use the same algorithm for both sizes
 
-    def measure_cpu_seconds(count: int) -> float:
-        started_at = time.process_time()
-        b"".join(mask_secrets([piece * count], Counter()))
-        return time.process_time() - started_at
+    def count_calls(repeats: int) -> int:
+        gc.collect()  # finalizers of other tests' objects would be counted
+        with cProfile.Profile() as profile:
+            b"".join(mask_secrets([piece * repeats], Counter()))
+        return sum(entry.callcount for entry in profile.getstats())
 
-    measure_cpu_seconds(100)
-    small = min(measure_cpu_seconds(2_000) for _ in range(3))
-    assert min(measure_cpu_seconds(16_000) for _ in range(3)) < 30 * small + 0.2
+    count_calls(10)  # compiles the patterns
+    assert count_calls(1_600) < 16 * count_calls(200)
 
 
 def test_secrets_in_shell_commands_are_masked() -> None:
