@@ -69,7 +69,7 @@ def credentials(
             stored_kubeconfig, live_target, topology.name, topology.control_plane[0].address
         )
     if talosconfig is not None:
-        file_contents["talosconfig"] = talosconfig.reveal_text()
+        file_contents["talosconfig"] = _point_talosconfig_at(talosconfig, live_target)
     if shares and init_reply is None:
         raise InputError.single(
             "--shares", "Vault is not initialised, so it has no unseal keys", "see `meshlab status`"
@@ -203,6 +203,21 @@ def _open_secret_store(target: Target, cluster: str) -> SecretStore:
     from meshlab.provision.state.workspace import Workspace
 
     return SecretStore.for_workspace(Workspace.locate(target, cluster))
+
+
+def _point_talosconfig_at(talosconfig: Secret[bytes], target: Target) -> str:
+    """Return the talosconfig. An emulator's gets loopback endpoints, so that talosctl contacts no real host."""
+    from meshlab.live import yaml_text
+
+    if target.real:
+        return talosconfig.reveal_text()
+    document = yaml_text.load(talosconfig.reveal_text())
+    for context in document["contexts"].values():
+        context["endpoints"] = [
+            endpoint if "://" in endpoint else target.dial(endpoint)  # a URL is Omni's
+            for endpoint in context["endpoints"]
+        ]
+    return yaml_text.dump(document)
 
 
 def _point_kubeconfig_at(kubeconfig: Secret[bytes], target: Target, cluster: str, machine: str) -> str:
