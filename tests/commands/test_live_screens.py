@@ -127,6 +127,8 @@ def test_incident_commands_fit(tmp_path):
         ["incident", "ingest", str(data_file("examples") / "slow-disk"), "-o", folder],
         ["triage", folder],
         *(["incident", command, folder] for command in ("explain", "cause", "edit")),
+        ["incident", "keep", folder, "--cause", "nothing"],
+        ["incident", "recheck", folder],
     ):
         text = CliRunner().invoke(app, arguments, catch_exceptions=False).stdout
         assert 0 < count_screen_lines(text) <= SCREEN_LINES, text

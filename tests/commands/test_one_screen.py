@@ -30,6 +30,9 @@ EXAMPLES = (
     "simulate crowded.yaml --scenario lose-worker --replicates 1",
     "availability starter --mission 30d",
     "availability reference --service etcd",
+    "availability reference --samples 1000 --mission 30d --crews 1",
+    "availability starter --samples 1000 --mission 30d",
+    "availability --open-psa etcd.xml",
     "latency reference --samples 100 --without master-1",
     "cost reference --samples 100",
     "cost crowded.yaml --samples 100 --by workload",
@@ -87,6 +90,8 @@ def inputs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     spec.write_text(f"{spec.read_text()}\napplications: {json.dumps(applications)}\n")
     (folder / "design.md").write_text((ROOT / "tests/data/design.md").read_text())
     (folder / "cp-1.prom").write_text(FSYNC_METRICS)
+    export = ["availability", "starter", "--service=etcd", f"--export-open-psa={folder / 'etcd.xml'}"]
+    cli.app(export, standalone_mode=False)
     return folder
 
 

@@ -141,6 +141,15 @@ def test_settled_cause_advice_comes_first(cluster: Topology) -> None:
     assert merged["never"][0]["never"] == "do not wipe it"
 
 
+def test_a_large_outage_fits_the_terminal(cluster: Topology, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "120")
+    monkeypatch.setenv("LINES", "25")
+    status = compute_status(record_leader_failure(), cluster)
+    status["not_well"] |= {f"node-{number}": status["not_well"]["master-1"] for number in range(60)}
+    shown = render_screen(status, 42.0, "")
+    assert len(shown.splitlines()) < 25 and status["do"][0]["do"] in shown
+
+
 def test_screen_shows_age_and_unresponsive_machines(cluster: Topology) -> None:
     shown = render_screen(compute_status(record_leader_failure(), cluster), 42.0, "machine of master-1")
     assert "analysed 12 s ago" in shown and "no response machine of master-1" in shown

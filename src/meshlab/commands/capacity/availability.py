@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -30,6 +31,7 @@ from meshlab.commands.output import (
     print_unwrapped,
     show_activity,
     table,
+    update_status_line,
     write_output,
 )
 from meshlab.model.errors import InputError
@@ -140,7 +142,12 @@ def _analyse_services(
     verbose: bool,
 ) -> None:
     from meshlab.api.analysis.availability import Availability
-    from meshlab.commands.capacity.availability_text import format_details, format_summary
+    from meshlab.commands.capacity.availability_text import (
+        TableFormatter,
+        format_details,
+        format_requested_tables,
+        format_summary,
+    )
     from meshlab.planning.assumptions import describe_assumed_fields
     from meshlab.views.shortlist import describe_omitted, most_affected
 
@@ -167,7 +174,11 @@ def _analyse_services(
         )
         notes[:0] = describe_omitted(len(results) - len(displayed_services), "--json or --service NAME")
         results = {name: results[name] for name in displayed_services}
-    tables = []
+    if not as_json and repair_crews.count:
+        notes.insert(
+            0, "That downtime assumes unlimited crews; the table of repair crews applies your limit."
+        )
+    tables: list[TableFormatter] = []
     if repair_crews.count:
         crew_results = solve_with_crews(
             topology,
@@ -179,27 +190,34 @@ def _analyse_services(
         )
         for name, crew_result in crew_results.items():
             service_documents[name]["crews"] = crew_result.to_dict()
-        tables += [] if as_json else [format_crew_table(results, crew_results)]
+        tables.append(partial(format_crew_table, results, crew_results))
     if sampling_options:
         estimates = sampling.sample_services(topology, list(results), sampling_options)
         for name, estimate in estimates.items():
             service_documents[name]["sampled"] = estimate.to_dict()
-        tables += [] if as_json else [sampling.format_comparison(results, estimates)]
+        tables.append(partial(sampling.format_comparison, results, estimates))
         if mission_s is not None:
             missions = sampling.sample_missions(
                 topology, list(results), sampling_options, mission_s, repair_crews
             )
             for name, mission_estimate in missions.items():
                 service_documents[name]["mission"]["sampled"] = mission_estimate.to_dict()
-            tables += [] if as_json else [sampling.format_missions(missions)]
+            tables.append(partial(sampling.format_missions, missions))
     document = {"services": service_documents, "elapsed_s": time.perf_counter() - start, **scope.json_entry()}
     if notes:
         document["notes"] = notes
     if as_json and len(service_documents) > _MAX_INDENTED_SERVICES:
         print_unwrapped(json.dumps(document))
+        return
+    if as_json:
+        text = ""
+    elif verbose:
+        text = format_details(result, notes, [format_table(list(results)) for format_table in tables])
+    elif tables:
+        text = format_requested_tables(result, notes, tables, list(results))
     else:
-        format_text = format_details if verbose else format_summary
-        print_result(document, as_json, "" if as_json else format_text(result, notes, tables))
+        text = format_summary(result, notes)
+    print_result(document, as_json, text)
 
 
 def _export_fault_tree(spec: Path, service: str | None, file: Path, as_json: bool) -> None:
@@ -248,14 +266,20 @@ def _solve_fault_trees(
         print_notice(f"system-mission-time defaults to one year ({hours:,.0f} hours); set it with --mission")
     results = []
     for tree in trees:
-        if not as_json and len(trees) > 1:
-            print_notice(f"{tree.file}: {tree.top} …")
+        update_status_line(f"{tree.file}: {tree.top} …")
         results.append(
             solve(tree, tree.file, count_cut_sets, timeout_s, progress=make_progress_printer(tree.top))
         )
+    update_status_line("")
     document: dict[str, Any] = {"models": [result.to_dict() for result in results]}
     columns = ["file", "top", "probability", "minimal cut sets", "most critical", "seconds", "status"]
-    text = table("fault trees", columns, [_format_fault_tree_row(result) for result in results])
+    rows = [_format_fault_tree_row(result) for result in results]
+    likeliest = max(results, key=lambda result: result.bounds[1])
+    subject = (
+        "The top event" if len(results) == 1 else f"Of {len(results)} fault trees, the most likely top event"
+    )
+    text = f"{subject}, {likeliest.top}, has a probability of {_format_probability(likeliest)}."
+    text += f"\n\n{table('', columns, rows)}"
     if any(result.coherent is False and result.cut_set_count is not None for result in results):
         text += "\n* non-coherent tree (has NOT logic): cut sets omit events that must not occur"
     text += "".join(f"\n{Path(result.file).name}: {result.note}" for result in results if result.note)
@@ -270,20 +294,25 @@ def make_progress_printer(name: str) -> Callable[[str, int], None]:
         nonlocal last_printed
         if time.monotonic() - last_printed >= _PROGRESS_INTERVAL_S:
             last_printed = time.monotonic()
+            update_status_line("")
             print_notice(f"{name}: {phase}" + (f", {nodes:,} nodes" if nodes else ""))
 
     return progress
 
 
-def _format_fault_tree_row(result: FaultTreeResult) -> list[str]:
+def _format_probability(result: FaultTreeResult) -> str:
     low, high = result.bounds
+    return f"{result.probability:.6g}" if result.probability is not None else f"{low:.6g} to {high:.6g}"
+
+
+def _format_fault_tree_row(result: FaultTreeResult) -> list[str]:
     cut_sets = ""
     if result.cut_set_count is not None:
         cut_sets = f"{result.cut_set_count:,}" + ("*" if result.coherent is False else "")
     return [
         Path(result.file).name,
         result.top,
-        f"{result.probability:.6g}" if result.probability is not None else f"{low:.6g} to {high:.6g}",
+        _format_probability(result),
         cut_sets,
         result.importance[0].component if result.importance else "",
         f"{result.elapsed_s:.2f}",

@@ -2,23 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from decimal import Decimal
 
 from meshlab.api.analysis.availability import Availability, format_minutes
 from meshlab.availability import ServiceAvailability
 from meshlab.commands.output import table
 from meshlab.commands.screen import format_screen
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.sanitize import format_count, join_truncated
+from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
 
+TableFormatter = Callable[[Sequence[str]], str]
+"""Returns a table with a row for each of the named services."""
 _MAX_CUT_SETS = 5
 
 
-def format_summary(result: Availability, notes: Sequence[str], requested_tables: Sequence[str]) -> str:
-    """Return the answer and one row per service, worst first. Tables that options asked for replace those rows."""
+def format_requested_tables(
+    result: Availability, notes: Sequence[str], tables: Sequence[TableFormatter], services: Sequence[str]
+) -> str:
+    """Return the answer and the tables that options asked for, with as many of the worst services as fit."""
+    shown = sorted(services, key=lambda name: -result.services[name].unavailability)
+    while True:
+        lines = [f"{result.title}.", *notes, "", *(format_table(shown) for format_table in tables)]
+        if omitted := len(services) - len(shown):
+            lines.append(f"--verbose shows {format_count(omitted, 'more service')}.")
+        text = "\n".join(lines)
+        if len(shown) == 1 or count_screen_lines(text) <= SCREEN_LINES:
+            return text
+        shown.pop()
+
+
+def format_summary(result: Availability, notes: Sequence[str]) -> str:
+    """Return the answer and one row per service, worst first."""
     answer = [f"{result.title}."]
-    if requested_tables:
-        return "\n".join([*answer, *notes, "", *requested_tables])
     services = sorted(result.services.values(), key=lambda service: -service.unavailability)
     columns = [
         "service",

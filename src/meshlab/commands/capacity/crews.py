@@ -6,7 +6,7 @@ fixed period that starts with all components healthy.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -95,11 +95,14 @@ def solve_with_crews(
 
 
 def format_crew_table(
-    unlimited_results: dict[str, ServiceAvailability], results: dict[str, CrewAvailability]
+    unlimited_results: dict[str, ServiceAvailability],
+    results: dict[str, CrewAvailability],
+    services: Sequence[str],
 ) -> str:
     """Return a table that compares unavailability with limited and unlimited crews."""
     rows = []
-    for name, result in results.items():
+    for name in services:
+        result = results[name]
         steady_state = result.unavailability
         mission = result.mission
         rows.append(

@@ -7,7 +7,7 @@ Each service's fault tree is compiled to a Boolean circuit, which is evaluated f
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -122,11 +122,14 @@ def _show_progress(name: str, unit: str) -> Iterator[Callable[[int, float, tuple
 
 
 def format_comparison(
-    exact_results: dict[str, ServiceAvailability], results: dict[str, UnavailabilityEstimate]
+    exact_results: dict[str, ServiceAvailability],
+    results: dict[str, UnavailabilityEstimate],
+    services: Sequence[str],
 ) -> str:
     """Return a table that compares exact and sampled unavailability."""
     rows = []
-    for name, result in results.items():
+    for name in services:
+        result = results[name]
         low, high = result.interval
         contains_exact = low <= exact_results[name].unavailability <= high
         rows.append(
@@ -145,10 +148,11 @@ def format_comparison(
     return table(title, columns, rows)
 
 
-def format_missions(results: dict[str, MissionEstimate]) -> str:
+def format_missions(results: dict[str, MissionEstimate], services: Sequence[str]) -> str:
     """Return the table of sampled missions."""
     rows = []
-    for name, result in results.items():
+    for name in services:
+        result = results[name]
         low, high = result.interval
         outage_low, outage_high = result.unreliability_interval
         rows.append(

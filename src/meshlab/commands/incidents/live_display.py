@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.commands.output import table
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.units import humanize_duration
 from meshlab.views.terminal import format_for_terminal
 
@@ -31,7 +32,6 @@ CONNECTIVITY_WARNING = (
 CURSOR_HOME = "\x1b[H"
 ERASE_LINE_END = "\x1b[K"
 ERASE_BELOW = "\x1b[J"
-MIN_HISTORY_LINES = 4
 MAX_UNRESPONSIVE_NAMES = 6
 REFRESH_INTERVAL_S = 1.0
 
@@ -213,21 +213,33 @@ def render_screen(
         f"all {analysis['parts']} probed components are healthy" if analysis["parts"] else "no results yet"
     )
     checks = analysis["ranking"]["decide_by"] if analysis["ranking"] else ()
-    body = [
-        "",
-        *(
-            table("unhealthy", ["component", "state", "since", "why"], rows).split("\n")
-            if rows
-            else [healthy_text]
-        ),
-        "",
+    advice = [
         *render_labelled("cause", describe_cause(analysis["ranking"])),
         *render_labelled("to confirm", (entry["command"] for entry in checks)),
         *render_labelled("to do", (f"{entry['do']} ({entry['why']})" for entry in analysis["do"])),
         *render_labelled("never", (entry["never"].removeprefix("do not ") for entry in analysis["never"])),
     ]
-    history_limit = min(MAX_ENTRIES_PER_LABEL, max(MIN_HISTORY_LINES, height - len(header) - len(body) - 1))
+    spare_lines = height - len(header) - len(advice) - 2
+    states = _render_unhealthy(rows, spare_lines) if rows else [healthy_text]
+    lines = [*header, "", *states, "", *advice]
     history = [
         f"{entry['at'][11:19]}  {entry['component']}  {entry['text']}" for entry in analysis["happened"]
     ]
-    return "\n".join([*header, *body, "", *render_labelled("happened", history[-history_limit:])])
+    history = history[-MAX_ENTRIES_PER_LABEL:]
+    while history and len(lines) + len(render_labelled("happened", history)) > height:
+        del history[0]
+    return "\n".join([*lines, *render_labelled("happened", history)])
+
+
+def _render_unhealthy(rows: Sequence[Sequence[str]], max_lines: int) -> list[str]:
+    """Return a table of as many components as fit, and at least one. Its title names the others."""
+    count = max(1, min(len(rows), max_lines))
+    while True:
+        others = [row[0] for row in rows[count:]]
+        title = (
+            f"unhealthy (also {join_truncated(others, MAX_UNRESPONSIVE_NAMES)})" if others else "unhealthy"
+        )
+        lines = table(title, ["component", "state", "since", "why"], rows[:count]).split("\n")
+        if count == 1 or len(lines) <= max_lines:
+            return lines
+        count -= 1

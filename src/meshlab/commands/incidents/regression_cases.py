@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.commands.incidents.evidence import Folder
-from meshlab.commands.output import Json, print_notice, print_result, table
+from meshlab.commands.output import Json, print_result, progress_bar, table
 from meshlab.model import CheckFailed, InputError
+from meshlab.model.sanitize import format_count
 
 if TYPE_CHECKING:
     from meshlab.incident.cases import CaseResult
@@ -32,9 +33,13 @@ def keep(
     from meshlab.incident.edits.model import parse_known_cause
 
     evaluation, scenario = cases.save_case(folder, [parse_known_cause(cause) for cause in causes])
-    scenario_note = f"; simulation scenario: {scenario}" if scenario else "; no scenario was saved"
-    rank = _format_rank(evaluation)
-    message = f"saved; rank of the confirmed cause: {rank}; top diagnosis: {evaluation.first}{scenario_note}"
+    if evaluation.rank == 1:
+        diagnosis = "The diagnosis ranks the confirmed cause first"
+    else:
+        position = f"has rank {evaluation.rank}" if evaluation.rank else "is not ranked"
+        diagnosis = f"The top diagnosis is: {evaluation.first}. The confirmed cause {position}"
+    scenario_note = f"Simulation scenario: {scenario}" if scenario else "No scenario was saved."
+    message = f"Saved {folder} as a regression case. {diagnosis}.\n{scenario_note}"
     print_result({**asdict(evaluation), "scenario": str(scenario) if scenario else None}, as_json, message)
 
 
@@ -54,9 +59,10 @@ def recheck(
             paths[0], "no saved cases found", "save one with: meshlab incident keep FOLDER --cause …"
         )
     results = []
-    for number, folder in enumerate(folders, 1):
-        print_notice(f"{number} of {len(folders)}: {folder}")
-        results.append((folder, *cases.recheck(folder, accept=accept)))
+    with progress_bar("diagnosing") as progress:
+        for done, folder in enumerate(folders):
+            progress(done, len(folders), str(folder))
+            results.append((folder, *cases.recheck(folder, accept=accept)))
     rows = [
         [
             str(folder),
@@ -82,7 +88,8 @@ def recheck(
     print_result(
         {"incidents": entries},
         as_json,
-        f"Of {len(results)} confirmed causes: {top_one} ranked first, {top_three} in the top three.\n{text}",
+        f"The confirmed cause ranks first in {top_one} of {format_count(len(results), 'case')},"
+        f" and in the top three in {top_three}.\n\n{text}",
     )
     if not accept and (
         regressions := [
