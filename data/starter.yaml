@@ -8,7 +8,7 @@ versions: {talos: v1.13.9, kubernetes: v1.36.3, cni: flannel}
 
 networks:
   endpoint: https://kubernetes.starter.internal:6443
-  operators: [10.50.0.0/24]  # where kubectl and talosctl connect from
+  operators: [10.50.0.0/24]  # where kubectl and talosctl connect from; the firewalls and patches repeat it
   pod-mtu: 1370  # KubeSpan's 1420 minus 50 for VXLAN
 
 # `fails` is a failure rate. `repair` is the time to recover: fixed (2h) or lognormal ({median: 2h, sigma: 1}).
@@ -57,6 +57,13 @@ machines:
     fails: 0.08/y
     repair: {median: 8h, sigma: 1}
     source: "meshlab estimate [E]"
+    # The Talos ingress firewall, with the rules of worker-firewall below. It never blocks KubeSpan or Omni.
+    # Add a rule for each port that you expose, such as the peer ports of a chain node.
+    patches:
+      - {apiVersion: v1alpha1, kind: NetworkDefaultActionConfig, ingress: block}
+      - {apiVersion: v1alpha1, kind: NetworkRuleConfig, name: kubespan, portSelector: {protocol: udp, ports: [51820]}, ingress: [{subnet: 0.0.0.0/0}]}
+      - {apiVersion: v1alpha1, kind: NetworkRuleConfig, name: talos-api, portSelector: {protocol: tcp, ports: [50000]}, ingress: [{subnet: 10.50.0.0/24}]}
+      - {apiVersion: v1alpha1, kind: NetworkRuleConfig, name: kubelet, portSelector: {protocol: tcp, ports: [10250]}, ingress: [{subnet: 10.244.0.0/16}]}
   - {<<: *worker, name: worker-2, address: 10.41.0.12}
 
 # Latency is one way. A link from a site to itself is its internal network.
@@ -113,7 +120,7 @@ growth:
   - {<<: *growth, workload: jobs}
   - {<<: *growth, workload: db}
 
-# Inbound rules; on EC2 they become a security group.
+# Inbound rules; on EC2 they become a security group. On bare metal, only `patches` enforce them.
 firewalls:
   - name: cp-firewall
     machines: *control-plane
@@ -125,3 +132,14 @@ firewalls:
       - {protocol: tcp, ports: 2379-2380, sources: [cp-firewall], reason: etcd}
       - {protocol: tcp, ports: 10250, sources: [cp-firewall], reason: kubelet}
       - {protocol: udp, ports: 4789, sources: [cp-firewall], reason: VXLAN}
+  - name: worker-firewall
+    machines: [worker-1, worker-2]
+    rules:
+      - {protocol: udp, ports: 51820, sources: [0.0.0.0/0], reason: KubeSpan}
+      - {protocol: tcp, ports: 50000, sources: [10.50.0.0/24], reason: Talos API}
+      - {protocol: tcp, ports: 10250, sources: [10.244.0.0/16], reason: kubelet metrics}
+
+# Trade-offs of this design; decide on them before production. Without its entry, each is a warning in `meshlab review`.
+accepted-risks:
+  - {rule: shared-fate-vault-etcd, reason: Dedicated nodes for Vault would need three more instances.}
+  - {rule: shamir-seal-needs-people, reason: OpenBao 2.7 has no built-in AWS seal. `meshlab apply` unseals a restarted pod.}

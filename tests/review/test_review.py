@@ -200,6 +200,7 @@ def test_finding_json_fields() -> None:
             "why",
             "evidence",
             "lacks_input",
+            "accepted",
         }
         assert isinstance(document["components"], list)
 

@@ -235,6 +235,7 @@ def test_rehearsal_is_json_serializable() -> None:
         "source",
         "step",
         "lacks_input",
+        "accepted",
     } == set(document["findings"][0])
 
 

@@ -45,6 +45,8 @@ _ENGINE_MEMBERS = frozenset(
     | {"with_component", "without"}
 )
 """Members that the analyses use and the guides do not teach. They work, but completion leaves them out."""
+_RECORD_FIELDS = ("drawn", "demand", "accepted_risks")
+"""The fields that display as tables, besides the components."""
 
 
 def get_topology_fields(topology: Topology) -> dict[str, Any]:
@@ -67,7 +69,8 @@ class Design(Topology):
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "components", Components(self.components))
-        object.__setattr__(self, "drawn", Records(self.drawn))
+        for name in _RECORD_FIELDS:
+            object.__setattr__(self, name, Records(getattr(self, name)))
         super().__post_init__()
 
     def _collect(self, components: Iterable[C]) -> tuple[C, ...]:
@@ -76,9 +79,8 @@ class Design(Topology):
     @cached_property
     def topology(self) -> Topology:
         """The same design as a plain `Topology`, without any live binding."""
-        return Topology(
-            **get_topology_fields(self) | {"components": tuple(self.components), "drawn": tuple(self.drawn)}
-        )
+        plain_tuples = {name: tuple(getattr(self, name)) for name in ("components", *_RECORD_FIELDS)}
+        return Topology(**get_topology_fields(self) | plain_tuples)
 
     @cached_property
     def _validated_topology(self) -> Topology:

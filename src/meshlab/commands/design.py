@@ -97,11 +97,11 @@ def _format_review(result: Review) -> str:
     entries = [f"{_format_heading(finding)}: {finding.message}" for finding in findings]
     spare_lines = SCREEN_LINES - count_screen_lines("\n".join([*answer, *entries, *notes])) - 1  # the footer
     for index, finding in enumerate(findings):
-        fix = f"  fix: {finding.fix}"
+        fix = f"  reason: {finding.accepted}" if finding.accepted else f"  fix: {finding.fix}"
         spare_lines -= count_screen_lines(fix)
         if index == 0 or spare_lines >= 0:
             entries[index] += f"\n{fix}"
-    more = f"{format_count(len(result.findings), 'finding')} in full, with reasons and fixes"
+    more = "the reasons and fixes, and any informational findings"
     return format_screen(
         answer, notes=entries, closing=notes, verbose=False, more=more if result.findings else ""
     )
@@ -111,7 +111,13 @@ def _format_full_review(result: Review) -> str:
     lines = _format_review_answer(result)
     for finding in result.findings:
         source = getattr(finding, "source", "")
-        details = {"why": finding.why, "evidence": finding.evidence, "source": source, "fix": finding.fix}
+        details = {
+            "why": finding.why,
+            "evidence": finding.evidence,
+            "source": source,
+            "fix": finding.fix,
+            "accepted": finding.accepted,
+        }
         lines += ["", _format_heading(finding), f"  {finding.message}"]
         lines += [f"  {label}: {text}" for label, text in details.items() if text]
     return "\n".join([*lines, "", *result.coverage.notes]).rstrip()
@@ -119,7 +125,8 @@ def _format_full_review(result: Review) -> str:
 
 def _format_heading(finding: Finding) -> str:
     step = getattr(finding, "step", None)  # only the findings of an upgrade have one
-    return f"{finding.severity.upper():8} {finding.rule}" + (f" (step {step})" if step else "")
+    label = "ACCEPTED" if finding.accepted else finding.severity.upper()
+    return f"{label:8} {finding.rule}" + (f" (step {step})" if step else "")
 
 
 def show(

@@ -74,6 +74,14 @@ class Tables:
 
 
 @dataclass(frozen=True)
+class AcceptedRisk:
+    """The decision to live with the warnings of one review rule."""
+
+    rule: str
+    reason: str
+
+
+@dataclass(frozen=True)
 class DemandStep:
     """From the ISO date `at`, demand is multiplied by `scale`. Empty `workloads`: all Deployments and StatefulSets."""
 

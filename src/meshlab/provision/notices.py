@@ -57,7 +57,7 @@ def format_destroy_notices(plan: Plan, skipped_machines: Sequence[str]) -> list[
 
 def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     """Return the notices to show before approval: a bring-up's omissions, or the effect of maintenance on pods."""
-    from meshlab.model.components import LoadBalancer
+    from meshlab.model.components import Firewall, LoadBalancer
     from meshlab.provision.compare import has_only_checks
     from meshlab.provision.drain_preview import format_drain_notices
     from meshlab.provision.protection.summary import format_protection_notices
@@ -95,6 +95,12 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
         for disk in machine.disks
         if machine.site in aws_sites and disk.system and disk.medium not in ("gp3", "io2")
     ]
+    if not any(document.get("kind") == "NetworkRuleConfig" for document in documents):
+        lines += [
+            f"this plan does not enforce {firewall.name} outside EC2: use NetworkRuleConfig patches or a firewall"
+            for firewall in topology.get_components(Firewall)
+            if any(topology.machine(name).site not in aws_sites for name in firewall.machines)
+        ]
     orchestrator = topology.orchestrator
     if orchestrator is not None and plan.mode == "direct":
         omissions = ", without disk encryption" if orchestrator.disk_encryption else ""

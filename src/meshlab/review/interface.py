@@ -45,6 +45,7 @@ class Finding:
     ``info``: a check passed, or the finding is advisory or based on assumed values.
 
     With ``lacks_input``, the finding concerns something that the spec does not describe, and that may be in order.
+    ``accepted`` is the spec's reason for accepting a warning, whose severity is then ``info``.
     """
 
     rule: str
@@ -55,6 +56,7 @@ class Finding:
     evidence: str
     fix: str
     lacks_input: bool = dataclass_field(default=False, kw_only=True)
+    accepted: str = dataclass_field(default="", kw_only=True)
 
     def downgrade_if_assumed(self, *grounds: FieldReference) -> Self:
         """Return the finding, downgraded to ``info`` with a note if any of these fields is assumed."""

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from difflib import get_close_matches
 from types import ModuleType
 
+from meshlab.model.errors import InputError
 from meshlab.model.topology import Topology
 from meshlab.review import (
     addresses,
@@ -125,7 +128,27 @@ def review(topology: Topology) -> tuple[Finding, ...]:
     """
     topology = drop_stale_gaps(topology)
     findings = [finding for rule in RULES for finding in _get_rule_function(rule)(topology)]
+    findings = _apply_accepted_risks(findings, topology)
     return tuple(sorted(findings, key=lambda f: (SEVERITY_ORDER.index(f.severity), f.rule, f.components)))
+
+
+def _apply_accepted_risks(findings: list[Finding], topology: Topology) -> list[Finding]:
+    """Downgrade the warnings that the spec accepts. Raise `InputError` if it names an unknown rule."""
+    reasons = {risk.rule: risk.reason for risk in topology.accepted_risks}
+    known_rules = {*map(rule_id, RULES), *(finding.rule for finding in findings)}
+    for rule in reasons:
+        if rule not in known_rules:
+            similar = get_close_matches(rule, known_rules, n=1)
+            hint = f"did you mean {similar[0]!r}?" if similar else "use an id that `meshlab review` prints"
+            raise InputError.single(
+                topology.origin or topology.name, f"accepted-risks: unknown rule {rule!r}", hint
+            )
+    return [
+        replace(finding, severity="info", accepted=reasons[finding.rule])
+        if finding.severity == "warning" and finding.rule in reasons
+        else finding
+        for finding in findings
+    ]
 
 
 def _get_rule_function(rule: object) -> RuleFunction:

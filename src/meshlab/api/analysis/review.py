@@ -43,14 +43,20 @@ class Review(Result):
             format_count(counts[severity], severity) if counts[severity] else f"no {severity}s"
             for severity in ("error", "warning")
         )
-        return f"{self._subject}: {' and '.join(totals)}"
+        title = f"{self._subject}: {' and '.join(totals)}"
+        accepted_rules = {finding.rule for finding in self.findings if finding.accepted}
+        return (
+            f"{title}. The spec accepts {format_count(len(accepted_rules), 'risk')}"
+            if accepted_rules
+            else title
+        )
 
     def list_main_findings(self) -> tuple[Finding, ...]:
-        """Return the findings to act on: errors, warnings, those that rest on assumed values, and all of an upgrade."""
+        """Return errors, warnings, accepted risks, findings that rest on assumed values, and all of an upgrade."""
         findings = (
             finding
             for finding in self.findings
-            if finding.severity != "info" or finding.lacks_input or self.upgrade_path
+            if finding.severity != "info" or finding.accepted or finding.lacks_input or self.upgrade_path
         )
         return summarise_findings(
             sorted(findings, key=lambda finding: SEVERITY_ORDER.index(finding.severity))
@@ -59,7 +65,12 @@ class Review(Result):
     @property
     def notes(self) -> Sequence[str]:
         steps = self.upgrade_path.steps if self.upgrade_path else ()
-        return (*(f"Step {number}: {step}" for number, step in enumerate(steps, 1)), *self.coverage.notes)
+        reasons = {finding.rule: finding.accepted for finding in self.findings if finding.accepted}
+        return (
+            *(f"Step {number}: {step}" for number, step in enumerate(steps, 1)),
+            *(f"Accepted {rule}: {reason}" for rule, reason in reasons.items()),
+            *self.coverage.notes,
+        )
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per finding, indexed by rule."""

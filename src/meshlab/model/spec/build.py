@@ -17,7 +17,7 @@ from meshlab.model.constraints import (
     Webhook,
 )
 from meshlab.model.platform.profiles import PlatformProfile, ProfileRegistry, get_base_profile
-from meshlab.model.settings import DemandStep
+from meshlab.model.settings import AcceptedRisk, DemandStep
 from meshlab.model.spec import schema
 from meshlab.model.spec.base import SpecModel
 from meshlab.model.spec.profile_schema import ProfileSpec
@@ -48,6 +48,7 @@ def topology_from_spec(spec: schema.Spec, origin: str = "") -> Topology:
         installer_image=spec.installer_image,
         extensions=spec.extensions,
         demand=tuple(DemandStep(**dict(step)) for step in spec.demand),
+        accepted_risks=tuple(AcceptedRisk(**dict(risk)) for risk in spec.accepted_risks),
     )
 
 

@@ -485,6 +485,11 @@ class DemandSpec(SpecModel):
     workloads: tuple[Name, ...] = Field((), description="Default: all Deployments and StatefulSets.")
 
 
+class AcceptedRiskSpec(SpecModel):
+    rule: Name = Field(description="The id of a rule, as `meshlab review` prints it.")
+    reason: str = Field(min_length=1, description="Why the risk is acceptable; shown with the finding.")
+
+
 class Spec(SpecModel):
     """One hybrid cluster."""
 
@@ -523,6 +528,9 @@ class Spec(SpecModel):
     requirements: Table = Field((), description="Your resource requirements, in the same forms.")
     profiles: tuple[ProfileSpec, ...] = Field(
         (), description="Your platform software: a list, or a YAML file that has one under `profiles`."
+    )
+    accepted_risks: tuple[AcceptedRiskSpec, ...] = Field(
+        (), description="Review warnings that you have decided not to fix. Errors cannot be accepted."
     )
     left_out: tuple[str, ...] = Field((), description="Items that an import skipped, with their locations.")
 

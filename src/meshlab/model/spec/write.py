@@ -87,6 +87,8 @@ def to_spec_dict(topology: Topology) -> dict[str, Any]:
             data[key] = table if isinstance(table, str) else [dict(row) for row in table]
     if topology.profiles:
         data["profiles"] = [dump_profile(profile) for profile in topology.profiles]
+    if topology.accepted_risks:
+        data["accepted-risks"] = [dump_fields(risk) for risk in topology.accepted_risks]
     if topology.left_out:
         data["left-out"] = list(topology.left_out)
     return data

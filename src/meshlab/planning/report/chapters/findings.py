@@ -40,7 +40,8 @@ def _build_findings_table(caption: str, findings: Sequence[Finding], sources: So
     for finding in summarise_findings(findings):
         basis = sources.get_finding_basis(finding)
         texts = (numbered(finding.message, basis), numbered(finding.fix, basis))
-        rows.append(((_SEVERITY_LABELS[finding.severity],), (Number(finding.rule, basis),), *texts))
+        label = "● accepted" if finding.accepted else _SEVERITY_LABELS[finding.severity]
+        rows.append(((label,), (Number(finding.rule, basis),), *texts))
     return Table(
         numbered(caption, sources.get_count_basis()), ("severity", "rule", "finding", "fix"), tuple(rows)
     )

@@ -52,10 +52,14 @@ def _list_review_risks(results: Answers, sources: Sources, severity: str) -> Ite
     findings = (
         finding
         for finding in results.findings
-        if finding.severity == severity and not finding.lacks_input and finding.rule not in repeated_rules
+        if ("warning" if finding.accepted else finding.severity) == severity
+        and not finding.lacks_input
+        and finding.rule not in repeated_rules
     )
     for finding in summarise_findings(findings, limit=1):
         action = finding.fix.split(". ")[0].rstrip(".")
+        if finding.accepted:
+            action = f"Accepted: {finding.accepted.rstrip('.')}"
         consequence = get_consequence(finding)
         if finding.rule == "pods-pending-after-loss" and not any(
             pods.workload in loss.below_minimum for loss in results.losses for pods in loss.pending
@@ -67,7 +71,9 @@ def _list_review_risks(results: Answers, sources: Sources, severity: str) -> Ite
 def _list_reviewed_components(results: Answers, rule: str) -> set[str]:
     """Return the components that are already reported as a risk by a review rule."""
     findings = (
-        finding for finding in results.findings if finding.rule == rule and finding.severity != "info"
+        finding
+        for finding in results.findings
+        if finding.rule == rule and (finding.severity != "info" or finding.accepted)
     )
     return {name for finding in findings for name in finding.components}
 
