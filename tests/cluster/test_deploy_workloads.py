@@ -21,6 +21,7 @@ from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.systems import workloads
 from meshlab.provision.systems.kubernetes import probe_pods
 from support import needs
+from support.doc_snippets import read_example
 from support.real_cluster.images import Image
 from support.real_workloads import apply, removing_workloads, write_spec, write_vault_spec
 
@@ -139,8 +140,11 @@ def chain_spec(real_cluster, tmp_path):
 
 
 def test_drift_and_destroy_cover_exactly_what_was_deployed(real_cluster, chain_spec):
+    examples = {words[1]: words[1:] for words in read_example("--kubeconfig admin.yaml")}
+    files = {"cluster.yaml": str(chain_spec), "admin.yaml": str(real_cluster.kubeconfig)}
+
     def command(name, *options, exit_code=0):
-        words = [name, str(chain_spec), f"--kubeconfig={real_cluster.kubeconfig}", "--json", *options]
+        words = [*(files.get(word, word) for word in examples[name]), "--json", *options]
         result = CliRunner().invoke(app, words, catch_exceptions=False)
         assert result.exit_code == exit_code, result.output
         return json.loads(result.stdout)
@@ -149,8 +153,8 @@ def test_drift_and_destroy_cover_exactly_what_was_deployed(real_cluster, chain_s
         return {entry[field] for entry in command("drift", exit_code=1)["drift"]}
 
     before = list_objects(real_cluster)
-    phrase = command("plan", "--only=workloads")["approve"]
-    assert command("apply", "--only=workloads", "--approve", phrase)["outcome"] == "done"
+    phrase = command("plan")["approve"]
+    assert command("apply", "--approve", phrase)["outcome"] == "done"
     real_cluster.kubectl("create", "configmap", "theirs", "--namespace=chains")
     assert command("drift")["drift"] == []
     real_cluster.kubectl("label", "--overwrite", "--namespace=chains", "service/tron", "meshlab/kind=other")

@@ -27,6 +27,7 @@ from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.configuration import ApplyConfiguration
 from meshlab.views.panels.bringup import BringUpPanel
 from support.clock import WAIT_TIMEOUT_S, until
+from support.doc_snippets import read_example
 from support.e2e_cluster import run_through_crashes, start
 from support.provision.doctor_lab import DATA_DISK, READ_ONLY_CALLS, SYSTEM_DISK, DoctorLab, lab
 
@@ -205,9 +206,9 @@ def test_failures_do_not_block_resuming_repairs_or_destroy(lab: DoctorLab) -> No
 @pytest.mark.nightly
 def test_an_approval_that_names_the_disk_installs_on_it(lab: DoctorLab) -> None:
     plan = lab.start(**OCCUPIED).plan()
-    result = lab.command(
-        "apply", "--approve", f"{plan.approval} wipe {WIPE}", "--until", "talos/rack-1-config"
-    )
+    [(_, command, _, option, phrase)] = read_example("wipe worker-1:sda")
+    phrase = phrase.replace("apply c0dc5391", plan.approval).replace("worker-1", "rack-1")
+    result = lab.command(command, option, phrase, "--until", "talos/rack-1-config")
     assert result.exit_code == 0, result.exception
     plan.run.abort()
     assert lab.rack.disk.device == "sda" and "ApplyConfiguration" in lab.calls

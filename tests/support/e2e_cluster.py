@@ -18,6 +18,8 @@ from meshlab.provision.state.approval import approve, format_approval_phrase
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import Workspace
+from meshlab.provision.systems.aws.instances import find_live_instances
+from meshlab.provision.systems.session import open_context
 from support.addresses import network
 
 FULL_CRASH_MATRIX = os.environ.get("MESHLAB_CRASHES") == "all"
@@ -101,3 +103,13 @@ def kill_runner_at(run: RunHandle, step: str) -> None:
             break
     for _ in run.follow():
         pass
+
+
+def terminate_instance(topology: Topology, target: Target, name: str) -> None:
+    """Terminate a machine's instance outside any plan, which also deletes its disk."""
+    with open_context(target, topology.name) as context:
+        ec2 = context.connections.aws.client("ec2")
+        instance_id = find_live_instances(context)[topology.machine(name).address]
+        ec2.modify_instance_attribute(InstanceId=instance_id, DisableApiTermination={"Value": False})
+        ec2.terminate_instances(InstanceIds=[instance_id])
+        ec2.get_waiter("instance_terminated").wait(InstanceIds=[instance_id], WaiterConfig={"Delay": 1})

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import subprocess
-import sys
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -15,6 +14,7 @@ from rehearse import HERE, build_consent_phrase, main, prepare
 import meshlab
 from meshlab.live.talos.disks import Partition
 from support.addresses import network
+from support.doc_snippets import MAKE_OPTIONS, ROOT, read_example
 
 
 @pytest.fixture(autouse=True)
@@ -62,8 +62,14 @@ def test_consent_covers_only_listed_unconfigured_disks(spec: str, capsys: pytest
 @pytest.mark.long
 @pytest.mark.nightly
 @pytest.mark.embedded
-@pytest.mark.parametrize("flags", [[], ["--full"]], ids=["etcd", "full"])
+@pytest.mark.parametrize("flags", [[], ["FULL=1"]], ids=["etcd", "full"])
 def test_the_scenarios_pass_on_the_emulator(spec: str, flags: list[str]) -> None:
     phrase = build_consent_phrase(prepare(spec, "embedded", full=False))
-    command = [sys.executable, str(HERE / "rehearse.py"), spec, "embedded", "--consent", phrase, *flags]
-    assert subprocess.run(command, check=False).returncode == 0
+    [command] = read_example("make test-talos")
+    variables = [
+        f"SPEC={spec}",
+        "TARGET=embedded",
+        f"CONSENT={phrase}",
+        *flags,
+    ]  # the last value of each wins
+    assert subprocess.run([*command, *MAKE_OPTIONS, *variables], cwd=ROOT, check=False).returncode == 0

@@ -6,7 +6,8 @@ import re
 
 import pytest
 import yaml
-from doc_snippets import ROOT
+
+from support.doc_snippets import ROOT
 
 PAGE = (ROOT / "docs/conformance-live.md").read_text()
 CITED_TESTS = yaml.safe_load((ROOT / "tests/project/documents/cited_tests.yaml").read_text())

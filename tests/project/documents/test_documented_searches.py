@@ -6,9 +6,9 @@ import json
 from collections.abc import Sequence
 
 import pytest
-from doc_snippets import ROOT, find_blocks, split_commands
 
 from meshlab import cli
+from support.doc_snippets import ROOT, find_blocks, split_commands
 
 SEARCHES = [
     command.words[1:]

@@ -16,7 +16,15 @@ from unittest.mock import create_autospec
 
 import pytest
 from command_tree import get_option_defaults, get_root_command, list_commands, parse
-from doc_snippets import (
+
+from fakes import amber, sample_evidence
+from meshlab import Cluster, cli, load
+from meshlab.api.provisioning.plans import ClusterPlan
+from meshlab.api.provisioning.runs import Run
+from meshlab.cli import GROUPS
+from meshlab.commands.incidents.group import DEFAULT_COMMAND
+from meshlab.live.target import Target, TargetTimeouts
+from support.doc_snippets import (
     DOCUMENTS,
     ROOT,
     CodeBlock,
@@ -26,61 +34,19 @@ from doc_snippets import (
     iter_inline_code,
     split_commands,
 )
-
-from fakes import amber, sample_evidence
-from meshlab import Cluster, cli, load
-from meshlab.api.provisioning.plans import ClusterPlan
-from meshlab.api.provisioning.runs import Run
-from meshlab.cli import GROUPS
-from meshlab.commands.incidents.group import DEFAULT_COMMAND
-from meshlab.live.target import Target, TargetTimeouts
 from support.e2e_cluster import load_isolated_reference
 
 # Kernels compile on first use, which can take minutes on a busy machine.
 pytestmark = pytest.mark.timeout(900)
 LANGUAGES = {"sh", "dockerfile", "python", "yaml", "json", "toml", "diff", "mermaid", "text"}
-ONLY_PARSED = {
-    "emulate": "starts the embedded cluster, or needs one; tests/emulate",
-    "plan": "compares with live systems; tests/provision",
-    "doctor": "checks live systems; tests/provision/test_doctor.py",
-    "apply": "changes live systems; tests/provision",
-    "destroy": "changes live systems; tests/provision",
-    "drift": "compares with live systems; tests/provision",
-    "media": "needs a run that waits for machines; tests/provision/systems/omni/test_steps_omni.py",
-    "credentials": "needs a cluster that was brought up; tests/provision/state/test_credential_backup.py",
-    "backup": "needs a cluster that was brought up; tests/provision/state/test_credential_backup.py",
-    "restore": "needs a backup; tests/provision/state/test_credential_backup.py",
-    "journal": "needs a cluster that was brought up; tests/provision/state/test_journal_chain.py",
-    "observe": "watches live systems; tests/incident",
-    "pause": "needs a run that is open; tests/provision/test_hold_command.py",
-    "incident collect": "reads live systems; tests/incident/collect",
-    "incident watch": "watches live systems; tests/incident",
-    "incident serve": "starts a server that does not end",
-    "incident incident": "needs the tutorial's recording; tests/project/documents/test_tutorial.py",
-    "calibrate": "needs a recorded incident; tests/parameters/calibration",
-    "status": "needs the embedded cluster; tests/provision/guard/test_run_reporting.py",
-    "demo": "the embedded cluster and minutes; `make demo`",
-    "lab": "starts a server that does not end",
-    "validate": "real processes for minutes; tests/validation",
-    "snapshot": "reads a running cluster; tests/api/test_connect.py",
-    "--from-cluster": "reads a running cluster; tests/api/test_connect.py",
-    "--live": "asks a running cluster; tests/provision/test_adopt.py",
-    "--scheduler": "needs a Dask cluster; tests/availability/test_sampling_scheduler.py",
+NEEDS_SYSTEMS = {
+    *("emulate", "plan", "doctor", "apply", "destroy", "drift", "status", "pause", "media", "snapshot"),
+    *("credentials", "backup", "restore", "journal", "observe", "calibrate", "demo", "lab", "validate"),
+    *("incident collect", "incident watch", "incident serve", "incident incident"),
+    *("--from-cluster", "--live", "--scheduler"),
 }
-"""Documented commands and options that are not run here, with the reason. See also test_live_guides.py."""
-OTHER_PROGRAMS = {
-    "make": "minutes; that the target exists is tested",
-    "pip": "installs; that the extra exists is tested",
-    "kubectl": "needs the embedded cluster; tests/emulate",
-    "talosctl": "needs the embedded cluster; tests/emulate/talos",
-    "bao": "needs a Vault; tests/provision/e2e/test_least_privilege.py does the same by its API",
-    "cp": "copies the credentials of a cluster",
-    "dask": "starts a cluster that does not end",
-    "source": "of the shell itself",
-    "cd": "of the shell itself",
-    "kill": "needs the supervisor of an embedded cluster; tests/emulate",
-    "tail": "needs the supervisor of an embedded cluster",
-}
+"""Commands and options that need a cluster, a recording or a server. Other test files run their examples."""
+OTHER_PROGRAMS = {"make", "pip", "kubectl", "talosctl", "bao", "cp", "dask", "source", "cd", "kill", "tail"}
 FAST_ARGUMENTS = {
     "simulate": ("--replicates", "2"),
     "latency": ("--samples", "100"),
@@ -108,9 +74,9 @@ def add_fast_options(words: Sequence[str]) -> list[str]:
 
 
 def find_parse_only_words(words: Sequence[str]) -> set[str]:
-    """Return the entries of `ONLY_PARSED` that apply to a command."""
+    """Return the entries of `NEEDS_SYSTEMS` that apply to a command."""
     options = [word for word in words if word.startswith("--")]
-    return {*words[:1], " ".join(words[:2]), *options} & ONLY_PARSED.keys()
+    return {*words[:1], " ".join(words[:2]), *options} & NEEDS_SYSTEMS
 
 
 def select_runnable(block: CodeBlock) -> list[ShellCommand]:
@@ -229,7 +195,7 @@ def assert_command_exists(words: Sequence[str]) -> None:
     elif name == "python":
         assert rest[0] in ("-c", "-m") or (ROOT / rest[0]).exists(), f"no file {rest[0]}"
     else:
-        assert name in OTHER_PROGRAMS or re.match(r"\w+=", name), f"{name}: say in OTHER_PROGRAMS what it is"
+        assert name in OTHER_PROGRAMS or re.match(r"\w+=", name), f"{name}: add it to OTHER_PROGRAMS"
 
 
 @pytest.mark.long
@@ -259,15 +225,29 @@ def test_help_examples_run(name: str, folder: Path, run: Callable[[ShellCommand]
 def test_exemptions_are_all_used() -> None:
     shown = [shell_command.words for block in SHELL for shell_command in split_commands(block.text)]
     help_examples = [words for name in list_commands() for words in find_help_examples(name)]
-    assert set().union(*(find_parse_only_words(words[1:]) for words in [*shown, *help_examples])) == set(
-        ONLY_PARSED
+    assert (
+        set().union(*(find_parse_only_words(words[1:]) for words in [*shown, *help_examples]))
+        == NEEDS_SYSTEMS
     )
-    assert {words[0] for words in shown} >= set(OTHER_PROGRAMS)
+    assert {words[0] for words in shown} >= OTHER_PROGRAMS
 
 
-def test_exemptions_cite_existing_tests() -> None:
-    named = re.findall(r"tests/[\w/.]+", " ".join((*ONLY_PARSED.values(), *OTHER_PROGRAMS.values())))
-    assert [path for path in named if not (ROOT / path).exists()] == []
+def test_some_test_runs_every_shell_example() -> None:
+    """Other files select an example by some of its words, except that test_tutorial.py follows its page."""
+    sources = "".join(path.read_text("utf-8") for path in (ROOT / "tests").rglob("test_*.py"))
+    selected = []
+    for words in re.findall(r'\b(?:read_example|run_example|run_script)\(\s*"([^"]+)"', sources):
+        matches = [block for block in SHELL if words in block.text]
+        assert len(matches) == 1, words
+        selected += matches
+    untested = [
+        block.name
+        for block in SHELL
+        if select_runnable(block) != split_commands(block.text)
+        and block not in selected
+        and block.document != "docs/tutorial.md"
+    ]
+    assert untested == []
 
 
 def test_inline_commands_exist() -> None:

@@ -2,22 +2,30 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
+import tarfile
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from doc_snippets import find_block, run, split_commands
 
 from meshlab.emulate import lifecycle
+from meshlab.emulate.network.ports import free_port
+from meshlab.live.aws.credentials import AwsCredentials
 from meshlab.live.target import Target
 from meshlab.model.spec import dump, load
+from meshlab.provision.observed_state import observe_cluster
 from meshlab.provision.state.workspace import Workspace
+from support import needs
 from support.clock import until
-from support.e2e_cluster import load_isolated_reference
+from support.doc_snippets import find_block, read_example, run, run_example, run_script
+from support.e2e_cluster import load_isolated_reference, terminate_instance
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly, pytest.mark.timeout(1200)]
 
@@ -41,14 +49,6 @@ def emulator(tmp_path_factory):
         lifecycle.down(state)
 
 
-def read_example(words):
-    return [command.words for command in split_commands(find_block("sh", words).text)]
-
-
-def run_example(words):
-    return [run(command) for command in read_example(words)]
-
-
 def run_json(command, *options):
     return json.loads(run(command, *options, "--json"))
 
@@ -61,6 +61,35 @@ def read_nodes(field):
     run(["meshlab", "emulate", "kubeconfig", "-o", "kubeconfig"])
     nodes = json.loads(run(["kubectl", "--kubeconfig=kubeconfig", "get", "nodes", "-ojson"]))["items"]
     return {node["metadata"]["name"]: node["status"]["nodeInfo"][field] for node in nodes}
+
+
+@pytest.fixture
+def admin(monkeypatch):
+    """Give kubectl, talosctl and Python the admin credentials, in a home folder of their own."""
+    run(["meshlab", "credentials", "cluster.yaml", "--shares"])
+    monkeypatch.setenv("HOME", str(Path.cwd()))
+    for name in ("kube", "talos"):
+        Path(f".{name}").mkdir(exist_ok=True)
+        shutil.copy(f"credentials/{name}config", f".{name}/config")
+        monkeypatch.setenv(f"{name.upper()}CONFIG", str(Path(f".{name}/config").absolute()))
+
+
+@pytest.fixture
+def vault_url(admin, monkeypatch):
+    """Forward a port to Vault, and give bao and hvac its CA and root token."""
+    secret = json.loads(run(["kubectl", "-n", "vault", "get", "secret/vault-tls", "-ojson"]))
+    Path("vault-ca.crt").write_bytes(base64.b64decode(secret["data"]["ca.crt"]))
+    keys = json.loads(Path("credentials/vault-shares.json").read_text())
+    port = free_port()
+    monkeypatch.setenv("VAULT_ADDR", f"https://127.0.0.1:{port}")
+    monkeypatch.setenv("VAULT_CACERT", "vault-ca.crt")
+    monkeypatch.setenv("VAULT_TOKEN", keys["root_token"])
+    with subprocess.Popen(["kubectl", "-n", "vault", "port-forward", "vault-0", f"{port}:8200"]) as forward:
+        try:
+            until(lambda: succeeds(["bao", "status"]), "the forwarded port", pause_s=0.5)
+            yield os.environ["VAULT_ADDR"]
+        finally:
+            forward.terminate()
 
 
 def test_bring_up():
@@ -85,9 +114,96 @@ def test_evidence():
     assert any(Path("bundle").iterdir()) and Path("night/samples.jsonl").stat().st_size
 
 
-def test_reboot():
+def test_triage(admin):
+    _, without_talos, with_talos = read_example("--talosconfig talosconfig")
+    shutil.copy("credentials/talosconfig", "talosconfig")
+    assert "6/6 nodes" in run(without_talos)
+    assert "6/6 Talos machines" in " ".join(run(with_talos).split())
+
+
+def test_own_clients(vault_url, monkeypatch):
+    target = Target.load("prod.json")
+    keys = AwsCredentials.load(target)
+    Path("aws-config").write_text(
+        f"[profile prod]\nendpoint_url = {target.aws_endpoint}\n"
+        f"aws_access_key_id = {keys.access_key}\naws_secret_access_key = {keys.secret_key.reveal()}\n"
+    )
+    monkeypatch.setenv("AWS_CONFIG_FILE", "aws-config")
+    example = find_block("python", "def production").text.replace("https://vault.example.com:8200", vault_url)
+    script = f"{example}\nprint(production().status(timeout=60).to_frame().state.to_json())"
+    states = json.loads(run([sys.executable, "-c", script]))
+    assert {states[name] for name in (*MACHINES, "etcd", "vault")} == {"up"}
+
+
+def test_import_of_a_running_cluster(admin, tmp_path, monkeypatch):
+    replace(Target.load("prod.json"), directory=tmp_path / "state").save(tmp_path / "prod.json")
+    monkeypatch.chdir(tmp_path)
+    run_script("meshlab import --live")
+    assert {machine.name for machine in load(SPEC).machines} == MACHINES
+
+
+def test_adoption(admin):
+    run(["kubectl", "-n", "vault", "delete", "poddisruptionbudget/vault"])
+    run(["kubectl", "-n", "vault", "create", "pdb", "vault", "--selector=app=other", "--max-unavailable=1"])
+    adopt, plan = read_example("prod.json --adopt")
+    assert not succeeds(plan)
+    run(adopt)
+    assert succeeds(plan)
+
+
+def test_approval_in_a_script(admin):
+    """The plan makes the adopted budget match the spec."""
+    run_script("phrase=$(")
+    assert json.loads(Path("run.json").read_text())["outcome"] == "done"
+    assert "app.kubernetes.io/name" in run(
+        ["kubectl", "-n", "vault", "get", "pdb/vault", "-ojsonpath={.spec}"]
+    )
+
+
+def test_restricted_credentials(vault_url):
+    run(["meshlab", "plan", "cluster.yaml", "--policy", "-o", "policies"])
+    run_script("narrow.kubeconfig")
+    kubectl = ["kubectl", "--kubeconfig=narrow.kubeconfig"]
+    assert succeeds([*kubectl, "get", "nodes"]) and not succeeds([*kubectl, "get", "secrets", "-A"])
+    files = {"kubeconfig": "narrow.kubeconfig", "vault_token_file": "narrow.token"}
+    Path("narrow.json").write_text(json.dumps(json.loads(Path("prod.json").read_text()) | files))
+    assert run_json(["meshlab", "drift", "cluster.yaml", "--target=narrow.json"])["drift"] == []
+
+
+def test_prometheus_role(admin):
+    run(["kubectl", "create", "namespace", "monitoring"])
+    run_example("create role meshlab-prometheus")
+    role = json.loads(run(["kubectl", "-n", "monitoring", "get", "role/meshlab-prometheus", "-ojson"]))
+    assert role["rules"][0]["resources"] == ["services/proxy"]
+
+
+def test_copy_of_a_scheduled_snapshot(admin):
+    names = {
+        "talosctl": needs.require_program("talosctl"),
+        "10.20.1.11": load(SPEC).machine("master-1").address,
+    }
+    read_newest = [names.get(word, word) for word in read_example("vault-snapshots/newest")[0]]
+    until(lambda: succeeds(read_newest), "the first scheduled snapshot", pause_s=2)
+    run_script("vault-snapshots/newest", names | {"vault-20261226T060000Z.snap": run(read_newest).split()[1]})
+    with tarfile.open("vault.snap") as archive:
+        assert "state.bin" in archive.getnames()
+
+
+def test_debugging_the_emulator():
+    log = Path("state/embedded/supervisor.log")
+    size = log.stat().st_size
+    run_script("kill -USR1")
+    until(lambda: b"task" in log.read_bytes()[size:].lower(), "the list of tasks")
+
+
+def test_reboot(admin):
     before = read_nodes("bootID")
-    run_example("--reboot worker-1")
+    run_script("meshlab/allow-disruption", {"3f9c21aa": before["worker-2"][:8]})
+    [reboot] = read_example("--reboot worker-1")
+    progress = subprocess.run(
+        [*reboot, "--yes", "--verbose"], capture_output=True, text=True, check=True
+    ).stderr
+    assert "applications not checked: worker-2" in progress
     assert {name for name, _ in read_nodes("bootID").items() - before.items()} == {"worker-1", "worker-2"}
 
 
@@ -107,10 +223,12 @@ def test_snapshots():
     assert name in json.dumps(run_json([*plan_restore[:-1], name])["steps"])
 
 
-@pytest.mark.parametrize("example", ["--rotate-ca talos", "--rekey 3/5"])
-def test_rotation_changes_the_credentials(example):
-    rotate, export = read_example(example)
-
+@pytest.mark.parametrize(
+    ("rotate", "export"),
+    [read_example("--rotate-ca talos"), read_example("--rekey 3/5")],
+    ids=["CA", "shares"],
+)
+def test_rotation_changes_the_credentials(rotate, export):
     def read_credentials():
         run(export)
         if "--shares" in export:
@@ -139,14 +257,33 @@ def test_upgrade():
 
 
 def test_etcd_recovery():
-    _, recover, _ = read_example("--lost master-2")
+    show_survivors, recover, _ = read_example("--lost master-2")
     for name in ("master-2", "master-3"):
-        run(["meshlab", "emulate", "kill", name])
+        terminate_instance(load(SPEC), Target.load("prod.json"), name)
     plan = ["meshlab", "plan", *recover[2:]]
     until(lambda: succeeds(plan), "the loss of quorum", pause_s=5)
+    survivors = subprocess.run(show_survivors, capture_output=True, text=True)
+    assert survivors.returncode == 2 and " ".join(recover[-4:]) in " ".join(survivors.stderr.split())
     preview = run_json(plan)
     phrase = " wipe ".join([preview["approve"], *preview["last_copies"]])
     assert run_json(recover, "--approve", phrase)["outcome"] == "done"
+
+
+def test_vault_recovery():
+    *_, replace_nodes = read_example("--lost master-2")
+    stop, recover = read_example("meshlab pause cluster.yaml")
+
+    def has_two_empty_pods():
+        with observe_cluster(load(SPEC), Target.load("prod.json")) as observed:
+            statuses = observed.read_vault_statuses(["vault-0", "vault-1", "vault-2"])
+        return sorted(statuses.values()) == ["empty", "empty", "has data"]
+
+    with subprocess.Popen([*replace_nodes, "--yes"]):
+        until(has_two_empty_pods, "Vault's pods on the new nodes", pause_s=3)
+        run(stop)
+    assert run_json(recover)["outcome"] == "done"
+    run(replace_nodes)
+    assert set(read_nodes("bootID")) == MACHINES - {"worker-4"}
 
 
 def test_destroy():

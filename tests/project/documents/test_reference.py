@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 from command_tree import GLOBAL_OPTIONS, get_option_defaults, get_root_command, list_commands, parse
-from doc_snippets import ROOT, iter_inline_code
 
 import meshlab
 from meshlab.model.spec.schema import json_schema
 from meshlab.simulate.scenario.kinds.table import KINDS
+from support.doc_snippets import ROOT, iter_inline_code
 
 COMMANDS = list_commands()
 GROUPS = {

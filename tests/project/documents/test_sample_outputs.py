@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import copy
+import json
 import runpy
+import subprocess
+import sys
 from datetime import date
 from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from doc_snippets import ROOT, CodeBlock, assert_matches, find_blocks
 
 import meshlab
 from meshlab import cli
+from meshlab.model import InputError
+from meshlab.provision.plan.data_loss import DataLoss, format_data_losses
+from meshlab.provision.plan.plan import Plan
+from support.doc_snippets import ROOT, CodeBlock, assert_matches, find_block, find_blocks
 
 pytestmark = pytest.mark.long
 README_EXAMPLES = [
@@ -71,3 +77,36 @@ def test_triage_output(
     samples = {block.document: block.text for block in find_blocks("text")}
     assert_matches(samples["docs/triage.md"], printed)
     assert_matches(f"...{samples['docs/changes.md']}...", printed)
+
+
+def test_deprecation_warning() -> None:
+    sample = find_block("text", "is deprecated").text
+    code = f"import {sample.split()[0]}"
+    result = subprocess.run(
+        [sys.executable, "-Walways", "-c", code], capture_output=True, text=True, check=True
+    )
+    assert sample in result.stderr
+
+
+def test_refusal_of_a_newer_format(tmp_path: Path) -> None:
+    (tmp_path / "plan.json").write_text(json.dumps({"format": "meshlab-plan-3"}))
+    with pytest.raises(InputError) as refusal:
+        Plan.load(tmp_path / "plan.json")
+    assert_matches(f"...{find_block('text', 'plan format 3').text}", str(refusal.value))
+
+
+def test_list_of_lost_data() -> None:
+    losses = [
+        DataLoss("wipe", "worker-4", "shop/uploads", "Longhorn replica", ("worker-5",), needs_consent=False),
+        DataLoss("wipe", "worker-4", "shop/data-db-0", "local volume"),
+    ]
+    assert format_data_losses(losses) == find_block("text", "loses this data").text.splitlines()
+
+
+def test_refusal_of_a_managed_setting(tmp_path: Path) -> None:
+    (tmp_path / "all.yaml").write_text("cluster:\n  network:\n    podSubnets: [10.99.0.0/16]\n")
+    spec = tmp_path / "cluster.yaml"
+    spec.write_text(f"{(ROOT / 'data/reference.yaml').read_text()}patches: [all.yaml]\n")
+    with pytest.raises(InputError) as refusal:
+        meshlab.load(spec).plan()
+    assert_matches(f"...{find_block('text', 'which meshlab manages').text}", str(refusal.value))

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from doc_snippets import ROOT
 
 from meshlab import cli
+from support.doc_snippets import ROOT
 
 MESSAGES = re.findall(r"(?m)^\| `([^`]+)` \|", (ROOT / "docs" / "troubleshooting.md").read_text())
 SPEC = """meshlab: v1

@@ -11,11 +11,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from doc_snippets import ROOT, assert_matches, find_block, run, split_commands
 
 from meshlab import cli, reference, review
 from meshlab.availability import availability
 from support.clock import until
+from support.doc_snippets import ROOT, assert_matches, find_block, run, run_example, split_commands
 from support.e2e_cluster import load_isolated_reference
 
 TEXT = (ROOT / "docs" / "tutorial.md").read_text()
@@ -86,8 +86,7 @@ def test_live_steps_run_on_the_emulator(tmp_path: Path, monkeypatch: pytest.Monk
         assert nodes.split().count("Ready") == 6
 
         monkeypatch.setenv("KUBECONFIG", str(tmp_path / "kubeconfig"))
-        for command in split_commands(find_block("sh", "init prod --from-cluster").text):
-            run(command.words)
+        run_example("init prod --from-cluster")
 
         record_outage()
         [diagnose] = read_step(7)

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 import yaml
-from doc_snippets import ROOT, CodeBlock, find_block, find_blocks
 
 import meshlab
 from meshlab.live.registry_auth import read_logins
+from support.doc_snippets import ROOT, CodeBlock, find_block, find_blocks
 
 pytestmark = pytest.mark.long
 TESTED_ELSEWHERE = ("docs/contributing.md", "docs/faults.md")  # test_contributing.py, test_user_rules.py

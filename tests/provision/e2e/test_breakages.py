@@ -46,6 +46,7 @@ from support.e2e_cluster import (
     run_through_crashes,
     skip_read_only_crashes,
     start,
+    terminate_instance,
 )
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly, pytest.mark.timeout(3600)]
@@ -83,14 +84,6 @@ class ClusterHarness:
             yield
         finally:
             control.call("/fault", {"fault": "weather"})
-
-    def terminate_instance(self, name: str) -> None:
-        with self.open_context() as context:
-            ec2 = context.connections.aws.client("ec2")
-            instance_id = find_live_instances(context)[self.spec.machine(name).address]
-            ec2.modify_instance_attribute(InstanceId=instance_id, DisableApiTermination={"Value": False})
-            ec2.terminate_instances(InstanceIds=[instance_id])
-            ec2.get_waiter("instance_terminated").wait(InstanceIds=[instance_id], WaiterConfig={"Delay": 1})
 
     def wait_for_drift(self, step: str) -> None:
         until(
@@ -246,7 +239,7 @@ def test_control_plane_instance_stopped(harness: ClusterHarness) -> None:
 
 
 def test_control_plane_instance_terminated(harness: ClusterHarness) -> None:
-    harness.terminate_instance("master-3")
+    terminate_instance(harness.spec, harness.target, "master-3")
     harness.run()
     harness.assert_matches_spec()
 
@@ -407,7 +400,7 @@ def test_scale_to_five_and_back_with_one_lost(harness: ClusterHarness) -> None:
     harness.assert_matches_spec()
     harness.run(PlanRequest(retire=("master-5",)))
     harness.spec = with_extra_control_plane(harness.spec, "master-4")
-    harness.terminate_instance("master-4")
+    terminate_instance(harness.spec, harness.target, "master-4")
     harness.run(PlanRequest(retire=("master-4",), lost=("master-4",)))
     harness.spec = with_extra_control_plane(harness.spec)
     harness.run()
@@ -458,7 +451,7 @@ def test_permanent_loss_of_two_control_plane_nodes(harness: ClusterHarness, sour
             lost.plan(harness.spec, harness.target)
         return
     for name in lost.lost:
-        harness.terminate_instance(name)
+        terminate_instance(harness.spec, harness.target, name)
     harness.run(lost)
     waiting = start(APPLY.plan(harness.spec, harness.target), harness.spec, harness.target)
 

@@ -18,11 +18,13 @@ from meshlab.live.talos.disks import BlockDevice, Partition
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import data_file, load
+from meshlab.model.spec.talos_options import without_patches
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.export.files import export_files
 from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.preview import format_diff
 from meshlab.provision.state.connections import TALOS_SECRETS
 from meshlab.provision.systems.omni.user_patches import build_patches
 from meshlab.provision.systems.session import open_context
@@ -31,6 +33,7 @@ from meshlab.provision.systems.talos.configuration import render_desired_config
 from meshlab.provision.systems.talos.disks import OccupiedDisk, check_disks
 from meshlab.provision.systems.talos.patches.references import hide_patch_secrets, store_patches
 from meshlab.provision.systems.talos.settings import uses_kubespan
+from support.doc_snippets import find_block
 
 SPEC = """\
 meshlab: v1
@@ -251,6 +254,33 @@ def test_diff_names_only_the_changed_value(
 ) -> None:
     (edit,) = diff(tmp_path, target, old, new)
     assert (edit.path, edit.reboots, changes_network(edit)) == (path, reboots, network)
+
+
+def test_documented_diff(tmp_path: Path, target: Target) -> None:
+    patch = "machine: {files: [{path: /var/a, op: create}, {path: /var/b, op: create, permissions: 0644}]}"
+    edits = diff(tmp_path, target, patch, patch.replace("0644", "0600"))
+    plan = replace(preview(write_spec(tmp_path, patch), target), edits={"talos/wk-config": tuple(edits)})
+    sample = find_block("diff", "(planned)").text.replace("worker-1", "wk")
+    assert format_diff(plan, plan["talos/wk-config"]) == sample.splitlines()
+
+
+def test_the_starter_enforces_its_worker_firewall(target: Target) -> None:
+    starter = load("starter")
+    plan = preview(starter, target)
+    config = view(plan, target, "worker-2")
+    assert config.get_documents("NetworkDefaultActionConfig")[0]["ingress"] == "block"
+    enforced = {
+        (rule["portSelector"]["protocol"], *rule["portSelector"]["ports"], source["subnet"])
+        for rule in config.get_documents("NetworkRuleConfig")
+        for source in rule["ingress"]
+    }
+    assert enforced == {
+        (rule.protocol, rule.ports[0], *rule.sources) for rule in starter["worker-firewall"].rules
+    }
+    assert "worker-firewall" not in "".join(format_approval_notices(plan, starter))
+
+    unpatched = without_patches(starter)
+    assert "worker-firewall" in "".join(format_approval_notices(preview(unpatched, target), unpatched))
 
 
 def test_diff_masks_secrets_on_both_sides(tmp_path: Path, target: Target) -> None:

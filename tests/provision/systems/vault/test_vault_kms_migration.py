@@ -25,6 +25,7 @@ from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import connect_to_active
+from support.doc_snippets import run_example
 from support.e2e_cluster import (
     CRASH_POINTS,
     FULL_CRASH_MATRIX,
@@ -116,3 +117,19 @@ def test_seal_migration_survives_runner_kills(
         plan_reseal(after, embedded)
     remaining = {step.id for step in plan_bringup(after, embedded).changes if step.intent == "ensure"}
     assert remaining == {"aws/launch-template"}
+
+
+def test_documented_migration(
+    moved: Topology, embedded: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before = with_seal(moved, "shamir")
+    run = start(plan_bringup(before, embedded), before, embedded)
+    assert run.wait() is Outcome.DONE, run.text
+    monkeypatch.chdir(tmp_path)
+    Path("cluster.yaml").write_text(dump(with_seal(moved, "awskms")))
+    embedded.save("prod.json")
+
+    run_example("--migrate-seal")
+
+    with open_context(embedded, moved.name) as context, connect_to_active(context, PODS) as client:
+        assert client.read_seal().kind == "awskms"

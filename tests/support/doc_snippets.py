@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import doctest
+import os
 import re
 import shlex
 import subprocess
-from collections.abc import Iterator, Sequence
+import sys
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).parents[2]
 DOCUMENTS = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
 OPERATORS = ("&&", "||", ";", ";;", "|", "&", "(", ")")
 REDIRECTS = (">", "<")
+MAKE_OPTIONS = (f"--file={ROOT / 'Makefile'}", f"VENV={sys.prefix}", f"--old-file={sys.prefix}/.ready")
+"""With these, `make` uses the current Python environment and installs nothing."""
 
 
 @dataclass(frozen=True)
@@ -95,9 +99,29 @@ def split_commands(text: str) -> list[ShellCommand]:
 def run(words: Sequence[str], *options: str) -> str:
     """Run a documented command, and approve its plan if it has one."""
     approval = ["--yes"] if words[1] in ("apply", "destroy") and "--approve" not in options else []
-    result = subprocess.run([*words, *approval, *options], capture_output=True, text=True)
+    environment = os.environ | {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"}
+    result = subprocess.run([*words, *approval, *options], capture_output=True, text=True, env=environment)
     assert result.returncode == 0, f"{words}\n{result.stdout[-2000:]}{result.stderr[-2000:]}"
     return result.stdout
+
+
+def read_example(words: str) -> list[tuple[str, ...]]:
+    """Return the commands of the shell block that contains `words`."""
+    return [command.words for command in split_commands(find_block("sh", words).text)]
+
+
+def run_example(words: str) -> list[str]:
+    """Run each command of the shell block that contains `words`, and return their outputs."""
+    return [run(command) for command in read_example(words)]
+
+
+def run_script(words: str, replacements: Mapping[str, str] | None = None) -> str:
+    """Run the block that contains `words` in a shell, with the test's values in place of the example's."""
+    script = find_block("sh", words).text
+    for placeholder, value in (replacements or {}).items():
+        assert placeholder in script
+        script = script.replace(placeholder, value)
+    return run(["bash", "-e", "-o", "pipefail", "-c", script])
 
 
 def assert_matches(sample: str, printed: str) -> None:
