@@ -20,7 +20,7 @@ class Consequence(Enum):
     EXHAUSTION = "Runs out"
     BLOCKED_MAINTENANCE = "Blocked maintenance"
     SITE_OUTAGE = "Outage if a site or link fails"
-    OTHER = "Warning"
+    OTHER = "Other risk"
 
     @property
     def rank(self) -> int:
