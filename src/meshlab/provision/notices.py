@@ -65,7 +65,7 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     from meshlab.provision.systems.chains.resync import describe_resyncs
     from meshlab.provision.systems.talos.installer import describe_unapplied_extensions
     from meshlab.provision.systems.talos.patches.conflicts import list_virtual_ips
-    from meshlab.provision.systems.talos.patches.references import list_planned_documents
+    from meshlab.provision.systems.talos.patches.references import iter_references, list_planned_documents
     from meshlab.provision.systems.talos.patches.validation import list_unknown_kinds
     from meshlab.provision.systems.workloads import is_workloads_plan
     from meshlab.provision.unapplied import describe_unapplied_settings
@@ -95,7 +95,8 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
         for disk in machine.disks
         if machine.site in aws_sites and disk.system and disk.medium not in ("gp3", "io2")
     ]
-    if not any(document.get("kind") == "NetworkRuleConfig" for document in documents):
+    are_patches_known = documents or not any(iter_references(plan))  # a resumed plan has only their digests
+    if are_patches_known and not any(document.get("kind") == "NetworkRuleConfig" for document in documents):
         lines += [
             f"this plan does not enforce {firewall.name} outside EC2: use NetworkRuleConfig patches or a firewall"
             for firewall in topology.get_components(Firewall)

@@ -277,7 +277,8 @@ def test_the_starter_enforces_its_worker_firewall(target: Target) -> None:
     assert enforced == {
         (rule.protocol, rule.ports[0], *rule.sources) for rule in starter["worker-firewall"].rules
     }
-    assert "worker-firewall" not in "".join(format_approval_notices(plan, starter))
+    for shown in (plan, Plan.from_dict(json.loads(json.dumps(plan.to_dict())))):
+        assert "worker-firewall" not in "".join(format_approval_notices(shown, starter))
 
     unpatched = without_patches(starter)
     assert "worker-firewall" in "".join(format_approval_notices(preview(unpatched, target), unpatched))
