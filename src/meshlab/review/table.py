@@ -135,7 +135,8 @@ def review(topology: Topology) -> tuple[Finding, ...]:
 def _apply_accepted_risks(findings: list[Finding], topology: Topology) -> list[Finding]:
     """Downgrade the warnings that the spec accepts. Raise `InputError` if it names an unknown rule."""
     reasons = {risk.rule: risk.reason for risk in topology.accepted_risks}
-    known_rules = {*map(rule_id, RULES), *(finding.rule for finding in findings)}
+    known_rules = {rule_id(rule) for rule in RULES if hasattr(rule, "__name__")}  # a custom rule may lack one
+    known_rules |= {finding.rule for finding in findings}
     for rule in reasons:
         if rule not in known_rules:
             similar = get_close_matches(rule, known_rules, n=1)
