@@ -77,7 +77,9 @@ def assert_commands_agree(live: Any) -> None:
         assert document["clocks_ahead_s"]["worker-1"] == pytest.approx(300.0, abs=30.0)
         assert "/var" in document["volumes_used"]["worker-1"]
     for key in ("run", "authorities_end", "vault_certificate", "access"):
-        assert printed[key] == json.loads(json.dumps(expected[key])) and printed[key], key
+        assert printed[key] == json.loads(json.dumps(expected[key])), key
+        is_held_by_omni = key == "authorities_end" and live.binding.target.mode == "omni"
+        assert bool(printed[key]) != is_held_by_omni, key
     assert printed["chains"].keys() == expected["chains"].keys() != set()
     control.call("/fault", {"fault": "heal", "component": "worker-1"})
 
