@@ -45,7 +45,10 @@ NEEDS_SYSTEMS = {
     *("incident collect", "incident watch", "incident serve", "incident incident"),
     *("--from-cluster", "--live", "--scheduler"),
 }
-"""Commands and options that need a cluster, a recording or a server. Other test files run their examples."""
+"""Commands and options that need a cluster, a recording or a server.
+
+Other test files run their examples in the guides. Their examples in `--help` are only parsed.
+"""
 OTHER_PROGRAMS = {"make", "pip", "kubectl", "talosctl", "bao", "cp", "dask", "source", "cd", "kill", "tail"}
 FAST_ARGUMENTS = {
     "simulate": ("--replicates", "2"),
