@@ -327,14 +327,11 @@ class Container:
         mounts = resolve_mounts(self._spec, self._context.folders, self._context.variables)
         return commands.run(command, mounts, lambda number: self._processes.send(self.process_name, number))
 
-    async def is_vault_active(self) -> bool:
-        """Return whether the container's Vault server is the active node."""
-        return (
-            await fetch_http_status(
-                self._ports[min(self._ports)], "/v1/sys/health", https=True, timeout_s=5.0
-            )
-            == 200
-        )
+    async def is_vault_active(self) -> bool | None:
+        """Return whether the container's Vault server is the active node, or None if it does not respond."""
+        port = self._ports[min(self._ports)]
+        status = await fetch_http_status(port, "/v1/sys/health", https=True, timeout_s=5.0)
+        return None if status is None else status == 200
 
     def _find_data_dir(self) -> Path:
         """Return the first writable volume's directory, or a scratch directory that is deleted with the pod."""

@@ -94,6 +94,7 @@ class KubeClient:
         self._times = times or BalancerTimes()
         self._healthy = dict.fromkeys(servers, True)
         self._current_server = self._servers[0]
+        self._is_first_request = True
         self._session: aiohttp.ClientSession | None = None
         self._health_check_task: asyncio.Task[None] | None = None
 
@@ -177,19 +178,41 @@ class KubeClient:
     ) -> Object:
         """Send a request and return the decoded response. ``acting_as`` names a user to impersonate.
 
+        The first request tries each server, because a new client has no health check results yet.
+
         Raises
         ------
         KubeError
             The request was rejected or got no response. In the latter case, the next request uses another server.
         """
+        data = None if body is None else json.dumps(body)
+        headers = {"Content-Type": content_type if data else "", "Impersonate-User": acting_as}
+        retries = len(self._servers) - 1 if self._is_first_request else 0
+        self._is_first_request = False
+        while True:
+            try:
+                return await self._send(method, path, query, data, headers, timeout_s)
+            except KubeError as error:
+                if error.code or not retries:
+                    raise
+                retries -= 1
+
+    async def _send(
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, str] | None,
+        data: str | None,
+        headers: Mapping[str, str],
+        timeout_s: float | None,
+    ) -> Object:
+        """Send a request to the current server, and fail over if it does not respond."""
         import aiohttp
 
         server = self._current_server
         client_timeout = aiohttp.ClientTimeout(
             total=timeout_s or self._times.idle_timeout_s, sock_connect=self._times.dial_timeout_s
         )
-        data = None if body is None else json.dumps(body)
-        headers = {"Content-Type": content_type if data else "", "Impersonate-User": acting_as}
         try:
             async with self._get_session().request(
                 method,

@@ -69,10 +69,15 @@ class InClusterProxy:
         for key, container in self._pods.containers(self._machine):
             if not container.active_label:
                 continue
-            state = container.started_at, await container.is_vault_active()
+            active = await container.is_vault_active()
+            if active is None:  # An unresponsive server does not change its label.
+                continue
+            state = container.started_at, active
             if self._published_states.get(key) != state:
+                # A request that times out may still be stored, so the label is unknown until one succeeds.
+                self._published_states.pop(key, None)
                 namespace, _, name = key.partition("/")
-                patch = {"metadata": {"labels": {container.active_label: json.dumps(state[1])}}}
+                patch = {"metadata": {"labels": {container.active_label: json.dumps(active)}}}
                 path = f"/api/v1/namespaces/{namespace}/pods/{name}"
                 with contextlib.suppress(KubeError):
                     await self._request_as(container.account, "PATCH", path, patch, MERGE_PATCH)
