@@ -22,6 +22,7 @@ from hypothesis import Phase, settings
 
 from meshlab.gc_tuning import reduce_gc_frequency
 from support import collection
+from support.cluster_lock import ClusterLock
 from support.isolation import Isolation
 from support.needs import summarize_skips
 
@@ -77,16 +78,17 @@ LONGEST_FIRST = (
     "emulate/test_etcd.py",
     "incident/rank/test_combined_ranking.py",
     "project/test_scripts.py",
-    # Scheduled after the first cluster test: idle clusters use CPU, so overlapping them is slower.
+    # Last, so that its worker spends less time waiting for the notebooks' cluster (support/cluster_lock.py).
     "provision/e2e/test_through_omni.py",
 )
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Fail the run if tests write outside their own folders, and coordinate the collection of workers."""
+    """Fail the run if tests write outside their own folders, and coordinate parallel workers."""
     config.pluginmanager.register(ISOLATION, "isolation")
     if hasattr(config, "workerinput"):
         config.pluginmanager.register(collection)
+        config.pluginmanager.register(ClusterLock())
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

@@ -6,7 +6,7 @@ Every worker collects the whole suite. On a fresh clone, each would compile the 
 from __future__ import annotations
 
 from collections.abc import Generator, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -14,12 +14,13 @@ import pytest
 
 @contextmanager
 def lock_source(path: Path) -> Iterator[None]:
-    """Lock an existing file without writing to it. Where that is unsupported, workers only repeat some work."""
-    with path.open("rb") as file:
+    """Lock an existing file without writing to it. Where that is unsupported, continue without the lock."""
+    with path.open("rb") as file, ExitStack() as cleanup:
         with suppress(ImportError, OSError):
             import fcntl
 
             fcntl.flock(file, fcntl.LOCK_EX)
+            cleanup.callback(fcntl.flock, file, fcntl.LOCK_UN)  # a forked child may keep the file open
         yield
 
 
