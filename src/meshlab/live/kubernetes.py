@@ -143,7 +143,8 @@ class KubernetesApi(KubernetesTransport):
         KubernetesError
             404 when it does not exist.
         """
-        return self.request("GET", self.path(api_version, kind, namespace, name))
+        with self._report_to_breaker():
+            return self.request("GET", self.path(api_version, kind, namespace, name))
 
     def find(self, api_version: str, kind: str, name: str, namespace: str | None = None) -> Object | None:
         """Return an object, or None if it does not exist."""

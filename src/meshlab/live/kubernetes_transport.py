@@ -6,12 +6,14 @@ import json
 import re
 import socket
 import ssl
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import urlencode, urlsplit
 
 from meshlab.live import permission
+from meshlab.live.circuit_breaker import CircuitBreaker
 from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.model.errors import LiveError
 
@@ -24,6 +26,8 @@ Object = dict[str, Any]
 Objects = list[Object]
 POOL_SIZE = 16
 """Connections pooled per server. This exceeds the number of threads that read state for a plan."""
+_ALL_SERVERS = "kubernetes"
+"""The circuit breaker's key. A read fails only after it has tried every server."""
 
 
 class KubernetesError(LiveError):
@@ -106,6 +110,9 @@ class KubernetesTransport:
 
     `dial` maps a server's host to the address to connect to. Empty `endpoints` selects the kubeconfig's server.
     """
+
+    breaker: CircuitBreaker | None = None
+    """If set, requests fail immediately after several consecutive reads of an object have failed."""
 
     def __init__(
         self,
@@ -195,7 +202,29 @@ class KubernetesTransport:
         """Switch to the next API server."""
         self._current = (self._current + 1) % len(self._servers)
 
+    def _list_failover_order(self) -> list[int]:
+        """Return the indexes of all servers, starting with the current one."""
+        start_index = self._current
+        return [*range(start_index, len(self._servers)), *range(start_index)]
+
     # --- calls -------------------------------------------------------------------------------------------------
+
+    @contextmanager
+    def _report_to_breaker(self) -> Iterator[None]:
+        """Record whether the API served a read. Not for proxied requests, which also fail when one pod is down."""
+        breaker = self.breaker
+        if breaker is None:
+            yield
+            return
+        try:
+            yield
+        except KubernetesError as error:
+            if error.code == 0 or error.code >= 500:
+                breaker.record_failure(_ALL_SERVERS, error)
+            else:
+                breaker.record_success(_ALL_SERVERS)
+            raise
+        breaker.record_success(_ALL_SERVERS)
 
     def open_get(self, path: str, headers: Mapping[str, str], timeout_s: float) -> Any:
         """Send a GET with additional headers. Return the unread urllib3 response, whatever its status."""
@@ -209,13 +238,22 @@ class KubernetesTransport:
         content_type: str,
         read_timeout_s: float | None,
         extra_headers: Mapping[str, str] | None = None,
+        *,
+        untried: list[int] | None = None,
     ) -> tuple[int, Any]:
-        """Try each server, starting with the current one, and return the first (status, response)."""
+        """Try each server, starting with the current one, and return the first (status, response).
+
+        `untried` limits the request to these server indexes. Each is removed from the list when it is tried.
+        """
         import urllib3
 
+        if breaker := self.breaker:
+            breaker.raise_if_open(_ALL_SERVERS)
         failures = []
-        start_index = self._current
-        for index in (*range(start_index, len(self._servers)), *range(start_index)):
+        if untried is None:
+            untried = self._list_failover_order()
+        while untried:
+            index = untried.pop(0)
             url = self._hosts[index]
             pool = self._servers[index][1]
             headers = {**(extra_headers or {}), **self._headers}
@@ -286,8 +324,14 @@ class KubernetesTransport:
             path += "?" + urlencode(query)
         data = encode_body(body)
         failure = KubernetesError(f"no Kubernetes API server sent a complete response to {method} {path}")
-        for _ in range(len(self._servers)):
-            status, response = self._open(method, path, data, content_type, None)
+        untried = self._list_failover_order()
+        while untried:
+            try:
+                status, response = self._open(method, path, data, content_type, None, untried=untried)
+            except KubernetesError:
+                if not failure.code:
+                    raise
+                break  # an earlier server's response explains more than these servers' silence
             try:
                 text = response.data.decode(errors="replace")
             except urllib3.exceptions.HTTPError:

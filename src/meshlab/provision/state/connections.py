@@ -13,10 +13,10 @@ from types import TracebackType
 from typing import TYPE_CHECKING
 
 from meshlab.live.access.router import AccessRouter
+from meshlab.live.circuit_breaker import CircuitBreaker
 from meshlab.live.clients import BOUND_VAULT_TOKEN, SYSTEMS, Clients, describe_unbound
 from meshlab.live.errors import NoRouteError
 from meshlab.live.target import Target
-from meshlab.provision.state.circuit_breaker import CircuitBreaker
 from meshlab.provision.state.secret_store import SecretStore, SecretStoreError
 from meshlab.provision.state.workspace import Workspace
 from meshlab.single_flight import SingleFlightCache
@@ -42,6 +42,8 @@ JOIN_CONFIG = "omni join configuration"
 VAULT_AUTHORITY = "vault authority"
 """Entry names in the secret store."""
 _READ_ONLY_PREFIXES = ("describe", "get", "list", "simulate")
+_MAX_KUBERNETES_FAILURES = 4
+"""More than one probe and its retry, so that one unreadable object does not stop the other probes."""
 
 
 def _read_kubeconfig_file(kubeconfig: str) -> Secret[bytes]:
@@ -134,8 +136,8 @@ class Connections:
     def probe_session(self) -> Iterator[None]:
         """Share responses and connections among the read-only probes in a `with` block.
 
-        A host that fails to respond twice is not contacted again. AWS responses are cached, and each Talos
-        connection is reused until it fails.
+        A host that fails to respond twice is not contacted again. Neither is the Kubernetes API after four
+        consecutive failed reads. AWS responses are cached, and each Talos connection is reused until it fails.
         """
         outer_breaker = self._breaker
         self._breaker = CircuitBreaker()
@@ -313,7 +315,7 @@ class Connections:
                 self._kubernetes = self._kubernetes or BoundKubernetesApi(
                     self._bound_clients.kubernetes, self._timeouts
                 )
-                return self._kubernetes
+                return self._attach_breaker(self._kubernetes)
         if self.target.clients is not None and KUBECONFIG not in self.secret_store:
             raise SecretStoreError(describe_unbound("kubernetes"))
         stored = self.secret_store.require(
@@ -325,7 +327,14 @@ class Connections:
             if self._kubernetes is None or self._active_kubeconfig != stored:
                 self._active_kubeconfig = stored
                 self._kubernetes = self._exit_stack.enter_context(self._connect(stored))
-            return self._kubernetes
+            return self._attach_breaker(self._kubernetes)
+
+    def _attach_breaker(self, api: KubernetesApi) -> KubernetesApi:
+        """Give the client a circuit breaker until the current `probe_session`, if any, ends."""
+        if self._breaker is not None and api.breaker is None:
+            api.breaker = CircuitBreaker(_MAX_KUBERNETES_FAILURES)
+            self._probe_exit_stack.callback(setattr, api, "breaker", None)
+        return api
 
     def connect_with_stored_kubeconfig(self) -> KubernetesApi:
         """Return a new client with the stored kubeconfig, even if the user supplied other credentials."""

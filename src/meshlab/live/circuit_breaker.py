@@ -12,7 +12,7 @@ MAX_FAILURES = 2
 
 
 class CircuitBreaker:
-    """Count failures per host and remember the last error. An open breaker never resets."""
+    """Count failures per host and remember the last error. An open breaker has no timeout."""
 
     def __init__(self, max_failures: int = MAX_FAILURES) -> None:
         self._max_failures = max_failures
@@ -24,6 +24,11 @@ class CircuitBreaker:
         with self._lock:
             self._counts[host] += 1
             self._errors[host] = error
+
+    def record_success(self, host: str) -> None:
+        """Reset the host's count, so that only consecutive failures open the breaker."""
+        with self._lock:
+            self._counts[host] = 0
 
     def raise_if_open(self, host: str) -> None:
         """Re-raise the host's last error if it has reached the failure limit."""
