@@ -15,6 +15,7 @@ from meshlab.availability.exact.structure import raft_group_formula
 from meshlab.model import Distribution, Reliability, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.risk import compute_quorum_loss_probability
+from meshlab.provision.run.approval_summary import format_verdicts
 from support.provision.guard_plans import make_maintenance_plan, make_reboot_step, with_five_voters
 
 HOUR = 3600.0
@@ -79,3 +80,12 @@ def test_verdict_reports_margins_and_risk(fake_cloud: FakeCloud, cluster: Topolo
     assert all(1e-7 < m.risk < 1e-5 for m in verdict.margins)
     assert "can lose 1 more voters now, 0 mid-step; risk of" in str(verdict.margins[0])
     assert verdict.to_dict()["margins"][0]["meanwhile"] == 0
+
+
+def test_summary_reports_a_quorum_that_is_already_lost(fake_cloud: FakeCloud, cluster: Topology) -> None:
+    plan = make_maintenance_plan(make_reboot_step(fake_cloud.path, "master-2"))
+    (verdict,) = Guard(cluster, lambda: {"master-1", "master-2"}).verdicts(plan)
+    assert verdict.ruling == "safe"
+    assert [margin.before for margin in verdict.margins] == [-1, -1]
+    for text in (verdict.text, "\n".join(format_verdicts({verdict.step: verdict}))):
+        assert "no confirmed quorum" in text and "keeps quorum" not in text

@@ -192,7 +192,10 @@ class PlanEvaluator:
         margins = tuple(map(compute_margin, worst_impacts))
         if refusal:
             return GuardVerdict(step.id, "refused", f"refused: {refusal.reason}", refusal.group, margins)
-        summaries = [_describe_voter_count(impact) for impact in worst_impacts]
+        summaries = [
+            _describe_voter_count(impact, is_teardown=impact.group.name in self._teardown_groups)
+            for impact in worst_impacts
+        ]
         ruling: Ruling = "safe" if guarded_impacts else "declared"
         return GuardVerdict(
             step.id,
@@ -231,10 +234,12 @@ class PlanEvaluator:
         return self._membership.find_concurrent_steps(step, self._disruptive_steps.values(), self._plan)
 
 
-def _describe_voter_count(impact: QuorumImpact) -> str:
+def _describe_voter_count(impact: QuorumImpact, *, is_teardown: bool) -> str:
     remaining = len(impact.serving_during)
     members = impact.members
     lost = ", loses quorum" if remaining < members.quorum else ""
+    if len(impact.serving_before) < members.quorum and not is_teardown:
+        lost = ", has no confirmed quorum before this step"
     alarm = f", active alarms: {', '.join(members.alarms)}" if members.alarms else ""
     return (
         f"{impact.group.name} keeps {remaining} of {members.size} voters, needs {members.quorum}{lost}{alarm}"

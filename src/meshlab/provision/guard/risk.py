@@ -33,10 +33,13 @@ class QuorumMargin:
     risk: float
 
     def __str__(self) -> str:
-        before = max(0, self.before)
-        meanwhile = max(0, self.meanwhile)
+        if self.before < 0:
+            return f"{self.group} has no confirmed quorum before this step"
+        if self.meanwhile < 0:
+            return f"{self.group} loses quorum during this step"
         margin = (
-            f"without losing quorum, {self.group} can lose {before} more voters now, {meanwhile} mid-step"
+            f"without losing quorum, {self.group} can lose {self.before} more voters now,"
+            f" {self.meanwhile} mid-step"
         )
         if not 0 < self.risk < 1:
             return margin

@@ -42,7 +42,7 @@ class GuardVerdict:
 
     - ``untouched``: no voter goes down.
     - ``not-founded``: the affected group is not bootstrapped yet.
-    - ``safe``: enough voters keep serving.
+    - ``safe``: enough voters keep serving, or the step stops no serving voter.
     - ``declared``: the plan tears the group down intentionally.
     - ``refused``: the step must not run without an override.
     """

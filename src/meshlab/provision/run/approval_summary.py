@@ -19,7 +19,7 @@ MAX_LISTED_CHANGES = 20
 """Plans with more changes name only the steps that alter, delete or adopt something that exists."""
 RULING_DESCRIPTIONS = {
     "not-founded": "affects a voter of a Raft group that is not bootstrapped yet",
-    "safe": "takes a voter out of service, but keeps quorum",
+    "safe": "affects a voter, but causes no loss of quorum",
     "declared": "removes voters of a Raft group that this plan destroys",
     "refused": "must not run now: it would endanger a quorum",
 }
