@@ -65,7 +65,7 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     from meshlab.provision.systems.chains.resync import describe_resyncs
     from meshlab.provision.systems.talos.installer import describe_unapplied_extensions
     from meshlab.provision.systems.talos.patches.conflicts import list_virtual_ips
-    from meshlab.provision.systems.talos.patches.references import iter_references, list_planned_documents
+    from meshlab.provision.systems.talos.patches.references import list_planned_documents
     from meshlab.provision.systems.talos.patches.validation import list_unknown_kinds
     from meshlab.provision.systems.workloads import is_workloads_plan
     from meshlab.provision.unapplied import describe_unapplied_settings
@@ -95,13 +95,13 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
         for disk in machine.disks
         if machine.site in aws_sites and disk.system and disk.medium not in ("gp3", "io2")
     ]
-    are_patches_known = documents or not any(iter_references(plan))  # a resumed plan has only their digests
-    if are_patches_known and not any(document.get("kind") == "NetworkRuleConfig" for document in documents):
-        lines += [
-            f"this plan does not enforce {firewall.name} outside EC2: use NetworkRuleConfig patches or a firewall"
-            for firewall in topology.get_components(Firewall)
-            if any(topology.machine(name).site not in aws_sites for name in firewall.machines)
-        ]
+    for firewall in topology.get_components(Firewall):
+        bare_metal = [name for name in firewall.machines if topology.machine(name).site not in aws_sites]
+        if unprotected := [name for name in bare_metal if _lacks_firewall_patch(plan, name)]:
+            lines.append(
+                f"this plan does not enforce {firewall.name} on {join_truncated(unprotected)}:"
+                " use NetworkRuleConfig patches or a firewall"
+            )
     orchestrator = topology.orchestrator
     if orchestrator is not None and plan.mode == "direct":
         omissions = ", without disk encryption" if orchestrator.disk_encryption else ""
@@ -173,6 +173,16 @@ def _format_workload_notices(plan: Plan, topology: Topology) -> list[str]:
         *describe_unapplied_settings(Topology(topology.name, topology.workloads)),
         *describe_resyncs(plan, topology),
     ]
+
+
+def _lacks_firewall_patch(plan: Plan, machine: str) -> bool:
+    """Return whether the plan is known to give a machine no Talos ingress firewall rule."""
+    from meshlab.provision.systems.talos.patches.references import iter_references, list_planned_documents
+
+    documents = list_planned_documents(plan, machine)
+    if not documents and any(iter_references(plan, machine)):
+        return False  # a resumed plan has only the digests of its patches
+    return not any(document.get("kind") == "NetworkRuleConfig" for document in documents)
 
 
 def describe_unreachable_steps(plan: Plan) -> list[str]:

@@ -42,18 +42,19 @@ class PatchDigest(str):
         return digest
 
 
-def iter_references(steps: Iterable[Step]) -> Iterator[Mapping[str, Any]]:
-    """Yield the ``{source, digest}`` of each patch that the steps apply."""
+def iter_references(steps: Iterable[Step], machine: str = "") -> Iterator[Mapping[str, Any]]:
+    """Yield the ``{source, digest}`` of each patch that the steps apply to `machine`, or by default to any."""
     for step in steps:
         if step.operation in ("talos.config", "omni.cluster"):
             settings = step.settings
             for node in [settings["node"]] if "node" in settings else settings.get("nodes", {}).values():
-                yield from node.get("patches", ())
+                if not machine or node["hostname"] == machine:
+                    yield from node.get("patches", ())
 
 
-def list_planned_documents(steps: Iterable[Step]) -> list[Document]:
+def list_planned_documents(steps: Iterable[Step], machine: str = "") -> list[Document]:
     """Return the documents of the steps' patches, with their secrets. A plan that was loaded from a file has none."""
-    digests = dict.fromkeys(reference["digest"] for reference in iter_references(steps))
+    digests = dict.fromkeys(reference["digest"] for reference in iter_references(steps, machine))
     texts = (digest.text.reveal() for digest in digests if isinstance(digest, PatchDigest))
     return [document for text in texts for document in parse_documents(text)]
 
