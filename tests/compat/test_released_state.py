@@ -42,6 +42,7 @@ from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.state.workspace import Workspace
 from meshlab.simulate import load_scenario
+from support.clock import until
 
 DATA = Path(__file__).parent / "data"
 FIRST = "b71deb8"
@@ -157,6 +158,19 @@ def test_paused_run_keeps_its_plan_and_stop_points(
     assert plan_bringup(load(state / "reference.yaml"), target, compare_live=False).run == name
 
 
+def plan_with_all_responses(live):
+    """Plan until every system has responded. On a slow host, a probe can time out."""
+    plans = []
+
+    def is_complete():
+        plans.append(live.plan())
+        plan = plans[-1].plan
+        return not plan.unreachable_steps and not any(step.settings.get("unchecked") for step in plan)
+
+    until(is_complete, "a plan without unreachable steps")
+    return plans[-1]
+
+
 @pytest.mark.long
 @pytest.mark.embedded
 @pytest.mark.parametrize("release", [FOURTH])
@@ -171,11 +185,11 @@ def test_killed_run_finishes_and_then_gets_the_current_vault_pods(state: Path, t
         run = live.plan().run.resume(wait=True)
         assert (run.id, run.state) == (run_folder.name, "done")
 
-        update = live.plan()
+        update = plan_with_all_responses(live)
         restarts = [step.id for step in update.plan.changes if step.operation == "vault.update"]
         assert list(update.to_frame()["guard"][restarts]) == ["safe"] * 3
         assert update.apply(update.approval).state == "done"
-        assert live.plan().empty
+        assert plan_with_all_responses(live).empty
     finally:
         lifecycle.down(tmp_path / "emulator")
 

@@ -20,6 +20,7 @@ from meshlab.emulate import lifecycle
 from meshlab.emulate.control import SupervisorClient
 from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.collect.observe.connections import connect as watching
+from meshlab.incident.collect.observe.probes import NoResponseError
 from meshlab.incident.rank.combined import explain_incident
 from meshlab.incident.watch import watch
 from meshlab.live.kubernetes import connect
@@ -120,6 +121,19 @@ def test_join_token_is_revoked_and_no_ca_key_is_stored(topology: Topology, omni_
             assert token.encode() not in path.read_bytes(), path
 
 
+def wait_for_response(probe):
+    """Repeat a probe that times out, as a watch does."""
+    responses = []
+
+    def responds():
+        with suppress(NoResponseError):
+            responses.append(probe.ask())
+        return responses
+
+    until(responds, f"the {probe.kind} probe of {probe.component}", pause_s=0.5)
+    return responses[0]
+
+
 def test_monitoring_and_kubeconfig_work_through_omni(
     topology: Topology, omni_target: Target, tmp_path: Path
 ) -> None:
@@ -127,7 +141,9 @@ def test_monitoring_and_kubeconfig_work_through_omni(
         open_context(omni_target, topology.name) as context,
         watching(topology, omni_target, context.secret_store, omni=create_omni_probe(omni_target)) as monitor,
     ):
-        results = {(probe.kind, probe.component): probe.ask() for probe in monitor.build_probes()}
+        results = {
+            (probe.kind, probe.component): wait_for_response(probe) for probe in monitor.build_probes()
+        }
     assert len(results) == 6 + 6 + 3 + 2 + 3 + 3 + 1 + 3 + 3, (
         "machines, mesh, etcd, API and Nodes, Vault, chains, Omni, disks, large packets"
     )
