@@ -1,6 +1,6 @@
 """Suite-wide environment, Hypothesis profile, fixtures and test order.
 
-The slowest files run first, so that parallel workers finish together.
+The slowest files run first, so that parallel workers finish together. Emulated clusters run last, each alone.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from hypothesis import Phase, settings
 
 from meshlab.gc_tuning import reduce_gc_frequency
 from support import collection
-from support.cluster_lock import ClusterLock
+from support.cluster_lock import ClusterLock, find_cluster_files
 from support.isolation import Isolation
 from support.needs import summarize_skips
 
@@ -65,8 +65,6 @@ LONGEST_FIRST = (
     "cluster/test_vault_stays_up.py",
     "cluster/test_deploy_workloads.py",
     "cluster/test_real_waits.py",
-    "notebooks/test_embedded.py",
-    "provision/e2e/test_bring_up_and_destroy.py",
     "provision/systems/aws/test_steps_aws.py",
     "provision/run/test_crash.py",
     "live/aws/test_aws_client.py",
@@ -78,8 +76,6 @@ LONGEST_FIRST = (
     "emulate/test_etcd.py",
     "incident/rank/test_combined_ranking.py",
     "project/test_scripts.py",
-    # Last, so that its worker spends less time waiting for the notebooks' cluster (support/cluster_lock.py).
-    "provision/e2e/test_through_omni.py",
 )
 
 
@@ -99,10 +95,13 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker(pytest.mark.long)
 
 
+@pytest.hookimpl(trylast=True)  # after `-m` has deselected tests
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Move the slowest files first, preserving the order of the rest."""
+    """Move the slowest files first and those with an emulated cluster last, preserving the order of the rest."""
     priority = {name: number for number, name in enumerate(LONGEST_FIRST)}
     items.sort(key=lambda item: priority.get(item.path.relative_to(ROOT).as_posix(), len(priority)))
+    cluster_files = find_cluster_files(items)
+    items.sort(key=lambda item: item.path in cluster_files)
 
 
 def pytest_collection_finish() -> None:

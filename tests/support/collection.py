@@ -13,13 +13,13 @@ import pytest
 
 
 @contextmanager
-def lock_source(path: Path) -> Iterator[None]:
+def lock_source(path: Path, *, shared: bool = False) -> Iterator[None]:
     """Lock an existing file without writing to it. Where that is unsupported, continue without the lock."""
     with path.open("rb") as file, ExitStack() as cleanup:
         with suppress(ImportError, OSError):
             import fcntl
 
-            fcntl.flock(file, fcntl.LOCK_EX)
+            fcntl.flock(file, fcntl.LOCK_SH if shared else fcntl.LOCK_EX)
             cleanup.callback(fcntl.flock, file, fcntl.LOCK_UN)  # a forked child may keep the file open
         yield
 
