@@ -1,4 +1,4 @@
-"""No other test runs beside an emulated cluster."""
+"""No other test runs at the same time as an emulated cluster."""
 
 from __future__ import annotations
 
