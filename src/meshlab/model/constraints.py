@@ -11,6 +11,8 @@ from typing import Any, Literal, NamedTuple
 Labels = tuple[tuple[str, str], ...]
 """Key and value pairs, sorted by key."""
 VolumeType = Literal["local", "zonal", "attached", "network"]
+ContainerType = Literal["app", "init", "sidecar", "pod"]
+RequestRuleType = Literal["container-range", "pod-range", "quota", "autoscaler", "keep", "no-patch"]
 
 TOPOLOGY_KEYS = {
     "node": "kubernetes.io/hostname",
@@ -127,11 +129,43 @@ class Volume:
 
 @dataclass(frozen=True)
 class Container:
-    """The requests of one container of a pod template, in cores and bytes."""
+    """The requests and limits of one container after admission, in cores and bytes; 0 if it has none.
+
+    An entry of type ``pod`` holds the pod-level resources. An `injected` container is not in the pod template.
+    """
 
     name: str
     cores: float = 0.0
     memory: float = 0.0
+    cpu_limit: float = 0.0
+    memory_limit: float = 0.0
+    type: ContainerType = "app"
+    injected: bool = False
+    oom_killed: bool = False
+
+    def get_limit(self, resource: str) -> float:
+        """Return the limit on ``cores`` or ``memory``."""
+        return self.cpu_limit if resource == "cores" else self.memory_limit
+
+
+@dataclass(frozen=True)
+class RequestRule:
+    """A restriction on changing a workload's requests. Resource names and quantities are those of Kubernetes.
+
+    The ranges come from a LimitRange. An ``autoscaler`` scales on the request of `resource`, if it names one.
+    ``keep`` rules out any change. With ``no-patch``, a patch of the controller would not replace the pods.
+    """
+
+    type: RequestRuleType
+    source: str
+    resource: str = ""
+    container: str = ""
+    min: str = ""
+    max: str = ""
+    max_ratio: str = ""
+    used: str = ""
+    surge: bool = False
+    """Whether a rollout cannot delete a pod before it has created a new one."""
 
 
 @dataclass(frozen=True)
