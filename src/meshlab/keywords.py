@@ -43,7 +43,7 @@ def accepts_spec_keys(*models: type[BaseModel], omit: Collection[str] = ()) -> C
     """Add the keys of spec sections to a function's signature, and to its docstring before ``Raises``."""
 
     def decorate(function: Function) -> Function:
-        skipped = {*omit, *signature(function).parameters}
+        skipped = {"assumed", *omit, *signature(function).parameters}  # only meshlab writes `assumed`
         keys = sorted({key for model in models for key in model.model_fields} - skipped)
         section = f"Other Parameters\n----------------\n{_describe_keys(keys, models)}\n"
         function.__doc__ = cleandoc(function.__doc__ or "").replace("\nRaises\n", f"\n{section}\nRaises\n", 1)

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from examples import design, load_examples
 
-from meshlab.model import Machine, Topology
+from meshlab.model import Topology
 from meshlab.review import Finding, review
 from meshlab.review.interface import is_specified
 
@@ -171,9 +171,9 @@ def test_findings_disclose_assumed_values(rule: str, severity: str) -> None:
             assert "assumed" in finding.message or "specif" in finding.message
 
 
-def test_one_gap_can_cover_several_fields() -> None:
+def test_one_gap_of_a_stored_spec_can_cover_several_fields() -> None:
     gap = "cores: the design gives no cores or memory; as elsewhere, with disks"
-    machine = Machine(name="m", role="worker", site="hall", gaps=(gap,))
+    machine = design({"machines": {"worker-1": {"gaps": [gap]}}})["worker-1"]
     assert [is_specified(machine, field) for field in ("cores", "memory", "disks")] == [False, False, True]
 
 

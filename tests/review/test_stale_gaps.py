@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 
 import pytest
+import yaml
 
 import meshlab
+from meshlab.model.components import is_specified
+from meshlab.model.gaps import drop_stale_gaps
+from meshlab.model.spec import dump, parse
+from meshlab.model.spec.write import to_spec_dict
 from meshlab.review import review
-from meshlab.review.stale_gaps import drop_stale_gaps
 
 NEW = meshlab.new_cluster("x", workers=2)
 TWO_SITES = NEW.add_site("b").add_link("dc-1", "b", latency="4ms").update("x", overlay={"name": "kubespan"})
@@ -61,3 +66,42 @@ def test_current_gaps_stay() -> None:
     starter = meshlab.starter()
     for cluster in (NEW, starter.update("cp-3", site="on-prem"), starter.update("worker-1", site="cloud")):
         assert drop_stale_gaps(cluster.topology) == cluster.topology
+
+
+def test_reasons_do_not_change_what_is_assumed() -> None:
+    reworded = NEW
+    for component in NEW.topology:
+        fields = (gap.partition(":")[0] for gap in component.gaps)
+        gaps = tuple(f"{field}: the file gives no role; left unknown" for field in fields)
+        reworded = reworded.with_component(replace(component, gaps=gaps))
+
+    assert is_specified(reworded["worker-1"], "role")
+    assert review(reworded.topology) == review(NEW.topology)
+    assert parse(dump(reworded.topology))["worker-1"] == reworded["worker-1"]
+
+
+@pytest.mark.parametrize("has_recorded_values", [True, False], ids=["current", "0.3.0"])
+@pytest.mark.parametrize(("field", "value"), [("memory", "8GiB"), ("address", "10.40.0.99")])
+def test_value_edited_in_the_file_is_no_longer_assumed(
+    has_recorded_values: bool, field: str, value: str
+) -> None:
+    spec = yaml.safe_load(dump(NEW.topology)) if has_recorded_values else to_spec_dict(NEW.topology)
+    spec["machines"][-1][field] = value
+
+    edited = meshlab.load(parse(json.dumps(spec)))
+
+    assert {(gap.component, gap.field) for gap in set(NEW.gaps) - set(edited.gaps)} == {("worker-2", field)}
+
+
+def test_address_of_a_copied_machine_stays_assumed() -> None:
+    topology = NEW.topology.with_component(replace(NEW["worker-2"], name="worker-3", address="10.40.0.99"))
+
+    for text in (dump(topology), dump(topology, compact=True), json.dumps(to_spec_dict(topology))):
+        assert not is_specified(parse(text)["worker-3"], "address")
+
+
+def test_cost_says_how_to_confirm_an_assumed_instance_type() -> None:
+    assumed = meshlab.starter().update("cp-1", gaps=["instance-type: not specified"])
+
+    assert "`gaps`" in str(assumed.cost().to_dict())
+    assert "`gaps`" not in str(assumed.update("cp-1", gaps=None).cost().to_dict())

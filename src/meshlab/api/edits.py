@@ -10,7 +10,6 @@ from __future__ import annotations
 import copy
 import ipaddress
 import os
-import re
 import warnings
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
@@ -22,6 +21,7 @@ from urllib.parse import urlsplit
 from meshlab.api.spec_values import to_yaml_value as to_yaml_value
 from meshlab.model import InputError, Link, Machine, Topology, UnknownComponent, Zone
 from meshlab.model.components import Application
+from meshlab.model.gaps import get_gap_value, record_assumed_values
 from meshlab.model.instances import get_instance_size
 from meshlab.model.spec import build
 from meshlab.model.spec.checks import run_spec_checks
@@ -34,7 +34,6 @@ from meshlab.model.spec.write import to_spec_dict
 from meshlab.planning.reference_date import resolve_date
 from meshlab.planning.relocation import find_site, move_machine, needs_conversion, relocate
 from meshlab.planning.tables import find_table_files
-from meshlab.review.stale_gaps import SHARED_SITE_ASSUMPTION
 
 Entry = dict[str, Any]
 
@@ -64,7 +63,7 @@ def validate_spec(spec: Entry, context: str, origin: str = "") -> Topology:
         raise InputError({replace(problem, line=0, column=0) for problem in problems})
     if parsed.spec is None:
         raise InputError.single(context, "this is not a valid spec")
-    return build.topology_from_spec(parsed.spec, origin)
+    return record_assumed_values(build.topology_from_spec(parsed.spec, origin))
 
 
 def to_spec(topology: Topology) -> Entry:
@@ -272,9 +271,10 @@ def _without_place(fields: Entry) -> Entry:
 def _resolve_shared_site_gap(topology: Topology, spec: Entry, machine: Entry) -> None:
     """Drop the assumption that all machines share a site, once the user places one elsewhere."""
     own_site = find_site(topology, machine.get("zone") or machine.get("site"))
+    shared_sites = {site.name for site in topology.sites if get_gap_value(topology, site, "site")}
     for site in spec["sites"]:
-        if own_site and site["name"] != own_site.name:
-            site["gaps"] = [gap for gap in site.get("gaps", ()) if not gap.endswith(SHARED_SITE_ASSUMPTION)]
+        if own_site and site["name"] in shared_sites - {own_site.name}:
+            site["gaps"] = [gap for gap in site.get("gaps", ()) if gap.partition(":")[0] != "site"]
 
 
 def remove(topology: Topology, names: tuple[str, ...]) -> Topology:
@@ -349,9 +349,7 @@ def set_fields(entry: Entry, changes: Entry) -> None:
             marker for marker in entry["observed"] if _is_still_observed(marker, entry, changes)
         ]
     if "gaps" in entry:
-        entry["gaps"] = [
-            remaining for gap in entry["gaps"] for remaining in _find_remaining_gaps(gap, entry, changes)
-        ]
+        entry["gaps"] = [gap for gap in entry["gaps"] if gap.partition(":")[0] not in changes]
     for key, value in changes.items():
         if value is None:
             entry.pop(key, None)
@@ -379,20 +377,6 @@ def _is_still_observed(marker: str, entry: Entry, changes: Entry) -> bool:
     if field == "labels" and isinstance(changes[field], dict):
         return bool(changes[field].get(key) == entry.get(field, {}).get(key))
     return field == "taints" and isinstance(changes[field], list) and key in changes[field]
-
-
-def _find_remaining_gaps(gap: str, entry: Entry, changes: Entry) -> list[str]:
-    """Return the assumptions of a gap that the changes leave unresolved.
-
-    One gap can cover several fields ("cores: the design gives no cores or memory").
-    """
-    words = re.findall(r"[\w-]+", gap.partition("gives no ")[2].partition(";")[0].lower())
-    covered_fields = dict.fromkeys(
-        [gap.partition(":")[0], *(word for word in words if word in entry | changes and word != "name")]
-    )
-    if not covered_fields.keys() & changes.keys():
-        return [gap]
-    return [f"{field}: assumed by the import" for field in covered_fields if field not in changes]
 
 
 def _find_member_lists(spec: Entry, *sections: str) -> list[list[str]]:

@@ -64,13 +64,7 @@ def _shorten_gaps(component: Component) -> Iterator[str]:
     field_names = {field.name.replace("_", "-") for field in fields(component)}
     for gap in component.gaps:
         match = _UNSPECIFIED_GAP_PATTERN.match(gap)
-        if match is None or match[1] not in field_names | _OTHER_KEYS:
-            yield gap
-            continue
-        yield match[1]
-        # One gap can cover several fields ("gives no cores or memory"), and the review looks each one up.
-        if field_list := re.search(r"gives no ([^;]*)", gap):
-            yield from (word for word in re.findall(r"[a-z-]+", field_list[1].lower()) if word in field_names)
+        yield match[1] if match and match[1] in field_names | _OTHER_KEYS else gap
 
 
 def _iter_citations(value: Any) -> Iterator[str]:

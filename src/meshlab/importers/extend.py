@@ -15,6 +15,7 @@ from meshlab.importers.defaults.services import map_nodes_to_machines, rename_in
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec, match_machines, merge_node_metadata
 from meshlab.model.components import Application, Component, Machine, Workload, is_specified
 from meshlab.model.errors import InputError
+from meshlab.model.gaps import record_assumed_values
 from meshlab.model.observed import HARDWARE, without_observed_values
 from meshlab.model.platform.profiles import UNKNOWN_STATEFUL
 from meshlab.model.sanitize import join_truncated
@@ -40,7 +41,7 @@ def extend_topology(base: Topology, partial_spec: PartialSpec) -> Topology:
     InputError
         The result is not a valid spec.
     """
-    return extend_and_map_names(base, partial_spec)[0]
+    return record_assumed_values(extend_and_map_names(base, partial_spec)[0])
 
 
 def extend_and_map_names(base: Topology, partial_spec: PartialSpec) -> tuple[Topology, dict[str, str]]:

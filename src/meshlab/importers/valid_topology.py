@@ -13,6 +13,7 @@ from meshlab.importers.defaults import complete
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import RaftGroup
 from meshlab.model.errors import InputError
+from meshlab.model.gaps import record_assumed_values
 from meshlab.model.spec.topology_checks import find_spec_violations
 from meshlab.model.spec.violation import SpecViolation
 from meshlab.model.topology import Topology
@@ -33,7 +34,7 @@ def build_valid_topology(partial_spec: PartialSpec, name: str, origin: str) -> T
         raise InputError.single(
             topology.origin, f"the design is inconsistent: {messages}", "correct the source file"
         )
-    return topology
+    return record_assumed_values(topology)
 
 
 def _drop_invalid_settings(partial_spec: PartialSpec, errors: Iterable[SpecViolation]) -> PartialSpec:

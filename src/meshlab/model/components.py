@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
+from dataclasses import field as dataclass_field
 from functools import lru_cache
 from typing import ClassVar, Literal
 
@@ -24,6 +24,7 @@ from meshlab.model.settings import ControlPlane, Networks, Tables, Versions
 
 Medium = Literal["nvme", "ssd", "hdd", "gp2", "gp3", "io1", "io2", "st1", "sc1", "standard", "unknown"]
 Controller = Literal["deployment", "statefulset", "daemonset", "job", "static", "none"]
+AssumedValue = str | bool | int | float
 
 
 @dataclass(frozen=True)
@@ -50,8 +51,8 @@ class Reliability:
 class Component:
     """Base class for the named parts of a cluster.
 
-    Each entry of `gaps` records a value that an import had to assume, as "field: reason". `source` says where
-    the component's numbers come from.
+    Each entry of `gaps` marks one field whose value an import had to assume, as "field: reason". `assumed` has
+    those values by field (see `meshlab.model.gaps`). `source` says where the component's numbers come from.
     """
 
     kind: ClassVar[str] = "component"
@@ -59,20 +60,17 @@ class Component:
     reliability: Reliability | None = None
     source: str = ""
     gaps: tuple[str, ...] = ()
+    assumed: tuple[tuple[str, AssumedValue], ...] = dataclass_field(default=(), compare=False, repr=False)
 
 
 def is_specified(component: Component, field: str) -> bool:
-    """Return whether a field was stated in the design, rather than assumed by an import.
-
-    One gap may cover several fields: "cores: the design gives no cores or memory".
-    """
-    return not _has_gap(tuple(component.gaps), field)
+    """Return whether a field was stated in the design, rather than assumed by an import."""
+    return field not in _get_gap_fields(tuple(component.gaps))
 
 
 @lru_cache(maxsize=4096)
-def _has_gap(gaps: tuple[str, ...], field: str) -> bool:
-    gap_pattern = rf"(?i)gives no [^;]*\b{field}\b"
-    return any(gap.partition(":")[0] == field or re.search(gap_pattern, gap) for gap in gaps)
+def _get_gap_fields(gaps: tuple[str, ...]) -> frozenset[str]:
+    return frozenset(gap.partition(":")[0] for gap in gaps)
 
 
 @dataclass(frozen=True, kw_only=True)

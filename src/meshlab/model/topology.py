@@ -460,4 +460,4 @@ def _without_machines(workload: Workload, removed: set[str]) -> Workload:
 
 def get_component_fields(component: Component) -> dict[str, Any]:
     """Return a component's field values by name, for exports and tables."""
-    return {f.name: getattr(component, f.name) for f in fields(component)}
+    return {f.name: getattr(component, f.name) for f in fields(component) if f.compare}

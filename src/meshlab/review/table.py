@@ -7,6 +7,7 @@ from difflib import get_close_matches
 from types import ModuleType
 
 from meshlab.model.errors import InputError
+from meshlab.model.gaps import drop_stale_gaps
 from meshlab.model.topology import Topology
 from meshlab.review import (
     addresses,
@@ -23,7 +24,6 @@ from meshlab.review import (
     workloads,
 )
 from meshlab.review.interface import SEVERITY_ORDER, Finding, ReviewRule, Rule, RuleFunction
-from meshlab.review.stale_gaps import drop_stale_gaps
 
 RULES: tuple[Rule, ...] = (
     network.check_cilium_bypasses_kubespan,

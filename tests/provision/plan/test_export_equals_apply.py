@@ -60,7 +60,7 @@ def vary(part: Any) -> Iterator[tuple[str, Any]]:
     """Yield copies of a dataclass that each differ in one field, at any depth."""
     for field in fields(part):
         value = getattr(part, field.name)
-        if field.name in ("name", "components", "reliability", "gaps", "source") or not field.init:
+        if field.name in ("name", "components", "reliability", "gaps", "assumed", "source") or not field.init:
             continue
         if hasattr(value, "__dataclass_fields__"):
             others = [(f".{name}", other) for name, other in vary(value)]

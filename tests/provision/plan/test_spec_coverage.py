@@ -76,7 +76,14 @@ def serialize_bringup(topology: Topology, target: Target) -> str:
 def find_ignored_fields(component: Any, name: str, before: str, plan: Any) -> set[str]:
     ignored = set()
     for field in fields(type(component)):
-        if field.name in ("name", "reliability", "gaps", "source", *DESCRIPTIVE_FIELDS.get(name, "").split()):
+        if field.name in (
+            "name",
+            "reliability",
+            "gaps",
+            "assumed",
+            "source",
+            *DESCRIPTIVE_FIELDS.get(name, "").split(),
+        ):
             continue
         value = mutate_value(getattr(component, field.name))
         if field.name == "labels":

@@ -35,7 +35,10 @@ def _link(a: str, b: str, template: Link, specified_link: PartialComponent | Non
     median_ms = template.latency.quantile(0.5) * 1000
     defaults = [
         FieldDefault("latency", None, f"not specified; {median_ms:.3g} ms one way, {FROM_REFERENCE}"),
-        FieldDefault("bandwidth", None, f"the design gives no bandwidth, loss or MTU; {FROM_REFERENCE}"),
+        *(
+            FieldDefault(key, None, f"not specified; {FROM_REFERENCE}")
+            for key in ("bandwidth", "loss", "mtu")
+        ),
     ]
     part = PartialComponent(
         Link,

@@ -144,19 +144,19 @@ def build_workloads(
                 replicas=len(machines),
             )
         )
+    requests = [FieldDefault(key, None, f"not specified; {FROM_REFERENCE}") for key in ("cores", "memory")]
     for blockchain in CHAINS:
         for partial in (
             p
             for p in partial_spec.find_all(model.Workload)
             if p.get("role") == blockchain and p.get("machines")
         ):
-            cores = FieldDefault("cores", None, f"the design gives no cores or memory; {FROM_REFERENCE}")
             replicas = len(partial.get("machines"))
             components.append(
                 build_component(
                     _template(reference.workload(blockchain), partial),
                     partial,
-                    [*sizes, cores],
+                    [*sizes, *requests],
                     replicas=replicas,
                 )
             )

@@ -11,6 +11,7 @@ from pathlib import Path
 from meshlab.model.data_files import data_file
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.formats import check_format
+from meshlab.model.gaps import record_assumed_values
 from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text, strip_positions
 from meshlab.model.parsing.invisible import INVISIBLE_PATTERN, find_invisible_values, parse_or_name_invisible
 from meshlab.model.spec.bundled import spec_file
@@ -48,6 +49,7 @@ def _parse(text: str, file: str) -> Topology:
     from meshlab.model.spec.profile_file import read_profiles
     from meshlab.model.spec.repair import SchemaRecovery
     from meshlab.model.spec.source_map import YamlSourceMap
+    from meshlab.model.spec.stored_gaps import resolve_stored_gaps
 
     root = parse_yaml(text, file)
     if not isinstance(root, dict):
@@ -70,7 +72,7 @@ def _parse(text: str, file: str) -> Topology:
         problems = [Problem(file, 1, 1, "not a valid spec", "see docs/reference/spec.md")]
     if problems or recovery.spec is None:
         raise InputError(problems)
-    return topology_from_spec(recovery.spec, origin=file)
+    return record_assumed_values(resolve_stored_gaps(topology_from_spec(recovery.spec, origin=file)))
 
 
 @cache

@@ -11,7 +11,7 @@ from meshlab.model.constraints import VolumeType
 from meshlab.model.distribution import Distribution
 from meshlab.model.observed import HARDWARE
 from meshlab.model.profiles import PROFILES
-from meshlab.model.spec.base import Name, SpecModel
+from meshlab.model.spec.base import AssumedValues, Name, SpecModel
 from meshlab.model.spec.profile_schema import MAX_VOLUME_REPLICAS, ProfileSpec
 from meshlab.model.spec.provisioning_values import (
     ComponentImages,
@@ -74,6 +74,10 @@ class ComponentSpec(SpecModel):
     source: str = Field("", description="Where the numbers come from.")
     gaps: tuple[str, ...] = Field(
         (), description="Values that were assumed, each as `field` or `field: reason`."
+    )
+    assumed: AssumedValues = Field(
+        (),
+        description="Written by meshlab: the value of each gap. A gap ends when its field has another value.",
     )
 
     def reliability(self) -> Reliability | None:

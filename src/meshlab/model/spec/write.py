@@ -9,6 +9,7 @@ from typing import Any
 
 from meshlab.model import components
 from meshlab.model.distribution import Distribution
+from meshlab.model.gaps import iter_gap_values
 from meshlab.model.platform.profiles import PlatformProfile, get_base_profile
 from meshlab.model.spec.block_layout import NOT_READY_HINT, iter_block_lines
 from meshlab.model.spec.compact import compact_lines
@@ -116,12 +117,33 @@ def dump(topology: Topology, comments: Mapping[str, str] | None = None, *, compa
     True
     """
     data = to_spec_dict(without_private_patches(topology))
+    _add_assumed_values(topology, data)
     if compact:
         pinned_versions = {"talos": topology.versions.talos, "kubernetes": topology.versions.kubernetes}
         head = {key: data[key] for key in ("meshlab", "name")}
         data = {**head, "versions": pinned_versions | data.pop("versions", {}), **data}
     layout = compact_lines if compact else iter_block_lines
     return "".join(f"{line}\n" for line in layout(data, _with_hints(topology, comments or {})))
+
+
+def _add_assumed_values(topology: Topology, data: dict[str, Any]) -> None:
+    """Record the value of each gap, so that `parse` can tell which of them were edited in the file."""
+    for cls, section in _SECTIONS.items():
+        entries = data.get(section, [])
+        entries = [entries] if isinstance(entries, dict) else entries
+        pairs = list(zip(topology.get_components(cls), entries, strict=False))
+        pairs += [(topology[zone["name"]], zone) for entry in entries for zone in entry.get("zones", ())]
+        for component, entry in pairs:
+            if values := dump_assumed_values(topology, component):
+                entry["assumed"] = values
+
+
+def dump_assumed_values(topology: Topology, component: components.Component) -> dict[str, Any]:
+    """Return the current values of a component's gaps, with units."""
+    return {
+        field: value and dump_value(field.replace("-", "_"), value)
+        for field, value in iter_gap_values(topology, component)
+    }
 
 
 def _with_hints(topology: Topology, comments: Mapping[str, str]) -> dict[str, str]:
@@ -178,6 +200,8 @@ def dump_fields(value: Any) -> dict[str, Any]:
     data: dict[str, Any] = {}
     trailing: dict[str, Any] = {}
     for field in fields(value):
+        if field.name == "assumed":  # `dump` writes the current values instead
+            continue
         field_value = getattr(value, field.name)
         if field.name == "reliability":
             trailing.update(dump_reliability(field_value))

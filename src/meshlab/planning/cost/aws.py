@@ -80,6 +80,11 @@ def _price_instances(
             yield make_instance_line(f"EC2 {instance_type}{suffix}", group, region, sampler)
         else:
             hint = "set the machines' `instance-type` in the spec"
+            if assumed_types := sorted({machine.instance_type for machine in group} - {""}):
+                hint = (
+                    f"{' or '.join(assumed_types)} is only assumed; "
+                    "to confirm it, remove `instance-type` from the machines' `gaps` in the spec"
+                )
             yield make_unpriced_line(
                 f"EC2 instances without a type{suffix}", len(group), "piece", hint, sampler
             )
