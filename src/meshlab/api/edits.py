@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 
 from meshlab.api.spec_values import to_yaml_value as to_yaml_value
 from meshlab.model import InputError, Link, Machine, Topology, UnknownComponent, Zone
-from meshlab.model.components import Application
+from meshlab.model.components import Application, Uplink
 from meshlab.model.gaps import get_gap_value, record_assumed_values
 from meshlab.model.instances import get_instance_size
 from meshlab.model.spec import build
@@ -44,7 +44,7 @@ _SECTIONS_WITHOUT_COMPONENTS = ("drawn", "left-out", "profiles", "patches", "ext
 _REFERENCE_KEYS = (
     *("site", "zone", "host", "between", "discovery", "within", "group", "needs", "leader", "part-of"),
     *("voters", "members", "machines", "targets", "sources", "destinations"),
-    *("optional-needs", "not-ready", "not-started"),
+    *("optional-needs", "not-ready", "not-started", "internet-via"),
 )
 """Spec keys whose values name other components, and so follow a rename."""
 _USER_CALL_DEPTH = 5
@@ -205,8 +205,8 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
     changes = to_yaml_value(fields, component)
     if isinstance(component, Link) and {"a", "b"} & changes.keys():
         changes["between"] = [changes.pop("a", component.a), changes.pop("b", component.b)]
-    if isinstance(component, Zone) and changes.get("site") == component.site:
-        del changes["site"]  # a spec nests a zone in its site
+    if isinstance(component, Zone | Uplink) and changes.get("site") == component.site:
+        del changes["site"]  # a spec nests these in their site
     if isinstance(component, Machine) and changes.get("site") == component.site:
         changes.setdefault("zone", component.zone or None)
     if isinstance(component, Machine) and "zone" in changes and not changes["zone"]:
@@ -308,6 +308,7 @@ def _iter_entries(spec: Entry) -> Iterator[Entry]:
             for entry in value:
                 yield entry
                 yield from entry.get("zones", ())
+                yield from entry.get("uplinks", ())
 
 
 def _find_entry(spec: Entry, name: str) -> Entry:

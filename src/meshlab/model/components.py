@@ -75,7 +75,10 @@ def _get_gap_fields(gaps: tuple[str, ...]) -> frozenset[str]:
 
 @dataclass(frozen=True, kw_only=True)
 class Site(Component):
-    """An AWS region, a region of another cloud `provider`, or a data centre."""
+    """An AWS region, a region of another cloud `provider`, or a data centre.
+
+    `internet_via` names the site through which its internet traffic leaves; see `meshlab.model.internet`.
+    """
 
     kind: ClassVar[str] = "site"
     place: Literal["aws-region", "cloud", "datacentre"] = "datacentre"
@@ -83,6 +86,16 @@ class Site(Component):
     region: str = ""
     network: str = ""  # CIDR
     vpc_id: str = ""
+    internet_via: str = ""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Uplink(Component):
+    """A site's connection to the internet. `bandwidth` is in bits per second; 0 is unknown."""
+
+    kind: ClassVar[str] = "uplink"
+    site: str
+    bandwidth: float = 0.0
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -573,6 +586,7 @@ KINDS: dict[str, type[Component]] = {
     for cls in (
         Site,
         Zone,
+        Uplink,
         Host,
         Machine,
         Link,
@@ -613,6 +627,7 @@ __all__ = [
     "Service",
     "Site",
     "Tables",
+    "Uplink",
     "Versions",
     "Workload",
     "Zone",

@@ -27,6 +27,7 @@ from meshlab.model.components import (
     Service,
     Site,
     Tables,
+    Uplink,
     Versions,
     Workload,
     Zone,
@@ -351,6 +352,7 @@ class Topology:
         """
         removed_names = {self[name].name for name in names}
         removed_names |= {z.name for z in self.zones if z.site in removed_names}
+        removed_names |= {u.name for u in self.get_components(Uplink) if u.site in removed_names}
         removed_names |= {m.name for m in self.machines if {m.host, m.zone, m.site} & removed_names}
         removed_names |= {link.name for link in self.links if {link.a, link.b} & removed_names}
         remaining_components: list[Component] = []
@@ -367,6 +369,8 @@ class Topology:
                     removed_names.add(component.name)  # all of its data was on those machines
                     continue
                 component = _without_machines(component, removed_names)
+            elif isinstance(component, Site) and component.internet_via in removed_names:
+                component = replace(component, internet_via="")
             elif members:
                 remaining_members = tuple(m for m in members if m not in removed_names)
                 if not remaining_members:
@@ -406,7 +410,9 @@ class Topology:
     def _iter_relations(self) -> Iterator[tuple[str, str, str]]:
         for component in self.components:
             match component:
-                case Zone():
+                case Site():
+                    yield component.name, "needs", component.internet_via
+                case Zone() | Uplink():
                     yield component.name, "in", component.site
                 case Machine():
                     yield component.name, "in", component.place

@@ -29,7 +29,8 @@ from meshlab.provision.systems.talos.configuration import render_desired_config
 from meshlab.provision.unapplied import describe_unapplied_settings
 
 DESCRIPTIVE_FIELDS = {
-    "site": "provider",
+    "site": "provider internet_via",
+    "uplink": "site bandwidth",
     "zone": "site",
     # on-premises hardware is discovered, not provisioned
     "machine": "other_addresses memory network_rate boot disks host monthly_cost ephemeral_storage extended_resources"

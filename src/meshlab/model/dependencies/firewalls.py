@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import ipaddress
-import weakref
 from collections.abc import Hashable
 from functools import lru_cache
 
 from meshlab.model.components import EgressRule, Firewall, FirewallRule, Machine, is_specified
 from meshlab.model.topology import Topology
+from meshlab.model.topology_cache import cache_per_topology
 
 VXLAN_PORTS = {"flannel": 4789, "calico": 4789, "cilium": 8472}
 _PRIVATE_RANGES = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7")
@@ -109,12 +109,4 @@ def _find_members(topology: Topology, peer: str) -> set[str]:
     return {machine.name for machine in topology.machines_in(peer)}
 
 
-# Keyed by identity, because hashing a large topology is slow.
-_CACHE: dict[int, Firewalls] = {}
-
-
-def get_firewalls(topology: Topology) -> Firewalls:
-    if id(topology) not in _CACHE:
-        _CACHE[id(topology)] = Firewalls(topology)
-        weakref.finalize(topology, _CACHE.pop, id(topology), None)
-    return _CACHE[id(topology)]
+get_firewalls = cache_per_topology(Firewalls)

@@ -72,6 +72,7 @@ def _build_components(
     for site in spec.sites:
         yield _build_component(components.Site, site)
         yield from (_build_component(components.Zone, zone, site=site.name) for zone in site.zones)
+        yield from (_build_component(components.Uplink, uplink, site=site.name) for uplink in site.uplinks)
     yield from (_build_component(components.Host, host) for host in spec.hosts)
     for machine in spec.machines:
         site_name = machine.site or zone_site[machine.zone or ""]

@@ -49,6 +49,8 @@ def _iter_components(spec: Spec) -> Iterator[tuple[KeyPath, ComponentSpec, str]]
         yield ("sites", i), site, "site"
         for j, zone in enumerate(site.zones):
             yield ("sites", i, "zones", j), zone, "zone"
+        for j, uplink in enumerate(site.uplinks):
+            yield ("sites", i, "uplinks", j), uplink, "uplink"
     for i, machine in enumerate(spec.machines):
         yield ("machines", i), machine, "machine"
     for i, link in enumerate(spec.links):
@@ -161,6 +163,8 @@ def check_references(spec: Spec) -> Iterator[SpecViolation]:
             )
 
     places = ("site", "zone", "machine")
+    for i, site in enumerate(spec.sites):
+        yield from check_reference(("sites", i, "internet-via"), site.internet_via, "site")
     for i, machine in enumerate(spec.machines):
         yield from check_reference(("machines", i, "site"), machine.site, "site")
         yield from check_reference(("machines", i, "zone"), machine.zone, "zone")
@@ -481,6 +485,30 @@ def check_failure_rates(spec: Spec) -> Iterator[SpecViolation]:
                 )
 
 
+def check_internet_routes(spec: Spec) -> Iterator[SpecViolation]:
+    """`internet-via` must name a linked site that reaches the internet directly."""
+    gateways = {site.name: site.internet_via for site in spec.sites}
+    site_of = {zone.name: site.name for site in spec.sites for zone in site.zones}
+    site_of |= {m.name: m.site or site_of.get(m.zone or "", "") for m in spec.machines}
+    linked_sites = [{site_of.get(end, end) for end in link.between} for link in spec.links]
+    for i, site in enumerate(spec.sites):
+        path: KeyPath = ("sites", i, "internet-via")
+        gateway = site.internet_via
+        if gateways.get(gateway):
+            yield SpecViolation(
+                path,
+                f"{site.name} cannot reach the internet through {gateway}, which itself has `internet-via`",
+                "name another site that reaches the internet directly",
+            )
+        elif gateway in gateways and {site.name, gateway} not in linked_sites:
+            yield SpecViolation(
+                path,
+                f"no link carries the internet traffic of {site.name} to {gateway}",
+                f"add a link with `between: [{site.name}, {gateway}]`",
+                (("links",),),
+            )
+
+
 RULES: tuple[Callable[[Spec], Iterator[SpecViolation]], ...] = (
     check_unique_names,
     check_unique_disk_names,
@@ -492,6 +520,7 @@ RULES: tuple[Callable[[Spec], Iterator[SpecViolation]], ...] = (
     check_replica_machines,
     check_dependency_cycles,
     check_locations_linked,
+    check_internet_routes,
     check_failure_rates,
     *value_checks.RULES,
     *workload_checks.RULES,

@@ -93,6 +93,10 @@ class ZoneSpec(ComponentSpec):
     subnet_id: SubnetId = Field("", description="Existing subnet in the site's `vpc-id`.")
 
 
+class UplinkSpec(ComponentSpec):
+    bandwidth: Rate = Field(0.0, description="Bandwidth, such as 1Gbps.")
+
+
 class SiteSpec(ComponentSpec):
     place: Literal["aws-region", "cloud", "datacentre"] = Field("datacentre", description="Type of site.")
     provider: str = Field("", description="Cloud provider, if not AWS.")
@@ -100,6 +104,10 @@ class SiteSpec(ComponentSpec):
     network: Prefix | Literal[""] = Field("", description="Private network (CIDR).")
     vpc_id: VpcId = Field("", description="Existing VPC to use. meshlab never changes or deletes it.")
     zones: tuple[ZoneSpec, ...] = Field((), description="Availability zones.")
+    uplinks: tuple[UplinkSpec, ...] = Field(
+        (), description="Redundant internet connections; default: a data centre's links to other sites."
+    )
+    internet_via: Name | Literal[""] = Field("", description="Site through which internet traffic leaves.")
 
 
 class DiskSpec(SpecModel):

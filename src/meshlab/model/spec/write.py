@@ -164,11 +164,10 @@ def _dump_component(topology: Topology, component: components.Component) -> dict
     entry = dump_fields(component)
     match component:
         case components.Site():
-            zones = [dump_fields(zone) for zone in topology.zones if zone.site == component.name]
-            for zone in zones:
-                zone.pop("site")
-            if zones:
-                entry["zones"] = zones
+            for key, cls in (("zones", components.Zone), ("uplinks", components.Uplink)):
+                for part in map(dump_fields, topology.get_components(cls)):
+                    if part.pop("site") == component.name:
+                        entry.setdefault(key, []).append(part)
         case components.Machine() if component.zone:
             entry.pop("site")
         case components.Workload():

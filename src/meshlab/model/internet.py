@@ -1,0 +1,130 @@
+"""How each site reaches the internet.
+
+Any one of a site's uplinks suffices. In a data centre that states none, the links to other sites take their place.
+Any other site that states none is always connected. With `internet_via`, traffic first crosses to another site.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from meshlab.model.components import Link, Machine, Site, Uplink, Zone
+from meshlab.model.sanitize import join_truncated
+from meshlab.model.topology import Topology
+from meshlab.model.topology_cache import cache_per_topology
+
+Hop = tuple[Uplink | Link | Site, ...]
+"""One stage of a route. It works while any of its components does."""
+
+
+class InternetRoutes:
+    """The uplinks and routes of one topology. Every attribute is keyed by site name.
+
+    Attributes
+    ----------
+    stated_uplinks
+        The site's `uplinks`.
+    uplinks
+        Those, or the links that are assumed to take their place.
+    gateways
+        The site's `internet_via`; empty if it reaches the internet directly.
+    hops
+        The stages from the site to the internet, all of which must work.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> [uplink.name for uplink in get_internet_routes(reference()).uplinks["dc-1"]]
+    ['us-east-1--dc-1']
+    """
+
+    def __init__(self, topology: Topology) -> None:
+        sites = {site.name: site for site in topology.sites}
+        self._link_sites = {link: find_link_sites(topology, link) for link in topology.links}
+        stated = topology.get_components(Uplink)
+        self.stated_uplinks = {name: tuple(u for u in stated if u.site == name) for name in sites}
+        self.uplinks: dict[str, tuple[Uplink | Link, ...]] = {
+            name: self.stated_uplinks[name] or self._assume_uplinks(site) for name, site in sites.items()
+        }
+        self._transit_hops = {
+            link.name: tuple(filter(None, map(self.stated_uplinks.get, sorted(ends))))
+            for link, ends in self._link_sites.items()
+            if len(ends) > 1 and not link.routed
+        }
+        self.gateways = {name: site.internet_via for name, site in sites.items()}
+        self.hops = {
+            name: tuple(dict.fromkeys(filter(None, self._iter_hops(name, sites.get(site.internet_via)))))
+            for name, site in sites.items()
+        }
+
+    def _assume_uplinks(self, site: Site) -> tuple[Link, ...]:
+        if site.place != "datacentre":
+            return ()
+        links = [link for link, ends in self._link_sites.items() if site.name in ends and len(ends) > 1]
+        return tuple([link for link in links if not link.routed] or links)
+
+    def _iter_hops(self, site: str, gateway: Site | None) -> Iterator[Hop]:
+        if gateway is None:
+            yield self.uplinks[site]
+            return
+        links = tuple(link for link, ends in self._link_sites.items() if ends == {site, gateway.name})
+        private_links = tuple(link for link in links if link.routed)
+        if self.stated_uplinks[site] and private_links != links:
+            yield (*self.stated_uplinks[site], *private_links)
+        yield links
+        yield (gateway,)
+        yield self.uplinks[gateway.name]
+
+    def list_transit_hops(self, link: Link | None) -> tuple[Hop, ...]:
+        """Return the stated uplinks at each end of a link that crosses the internet."""
+        return self._transit_hops.get(link.name, ()) if link else ()
+
+    def compute_bandwidth(self, site: str) -> float:
+        """Return the bits per second of a site's narrowest hop, or 0 if unknown. A hop uses its fastest component."""
+        rates = (max(getattr(part, "bandwidth", 0.0) for part in hop) for hop in self.hops[site])
+        return min(filter(None, rates), default=0.0)
+
+
+get_internet_routes = cache_per_topology(InternetRoutes)
+
+
+def find_link_sites(topology: Topology, link: Link) -> set[str]:
+    """Return the sites at the ends of a link: one for a link within a site."""
+    ends = (topology[name] for name in (link.a, link.b) if name in topology)
+    return {end.site if isinstance(end, Machine | Zone) else end.name for end in ends}
+
+
+def expand_uplink_name(topology: Topology, name: str) -> list[str]:
+    """Return all uplinks of a site for ``SITE-uplink``, unless a component has that name. Other names are kept."""
+    if name in topology or not name.endswith("-uplink"):
+        return [name]
+    uplinks = get_internet_routes(topology).uplinks.get(name.removesuffix("-uplink"), ())
+    return [uplink.name for uplink in uplinks] or [name]
+
+
+def list_chain_sites(topology: Topology) -> dict[str, list[str]]:
+    """Return the blockchain workloads of each site that has any."""
+    sites: dict[str, list[str]] = {}
+    for workload in topology.workloads:
+        machines = workload.machines[: workload.replicas] if workload.is_blockchain else ()
+        for site in dict.fromkeys(topology.machine(name).site for name in machines):
+            sites.setdefault(site, []).append(workload.name)
+    return sites
+
+
+def list_uplink_assumptions(topology: Topology) -> list[str]:
+    """Return what is assumed about the internet connection of each site that has blockchain nodes."""
+    routes = get_internet_routes(topology)
+    chain_sites = list_chain_sites(topology)
+    notes = []
+    for site in (site for site in topology.sites if site.name in chain_sites):
+        if site.internet_via:
+            notes.append(
+                f"{site.name} reaches the internet through {site.internet_via}; "
+                "the gateway there is assumed to fail only with that site."
+            )
+        elif site.place == "datacentre" and not routes.stated_uplinks[site.name]:
+            links = join_truncated([link.name for link in routes.uplinks[site.name]])
+            assumption = f"to be {links}" if links else "never to fail"
+            notes.append(f"{site.name} states no `uplinks`, so its internet uplink is assumed {assumption}.")
+    return notes
