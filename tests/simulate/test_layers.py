@@ -272,15 +272,15 @@ def test_controller_fails_over_only_on_lease_expiry() -> None:
 
 def test_catch_up_time_follows_net_block_rate() -> None:
     """An hour of Solana is 9000 slots, of which 128 are within the health limit. The chain adds 2.5 slots/s."""
-    from meshlab.simulate.layers.workloads import _compute_unhalted_catch_up
+    from meshlab.simulate.layers.chains import compute_catch_up_time, count_blocks
 
-    assert _compute_unhalted_catch_up("solana", 3600.0, Parameters.defaults(), 5.0) == pytest.approx(
-        (9000 - 128) / 2.5
-    )
-    assert _compute_unhalted_catch_up("solana", 3600.0, Parameters.defaults(), 3.0) == pytest.approx(
-        (9000 - 128) / 0.5
-    )
-    assert _compute_unhalted_catch_up("tron", 30.0, Parameters.defaults(), 4.0) == 0.0
+    def catch_up(role: str, lag_s: float, rate: float) -> float:
+        parameters = Parameters.defaults()
+        return compute_catch_up_time(count_blocks(0.0, lag_s, role, parameters), 0.0, role, parameters, rate)
+
+    assert catch_up("solana", 3600.0, 5.0) == pytest.approx((9000 - 128) / 2.5)
+    assert catch_up("solana", 3600.0, 3.0) == pytest.approx((9000 - 128) / 0.5)
+    assert catch_up("tron", 30.0, 4.0) == 0.0
 
 
 def test_paused_worker_resumes_without_restart() -> None:

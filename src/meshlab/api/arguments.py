@@ -17,6 +17,7 @@ from meshlab.keywords import OMITTED
 from meshlab.model import Component, InputError, MeshlabError, Topology
 from meshlab.model.errors import CallError
 from meshlab.model.extras import require_modules, to_missing_extra_error
+from meshlab.model.internet import expand_uplink_name
 from meshlab.model.parsing.files import reject_content
 from meshlab.model.suggestions import suggest_names
 from meshlab.model.units import UnitError, parse_with_unit
@@ -175,7 +176,8 @@ def resolve_names(topology: Topology, *components: Names) -> tuple[str, ...]:
     flattened: list[object] = []
     for item in components:
         flattened += list(item) if isinstance(item, Iterable) and not isinstance(item, str) else [item]
-    return tuple(dict.fromkeys(topology[get_name(item)].name for item in flattened))
+    names = (name for item in flattened for name in expand_uplink_name(topology, get_name(item)))
+    return tuple(dict.fromkeys(topology[name].name for name in names))
 
 
 def get_name(value: object) -> str:

@@ -11,7 +11,9 @@ from typing import Any, cast
 import networkx as nx
 
 from meshlab.model import Component, InputError, Link, Machine, Topology, Zone
+from meshlab.model.components import Uplink
 from meshlab.model.dependencies.edges import list_dependencies, list_dependency_notes
+from meshlab.model.internet import get_internet_routes, list_chain_sites
 from meshlab.model.reachability import path_components
 from meshlab.planning.latency.all_pairs import NEIGHBOUR
 from meshlab.planning.latency.network import WIREGUARD_DELAY
@@ -63,6 +65,7 @@ def build_physical_graph(topology: Topology) -> nx.Graph[str]:
     """Build the graph of machines, zones and sites, in which each link between two of them is one edge.
 
     A link within one place is a switch: it gives each machine there its bandwidth and half of its latency.
+    Stated uplinks are nodes between a site and ``SITE border``, where its links across the internet start.
     """
     graph: nx.Graph[str] = nx.Graph(name=topology.name)
     local_links = {link.a: link for link in topology.links if link.a == link.b}
@@ -78,11 +81,55 @@ def build_physical_graph(topology: Topology) -> nx.Graph[str]:
         latency_s = switch.latency.quantile(0.5) / 2 if switch else 0.0
         bandwidth_bps = min(filter(None, rates_bps), default=math.inf)
         graph.add_edge(machine.name, machine.place, **_describe_edge(latency_s, bandwidth_bps))
+    for uplink in topology.get_components(Uplink):
+        graph.add_node(uplink.name, kind=uplink.kind)
+        graph.add_node(border := _find_exit(topology, uplink.site), kind="border")
+        attributes = _describe_edge(0.0, uplink.bandwidth or math.inf) | {"link": uplink.name}
+        graph.add_edge(uplink.site, uplink.name, **attributes)
+        graph.add_edge(uplink.name, border, **_describe_edge(0.0, math.inf))
     for link in topology.links:
         if link.a != link.b:
             attributes = _describe_edge(link.latency.quantile(0.5), link.bandwidth or math.inf, link)
-            graph.add_edge(link.a, link.b, **attributes)
+            graph.add_edge(*_find_link_ends(topology, link), **attributes)
+    _add_internet(graph, topology)
     return graph
+
+
+def _get_site(topology: Topology, place: str) -> str:
+    return getattr(topology[place], "site", place)
+
+
+def _find_exit(topology: Topology, place: str) -> str:
+    """Return the node from which a place's traffic enters the internet."""
+    site = _get_site(topology, place)
+    return f"{site} border" if get_internet_routes(topology).stated_uplinks[site] else place
+
+
+def _find_link_ends(topology: Topology, link: Link) -> tuple[str, str]:
+    if get_internet_routes(topology).list_transit_hops(link):
+        return _find_exit(topology, link.a), _find_exit(topology, link.b)
+    return link.a, link.b
+
+
+def _add_internet(graph: nx.Graph[str], topology: Topology) -> None:
+    """Attach the internet beyond the uplinks of each site that has blockchain nodes or states its route."""
+    routes = get_internet_routes(topology)
+    chain_sites = list_chain_sites(topology)
+    internet = "the internet" if "internet" in topology else "internet"
+    # With this weight, no shortest path between two machines leads through the node.
+    attributes = _describe_edge(0.0, math.inf) | {"weight": graph.size("weight")}
+    for name, gateway in routes.gateways.items():
+        if name in chain_sites or gateway or routes.stated_uplinks[name]:
+            site = gateway or name
+            far_ends = [
+                _find_link_ends(topology, link)[_get_site(topology, link.a) == site]
+                for link in routes.uplinks[site]
+                if isinstance(link, Link)
+            ]
+            graph.add_node(internet, kind="internet")
+            graph.add_edges_from(
+                ((end, internet) for end in far_ends or [_find_exit(topology, site)]), **attributes
+            )
 
 
 def _describe_zone_attachment(topology: Topology, zone: Zone) -> dict[str, Any]:

@@ -6,7 +6,7 @@ Any other site that states none is always connected. With `internet_via`, traffi
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Sequence
 
 from meshlab.model.components import Link, Machine, Site, Uplink, Zone
 from meshlab.model.sanitize import join_truncated
@@ -94,6 +94,18 @@ def find_link_sites(topology: Topology, link: Link) -> set[str]:
     return {end.site if isinstance(end, Machine | Zone) else end.name for end in ends}
 
 
+def cuts_off_gateway(topology: Topology, machine: str, sides: Sequence[Sequence[str]]) -> bool:
+    """Return whether a partition separates a machine from the whole site that carries its internet traffic."""
+    gateway = get_internet_routes(topology).gateways[topology.machine(machine).site]
+    if not gateway:
+        return False
+    members = [{*side, *(m.name for place in side for m in topology.machines_in(place))} for side in sides]
+    if not any(machine in side for side in members):
+        return False
+    separated = {name for side in members if machine not in side for name in side}
+    return separated.issuperset([m.name for m in topology.machines_in(gateway)] or [gateway])
+
+
 def expand_uplink_name(topology: Topology, name: str) -> list[str]:
     """Return all uplinks of a site for ``SITE-uplink``, unless a component has that name. Other names are kept."""
     if name in topology or not name.endswith("-uplink"):
@@ -112,12 +124,19 @@ def list_chain_sites(topology: Topology) -> dict[str, list[str]]:
     return sites
 
 
-def list_uplink_assumptions(topology: Topology) -> list[str]:
-    """Return what is assumed about the internet connection of each site that has blockchain nodes."""
+def list_uplink_assumptions(topology: Topology, failed: Collection[str] | None = None) -> list[str]:
+    """Return what is assumed about the internet connection of each site that has blockchain nodes.
+
+    With `failed`, only the sites whose route includes one of these components are covered.
+    """
     routes = get_internet_routes(topology)
     chain_sites = list_chain_sites(topology)
     notes = []
     for site in (site for site in topology.sites if site.name in chain_sites):
+        if failed is not None and not any(
+            part.name in failed for hop in routes.hops[site.name] for part in hop
+        ):
+            continue
         if site.internet_via:
             notes.append(
                 f"{site.name} reaches the internet through {site.internet_via}; "

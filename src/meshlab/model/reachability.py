@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Callable, Hashable, Iterable
+from itertools import combinations, combinations_with_replacement, product
 
-from meshlab.model.components import Component, Link, Machine
+from meshlab.model.components import Component, Link, Machine, Site
 from meshlab.model.dependencies.firewalls import VXLAN_PORTS, get_firewalls
 from meshlab.model.topology import Topology
 
@@ -17,7 +18,12 @@ _ETCD_PEER_PORT = 2380
 
 def can_connect_directly(topology: Topology, a: Machine, b: Machine) -> bool:
     """Return whether two machines share a site, are both public, or have a routed link between them."""
-    if a.site == b.site or (is_publicly_reachable(a) and is_publicly_reachable(b)):
+    return has_private_route(topology, a, b) or (is_publicly_reachable(a) and is_publicly_reachable(b))
+
+
+def has_private_route(topology: Topology, a: Machine, b: Machine) -> bool:
+    """Return whether two machines share a site or have a routed link between them."""
+    if a.site == b.site:
         return True
     link = topology.link_between(a.name, b.name)
     return link is not None and link.routed
@@ -25,15 +31,15 @@ def can_connect_directly(topology: Topology, a: Machine, b: Machine) -> bool:
 
 def can_never_connect(topology: Topology, a: Machine, b: Machine) -> bool:
     """Return whether two machines have no network path even when nothing has failed."""
-    return _lacks_route(topology, a, b) or bool(find_closed_port(topology, a, b))
+    return lacks_route(topology, a, b) or bool(find_closed_port(topology, a, b))
 
 
 def describe_obstacle(topology: Topology, a: Machine, b: Machine) -> str:
     """Return why two machines can never connect; empty if they can."""
-    if _lacks_route(topology, a, b):
+    if lacks_route(topology, a, b):
         reason = (
             "are both behind NAT at different sites"
-            if topology.overlay
+            if topology.overlay and a.nat and b.nat
             else "have no network path to each other"
         )
         return f"{a.name} and {b.name} {reason}"
@@ -50,16 +56,14 @@ def find_closed_port(topology: Topology, a: Machine, b: Machine) -> str:
         return ""
     if overlay := topology.overlay:
         is_open = (a.site == b.site and overlay.allow_down_peer_bypass) or any(
-            (source.site == target.site or not target.nat)
-            and _admits(topology, source, target, "udp", overlay.port)
-            for source, target in ((a, b), (b, a))
+            admits(topology, source, target, "udp", overlay.port) for source, target in ((a, b), (b, a))
         )
         return "" if is_open else f"UDP {overlay.port}"
     if a.role == b.role == "worker":
         return find_closed_pod_port(topology, a, b)
     port = _ETCD_PEER_PORT if a.role == b.role else API_PORT
     is_open = any(
-        target.role == "control-plane" and _admits(topology, source, target, "tcp", port)
+        target.role == "control-plane" and admits(topology, source, target, "tcp", port)
         for source, target in ((a, b), (b, a))
     )
     return "" if is_open else f"TCP {port}"
@@ -68,30 +72,45 @@ def find_closed_port(topology: Topology, a: Machine, b: Machine) -> str:
 def find_closed_pod_port(topology: Topology, a: Machine, b: Machine) -> str:
     """Return the CNI's VXLAN port if a firewall blocks it in either direction. KubeSpan carries it in its tunnel."""
     port = None if topology.overlay else VXLAN_PORTS.get(topology.versions.cni)
-    if port is None or (_admits(topology, a, b, "udp", port) and _admits(topology, b, a, "udp", port)):
+    if port is None or (admits(topology, a, b, "udp", port) and admits(topology, b, a, "udp", port)):
         return ""
     return f"UDP {port}"
 
 
-def _admits(topology: Topology, source: Machine, target: Machine, protocol: str, port: int) -> bool:
+def admits(topology: Topology, source: Machine, target: Machine, protocol: str, port: int) -> bool:
+    """Return whether the firewalls let `source` open a connection to a private or public address of `target`."""
     firewalls = get_firewalls(topology)
     is_local = source.site == target.site
-    link = None if is_local else topology.link_between(source.name, target.name)
-    if (is_local or (link and link.routed)) and firewalls.admits(source, target, protocol, port):
+    if has_private_route(topology, source, target) and firewalls.admits(source, target, protocol, port):
         return True
-    has_public_path = not is_local or (source.public_address and target.public_address)
+    has_public_path = (
+        source.public_address and target.public_address if is_local else accepts_inbound(topology, target)
+    )
     return has_public_path and firewalls.admits(source, target, protocol, port, translated=True)
 
 
-def _lacks_route(topology: Topology, a: Machine, b: Machine) -> bool:
+def lacks_route(topology: Topology, a: Machine, b: Machine) -> bool:
     """Return whether two machines could not connect even without firewalls.
 
-    KubeSpan connects two peers unless both are behind NAT at different sites; it does not relay through a third
+    KubeSpan needs a private route, or one peer that accepts inbound connections; it does not relay through a third
     node. Without an overlay, they need a direct connection.
     """
-    if a.site == b.site:
-        return False
-    return a.nat and b.nat if topology.overlay is not None else not can_connect_directly(topology, a, b)
+    if topology.overlay is None:
+        return not can_connect_directly(topology, a, b)
+    return not (
+        has_private_route(topology, a, b) or accepts_inbound(topology, a) or accepts_inbound(topology, b)
+    )
+
+
+def accepts_inbound(topology: Topology, machine: Machine) -> bool:
+    """Return whether packets from the internet can arrive at a machine.
+
+    An EC2 instance needs a public address. Elsewhere, ``nat: false`` may also mean that a port is forwarded.
+    """
+    if machine.nat or machine.public_address:
+        return not machine.nat
+    site = topology[machine.site]
+    return not (isinstance(site, Site) and site.place == "aws-region") or is_publicly_reachable(machine)
 
 
 def is_publicly_reachable(machine: Machine) -> bool:
@@ -114,7 +133,8 @@ def exceeds_mtu(topology: Topology, link: Link) -> bool:
 def path_components(topology: Topology, a: str, b: str) -> tuple[Component, ...] | None:
     """Return the links and overlay that two machines need to communicate, or None if they never can.
 
-    Only the direct path counts: KubeSpan does not relay through a third node.
+    Only the direct path counts: KubeSpan does not relay through a third node. For the uplinks that a link also
+    needs, see `InternetRoutes.list_transit_hops`.
     """
     source = topology.machine(a)
     target = topology.machine(b)
@@ -156,8 +176,19 @@ def network_classes(
     firewalls = get_firewalls(topology)
     for machine in machines:
         place = machine.name if machine.name in link_ends else machine.place
-        exposure = machine.nat if topology.overlay else is_publicly_reachable(machine)
+        exposure = accepts_inbound(topology, machine) if topology.overlay else is_publicly_reachable(machine)
         classes.setdefault(
             (place, exposure, firewalls.classify(machine), key(machine.name) if key else None), []
         ).append(machine)
     return list(classes.values())
+
+
+def find_pairs(
+    topology: Topology, test: Callable[[Topology, Machine, Machine], object]
+) -> list[tuple[Machine, Machine]]:
+    """Return the pairs of machines that pass a test of their connection. It runs once per pair of `network_classes`."""
+    pairs: list[tuple[Machine, Machine]] = []
+    for ours, theirs in combinations_with_replacement(network_classes(topology, topology.machines), 2):
+        if ours[0] is not theirs[-1] and test(topology, ours[0], theirs[-1]):
+            pairs += combinations(ours, 2) if ours is theirs else product(ours, theirs)
+    return pairs

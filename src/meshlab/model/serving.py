@@ -18,6 +18,7 @@ from typing import Generic, TypeVar
 from meshlab.model.components import Component, LoadBalancer, Machine, RaftGroup, Service, Workload
 from meshlab.model.dependencies.edges import list_required_services
 from meshlab.model.dependencies.paths import Instance, PodPaths
+from meshlab.model.internet import Hop, get_internet_routes
 from meshlab.model.platform.platform import ReplicatedStorage, ServingGroup
 from meshlab.model.reachability import (
     API_PORT,
@@ -68,11 +69,24 @@ class Conditions(ABC, Generic[T]):
     def path(self, a: str, b: str) -> T:
         """The direct network path between two machines works, whether or not they are running."""
         required_components = path_components(self.topology, a, b)
-        return (
-            self.any_of(())
-            if required_components is None
-            else self.all_of(map(self.works, required_components))
-        )
+        if required_components is None:
+            return self.any_of(())
+        hops = get_internet_routes(self.topology).list_transit_hops(self.topology.link_between(a, b))
+        return self.all_of([*map(self.works, required_components), *map(self._hop_works, hops)])
+
+    def reaches_internet(self, machine: str) -> T:
+        """The route from a machine to the internet works, whether or not the machine is running."""
+        hops = get_internet_routes(self.topology).hops[self.topology.machine(machine).site]
+        return self.all_of(map(self._hop_works, hops))
+
+    def _hop_works(self, hop: Hop) -> T:
+        return self.any_of(map(self.works, hop))
+
+    def can_serve(self, workload: Workload, machine: str) -> T:
+        """The machine is running and, for a blockchain node, receives new blocks from the internet."""
+        if not workload.is_blockchain:
+            return self.running(machine)
+        return self.all_of([self.running(machine), self.reaches_internet(machine)])
 
     def nodes_of(self, component: Component) -> Sequence[str]:
         """The machines of a service; an empty string for a Pending pod. Engines add the scheduler's placement."""
@@ -80,7 +94,8 @@ class Conditions(ABC, Generic[T]):
 
     def pods_ready(self, workload: Workload, count: int) -> T:
         """At least `count` pods are ready. Engines add the rescheduling of ordinary workloads."""
-        return self.at_least(count, map(self.running, replica_hosts(self.topology, workload)))
+        hosts = replica_hosts(self.topology, workload)
+        return self.at_least(count, (self.can_serve(workload, host) for host in hosts))
 
     def initial_nodes_of(self, workload: Workload) -> Sequence[str]:
         """The machine of each pod before any failure; an empty string for a Pending pod."""
@@ -147,7 +162,11 @@ class Conditions(ABC, Generic[T]):
     def list_pods(self, workload: Workload) -> list[Instance[T]]:
         """Return the pods of one workload that have a machine."""
         return [
-            Instance((workload.name, replica), node, self.all_of([self.works(workload), self.running(node)]))
+            Instance(
+                (workload.name, replica),
+                node,
+                self.all_of([self.works(workload), self.can_serve(workload, node)]),
+            )
             for replica, node in enumerate(self.nodes_of(workload))
             if node
         ]
@@ -475,10 +494,18 @@ def mesh_available(conditions: Conditions[T], mesh: Service, sites: Iterable[lis
     )
 
 
+def needs_internet(topology: Topology, service: Service) -> bool:
+    """Return whether a service is provided by hosted Omni. Where a self-hosted one runs is not known."""
+    omni = topology.orchestrator
+    return omni is not None and omni.hosted == "saas" and omni.name in service.members
+
+
 def management_available(conditions: Conditions[T], service: Service) -> T:
-    """Every member, normally just Omni, is working."""
+    """Every member, normally just Omni, is working, and the control plane has a route to hosted Omni."""
     members = (conditions.topology[name] for name in service.members if name in conditions.topology)
-    working = (conditions.running(m.name) if isinstance(m, Machine) else conditions.works(m) for m in members)
+    working = [conditions.running(m.name) if isinstance(m, Machine) else conditions.works(m) for m in members]
+    if needs_internet(conditions.topology, service) and (nodes := conditions.topology.control_plane):
+        working.append(conditions.any_of(conditions.reaches_internet(node.name) for node in nodes))
     return conditions.all_of([conditions.works(service), *working])
 
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from meshlab.model.components import Firewall
+from meshlab.model.components import Firewall, Machine
 from meshlab.model.dependencies.firewalls import VXLAN_PORTS, is_internet, opens_port
+from meshlab.model.reachability import find_closed_port, find_pairs, has_private_route, lacks_route
 from meshlab.model.topology import Topology
 from meshlab.review.ingress import (
     TALOS_AWS_GUIDE,
@@ -143,9 +144,12 @@ def check_node_ports_closed(topology: Topology) -> Iterator[Finding]:
     if not blocked_pairs:
         return
     targets = {target.name: target for pairs in blocked_pairs.values() for _, target in pairs}
-    firewalls = dict.fromkeys(
-        firewall.name for target in targets.values() for firewall in find_firewalls(topology, target)
-    )
+    sources = {source.name for pairs in blocked_pairs.values() for source, _ in pairs}
+    firewalls = [
+        firewall.name
+        for firewall in topology.get_components(Firewall)
+        if targets.keys() & firewall.machines or (firewall.egress and sources.intersection(firewall.machines))
+    ]
     source, target = next(iter(blocked_pairs.values()))[0]
     yield Finding(
         "node-ports-closed",
@@ -221,7 +225,7 @@ def check_talos_api_public(topology: Topology) -> Iterator[Finding]:
 
 @review_rule("wireguard-port-closed", sources=["https://docs.siderolabs.com/talos/v1.13/networking/kubespan"])
 def check_wireguard_port_closed(topology: Topology) -> Iterator[Finding]:
-    """Check that the control plane accepts WireGuard traffic. KubeSpan needs one open side per pair of peers."""
+    """Check that the firewalls allow every tunnel. KubeSpan needs one open side per pair of peers."""
     overlay = topology.overlay
     if overlay is None:
         return
@@ -241,56 +245,76 @@ def check_wireguard_port_closed(topology: Topology) -> Iterator[Finding]:
             f"Allow UDP {port} from all peer addresses. {TALOS_AWS_GUIDE} incorrectly lists TCP.",
             lacks_input=True,
         )
-    firewalls = {
-        firewall.name: firewall
-        for machine in topology.control_plane
-        for firewall in find_firewalls(topology, machine)
+    if blocked_pairs := find_pairs(topology, _is_blocked):
+        yield _describe_blocked_tunnels(topology, blocked_pairs, port)
+    elif protected := [machine for machine in topology.control_plane if machine.name not in unprotected]:
+        yield _describe_open_tunnels(topology, protected, port, reason)
+
+
+def _is_blocked(topology: Topology, a: Machine, b: Machine) -> bool:
+    return not lacks_route(topology, a, b) and bool(find_closed_port(topology, a, b))
+
+
+def _list_port_sources(topology: Topology, machines: set[str], port: int) -> dict[Firewall, list[str]]:
+    """Return the firewalls of some machines, each with the sources from which it allows a UDP port."""
+    return {
+        firewall: sorted(
+            {s for rule in firewall.rules if opens_port(rule, "udp", port) for s in rule.sources}
+        )
+        for firewall in topology.get_components(Firewall)
+        if machines.intersection(firewall.machines)
     }
-    for firewall in firewalls.values():
-        yield from _check_wireguard_ingress(topology, firewall, port, reason)
 
 
-def _check_wireguard_ingress(
-    topology: Topology, firewall: Firewall, port: int, reason: str
-) -> Iterator[Finding]:
-    rules = [rule for rule in firewall.rules if opens_port(rule, "udp", port)]
-    tcp_rules = [
-        rule for rule in firewall.rules if opens_port(rule, "tcp", port) and rule.ports[0] == rule.ports[1]
-    ]
-    sources = {source for rule in rules for source in rule.sources}
-    local_sites = {topology.machine(name).site for name in firewall.machines}
-    behind_nat = [m.name for m in topology.machines if m.site not in local_sites and m.nat]
-    name = (firewall.name, *firewall.machines)
-    if not rules:
-        yield Finding(
-            "wireguard-port-closed",
-            "error",
-            name,
-            f"{firewall.name} blocks inbound UDP {port}"
-            + (" (it allows TCP, but WireGuard uses UDP)" if tcp_rules else ""),
-            reason,
-            f"firewalls {firewall.name}: no udp rule for {port}"
-            + (f"; tcp {port} is allowed" if tcp_rules else ""),
-            f"Add the firewall rule {{protocol: udp, ports: {port}, sources: [0.0.0.0/0]}}.",
-        )
-    elif behind_nat and not any(is_internet(source) for source in sources):
-        yield Finding(
-            "wireguard-port-closed",
-            "warning",
-            (*name, *behind_nat),
-            f"{firewall.name} allows UDP {port} only from {join_names(sorted(sources))}, "
-            f"but {join_names(behind_nat)} are behind NAT",
-            f"{reason} Their traffic arrives from the NAT's public address.",
-            f"firewalls {firewall.name}: udp {port}; machines {join_names(behind_nat)}: nat true",
-            "Allow the NAT's public address if it is static, otherwise 0.0.0.0/0; WireGuard ignores unknown peers.",
-        )
-    else:
-        yield Finding(
-            "wireguard-port-closed",
-            "info",
-            name,
-            f"checked: UDP {port} is open on {join_names(firewall.machines)}",
-            reason,
-            f"firewalls {firewall.name}: udp {port} from {join_names(sorted(sources))}",
-            f"No action needed. {TALOS_AWS_GUIDE} opens {port} as TCP; copying that rule would block KubeSpan (UDP).",
-        )
+def _format_port_sources(firewalls: dict[Firewall, list[str]], port: int) -> str:
+    return "; ".join(
+        f"firewalls {firewall.name}: "
+        + (f"udp {port} from {join_names(sources)}" if sources else f"no udp rule for {port}")
+        for firewall, sources in firewalls.items()
+    )
+
+
+def _describe_blocked_tunnels(topology: Topology, pairs: list[tuple[Machine, Machine]], port: int) -> Finding:
+    machines = {machine.name for pair in pairs for machine in pair}
+    firewalls = _list_port_sources(topology, machines, port)
+    names = [firewall.name for firewall in firewalls]
+    allows_tcp = any(
+        rule.protocol == "tcp" and rule.ports == (port, port) for f in firewalls for rule in f.rules
+    )
+    a, b = pairs[0]
+    return Finding(
+        "wireguard-port-closed",
+        "error",
+        (*names, *sorted(machines)),
+        f"the rules of {join_names(names)} block UDP {port} between {a.name} and {b.name}"
+        + (f", and for {len(pairs)} node pairs in all" if len(pairs) > 1 else "")
+        + (" (a rule allows TCP, but WireGuard uses UDP)" if allows_tcp else ""),
+        f"One peer of each pair must accept UDP {port} (WireGuard) from the other. Traffic from a peer behind NAT "
+        "arrives from the NAT's public address.",
+        _format_port_sources(firewalls, port),
+        f"Add the firewall rule {{protocol: udp, ports: {port}, sources: [0.0.0.0/0]}}, or list the peers' addresses "
+        "if they are static; WireGuard ignores unknown peers."
+        + (" Allow the port in `egress` too." if any(firewall.egress for firewall in firewalls) else ""),
+    )
+
+
+def _describe_open_tunnels(topology: Topology, machines: list[Machine], port: int, reason: str) -> Finding:
+    names = [machine.name for machine in machines]
+    firewalls = _list_port_sources(topology, set(names), port)
+    assumes_address = not any(
+        is_internet(source) for sources in firewalls.values() for source in sources
+    ) and any(
+        peer.nat and not has_private_route(topology, peer, machine)
+        for peer in topology.machines
+        for machine in machines
+    )
+    return Finding(
+        "wireguard-port-closed",
+        "info",
+        (*(firewall.name for firewall in firewalls), *names),
+        f"checked: UDP {port} is open for the tunnels of {join_names(names)}"
+        + (", provided that the rules include the NAT's public address" if assumes_address else ""),
+        reason,
+        _format_port_sources(firewalls, port),
+        f"No action needed. {TALOS_AWS_GUIDE} opens {port} as TCP; copying that rule would block KubeSpan (UDP).",
+    )

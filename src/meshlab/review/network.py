@@ -6,8 +6,13 @@ import re
 from collections.abc import Iterator
 from itertools import combinations
 
-from meshlab.model.components import Machine
-from meshlab.model.reachability import can_connect_directly, is_publicly_reachable
+from meshlab.model.reachability import (
+    can_connect_directly,
+    exceeds_mtu,
+    find_pairs,
+    is_publicly_reachable,
+    lacks_route,
+)
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, is_specified, join_names, list_location_fields, review_rule
 
@@ -165,17 +170,15 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
     if topology.overlay is None:
         return
     behind_nat = [m for m in topology.machines if m.nat]
-    confirmed_behind_nat = [
-        m
+    unreachable_pairs = find_pairs(topology, lacks_route)
+    confirmed = {
+        m.name
         for m in behind_nat
         if all(is_specified(*field) for field in ((m, "nat"), *list_location_fields(topology, m)))
-    ]
-    is_confirmed = len({machine.site for machine in confirmed_behind_nat}) > 1
-    nat_pairs = [
-        (source, target)
-        for source, target in combinations(confirmed_behind_nat if is_confirmed else behind_nat, 2)
-        if source.site != target.site
-    ]
+    }
+    confirmed_pairs = [(a, b) for a, b in unreachable_pairs if a.name in confirmed and b.name in confirmed]
+    is_confirmed = bool(confirmed_pairs)
+    nat_pairs = confirmed_pairs or [(a, b) for a, b in unreachable_pairs if a.nat and b.nat]
     reason = (
         "KubeSpan has no hole punching or relay: one peer of each pair must accept inbound UDP 51820 (Talos issues "
         "12897, 9038). Otherwise they cannot connect, although discovery lists both."
@@ -194,29 +197,23 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
             "Forward UDP 51820 to the machines of one site and announce the public address "
             "(KubeSpanEndpointsConfig extraAnnouncedEndpoints), or give them public addresses.",
         )
-        return
-    unreachable_pairs = [
-        (source, target)
-        for source in behind_nat
-        for target in topology.machines
-        if is_specified(source, "nat")
-        and target.site != source.site
-        and not target.nat
-        and not target.public_address
-        and _is_on_aws(topology, target)
-    ]
-    if unreachable_pairs:
+    if private_pairs := [(a, b) for a, b in unreachable_pairs if not (a.nat and b.nat)]:
+        machines = {m.name: m for pair in private_pairs for m in pair}
+        sites = sorted({a.site for pair in private_pairs for a, b in (pair, pair[::-1]) if not b.nat})
         yield Finding(
             "nat-peers-cannot-meet",
             "warning",
-            tuple(sorted({m.name for pair in unreachable_pairs for m in pair})),
-            f"nodes behind NAT in {join_names(sorted({source.site for source, _ in unreachable_pairs}))} cannot reach "
-            f"{join_names(sorted({target.name for _, target in unreachable_pairs}))}: no public address",
+            tuple(sorted(machines)),
+            f"nodes in {join_names(sites)} cannot reach "
+            f"{join_names(sorted(name for name, m in machines.items() if not m.nat))}: no public address",
             reason,
-            "nat: true on one side, no public-address on the other",
-            "Set public-address: true and open UDP 51820, or connect the sites with a private link.",
+            "no public-address on one side, nat: true or no public-address on the other, and no `routed` link",
+            "Set public-address: true and open UDP 51820, or connect the sites privately and set `routed: true` "
+            "on their link.",
         )
-    elif any(not is_specified(m, "nat") for m in topology.machines):
+    if unreachable_pairs:
+        return
+    if any(not is_specified(m, "nat") for m in topology.machines):
         unknown_nodes = tuple(m.name for m in topology.machines if not is_specified(m, "nat"))
         yield Finding(
             "nat-peers-cannot-meet",
@@ -233,16 +230,12 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
             "nat-peers-cannot-meet",
             "info",
             tuple(m.name for m in behind_nat),
-            f"checked: only {join_names(sites)} is behind NAT; its nodes reach each other locally and other sites by "
-            "public address",
+            f"checked: the nodes behind NAT in {join_names(sites)} reach other sites by public address or over a "
+            "routed link",
             reason,
-            f"nat: true on {join_names([m.name for m in behind_nat])}; public-address: true on the others",
+            f"nat: true on {join_names([m.name for m in behind_nat])}",
             "No action needed unless you add a second site behind NAT or remove the public addresses.",
         )
-
-
-def _is_on_aws(topology: Topology, machine: Machine) -> bool:
-    return any(site.name == machine.site and site.place == "aws-region" for site in topology.sites)
 
 
 @review_rule(
@@ -348,7 +341,12 @@ def check_underlay_mtu_too_small(topology: Topology) -> Iterator[Finding]:
                 "warning",
                 (link.name, overlay.name),
                 f"tunnel packets of up to {overlay.mtu + WIREGUARD_OVERHEAD_BYTES} "
-                f"bytes exceed the MTU of {link.name} ({link.mtu})",
+                f"bytes exceed the MTU of {link.name} ({link.mtu})"
+                + (
+                    ""
+                    if exceeds_mtu(topology, link)
+                    else " if the tunnel uses IPv6; other results assume IPv4"
+                ),
                 "WireGuard adds up to 80 bytes. Oversized packets are fragmented or lost, so connections hang on "
                 "their first large packet, such as a TLS certificate or a snapshot.",
                 f"link {link.name}: mtu {link.mtu}; overlay {overlay.name}: mtu {overlay.mtu}",

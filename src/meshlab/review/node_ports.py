@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import Literal
 
 from meshlab.model.components import Machine
-from meshlab.model.dependencies.firewalls import VXLAN_PORTS, get_firewalls
-from meshlab.model.reachability import can_connect_directly
+from meshlab.model.dependencies.firewalls import VXLAN_PORTS
+from meshlab.model.reachability import admits, can_connect_directly
 from meshlab.model.topology import Topology
 from meshlab.review.ingress import find_firewalls
 
@@ -51,19 +51,16 @@ def iter_node_services(topology: Topology) -> Iterator[NodeService]:
 def find_blocked_pairs(topology: Topology, service: NodeService) -> Iterator[tuple[Machine, Machine]]:
     """Yield the (client, server) pairs of machines for which a firewall blocks a service.
 
-    Servers without a firewall are skipped because their rules are unknown. So are pairs without a network path.
+    Pairs without a network path are skipped.
     """
+    restricted = [m for m in topology.machines if any(f.egress for f in find_firewalls(topology, m))]
     for target in (machine for machine in topology.machines if machine.role in service.server_roles):
-        firewalls = find_firewalls(topology, target)
-        for source in topology.machines if firewalls else ():
+        for source in topology.machines if find_firewalls(topology, target) else restricted:
             if (
                 source == target
                 or source.role not in service.client_roles
                 or not can_connect_directly(topology, source, target)
             ):
                 continue
-            if not all(
-                get_firewalls(topology).admits(source, target, service.protocol, port)
-                for port in service.ports
-            ):
+            if not all(admits(topology, source, target, service.protocol, port) for port in service.ports):
                 yield source, target

@@ -11,6 +11,7 @@ from meshlab.model.components import MachineGroup
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, is_specified, join_names, list_location_fields, review_rule
 from meshlab.review.raft_groups import find_etcd_groups
+from meshlab.review.replacement_risk import describe_replacement_risk
 
 MAX_VOTERS = 7
 
@@ -42,6 +43,7 @@ def check_etcd_in_scaling_group(topology: Topology) -> Iterator[Finding]:
                 "instance or replace it with `meshlab apply`.",
             )
             continue
+        etcd = next(raft for raft in find_etcd_groups(topology) if voters[0] in raft.voters)
         yield Finding(
             "asg-around-etcd",
             "error",
@@ -49,7 +51,8 @@ def check_etcd_in_scaling_group(topology: Topology) -> Iterator[Finding]:
             f"the Auto Scaling group {group.name} can terminate the etcd voters {join_names(voters)} at any time",
             "An ASG terminates before it replaces, and volumes and addresses are not carried over. AZRebalance can "
             "terminate healthy voters, scale-in protection does not stop health-check replacement, and instance "
-            "refresh ignores etcd health. Dead members stay registered, so two replacements in a row lose quorum.",
+            "refresh ignores etcd health. Dead members stay registered and count towards quorum. "
+            + describe_replacement_risk(topology, etcd, voters),
             f"groups {group.name}: technology autoscaling-group; raft-groups etcd: voters {join_names(voters)}",
             "Use three standalone instances from a launch template, with termination protection and fixed private "
             "addresses. If you need ASGs, use one per voter and suspend AZRebalance, ReplaceUnhealthy and Terminate; "

@@ -14,14 +14,18 @@ from meshlab.availability.exact.services import (
     availability_notes,
     require_services,
 )
+from meshlab.availability.trees.chain_recovery import list_needed_chains
 from meshlab.model import Topology
+from meshlab.model.components import Uplink
 from meshlab.model.failover import failover_assumptions
+from meshlab.model.internet import list_uplink_assumptions
 from meshlab.model.omissions import list_omissions
 from meshlab.model.reachability import cannot_join_cluster
 from meshlab.model.scope import (
     PARTIAL_RESULT,
     compute_scope,
 )
+from meshlab.parameters.resync import estimate_resync
 from meshlab.planning.assumptions import describe_assumed_fields
 from meshlab.review.interface import join_names
 from meshlab.views.shortlist import most_affected
@@ -96,7 +100,34 @@ class Availability(Result):
             *(failover_assumptions(self._topology) if self.includes_applications else self.coverage.notes),
             *self.coverage.not_ready_notes("assumed to be repaired"),
             *list_omissions(self._topology, "availability"),
+            *self._list_chain_notes(),
         )
+
+    def _list_chain_notes(self) -> list[str]:
+        chains = {chain.role for name in self.services for chain in list_needed_chains(self._topology, name)}
+        if not chains:
+            return []
+        notes = list_uplink_assumptions(self._topology)
+        recoveries = [
+            f"{name} {format_minutes(result.recovery_unavailability)}"
+            for name, result in self.services.items()
+            if result.recovery_unavailability
+        ]
+        if recoveries:
+            notes.append(
+                f"Included for restart, catch-up and resync, in minutes per year: {format_name_list(recoveries)}. "
+                "An operator is assumed to restore a snapshot at once whenever that is faster than replaying blocks."
+            )
+            notes += [
+                f"After a lost disk, {role} syncs in {resync}."
+                for role in sorted(chains)
+                if (resync := estimate_resync(role)).is_manual
+            ]
+        if self._topology.get_components(Uplink) and len(self._topology.sites) > 1:
+            notes.append(
+                "Not included: the restart of a blockchain pod that is evicted during a partition between sites."
+            )
+        return notes
 
     @property
     def warnings(self) -> Sequence[str]:
@@ -119,7 +150,8 @@ class Availability(Result):
             *describe_assumed_fields(self._topology, "Failure rates", "fails"),
             *self.model_notes,
             "The figures follow from the failure rates and repair times in the spec.",
-            "Recovery time (elections, reboots, unsealing, resync) is not included; `simulate` shows it.",
+            "Recovery time (elections, reboots, unsealing) is not included, except for blockchain nodes; "
+            "`simulate` shows it.",
         )
 
     def to_frame(self) -> pd.DataFrame:
@@ -129,17 +161,25 @@ class Availability(Result):
             minutes = (MINUTES_PER_YEAR * share for share in (result.unavailability, *result.interval))
             values = (1 - result.unavailability, *minutes, result.nines, result.outages_per_year)
             numbers = (math.nan if result.unknown else value for value in values)
-            rows.append(
-                (name, *numbers, len(result.unrated), format_name_list(result.single_points_of_failure, 10))
-            )
+            single_points = format_name_list(result.single_points_of_failure, 10)
+            recovery = math.nan if result.unknown else MINUTES_PER_YEAR * result.recovery_unavailability
+            rows.append((name, *numbers, len(result.unrated), single_points, recovery))
         numeric_columns = dict.fromkeys(_NUMERIC_COLUMNS, float)
         return build_frame(
             rows,
-            {"service": str, **numeric_columns, "unrated_components": int, "single_points_of_failure": str},
+            {
+                "service": str,
+                **numeric_columns,
+                "unrated_components": int,
+                "single_points_of_failure": str,
+                "recovery_min_per_year": float,
+            },
         )
 
     def _display_frame(self) -> pd.DataFrame:
         columns = ["availability", "downtime_min_per_year", "single_points_of_failure"]
+        if any(result.recovery_unavailability for result in self.services.values()):
+            columns.insert(2, "recovery_min_per_year")
         return self.to_frame().loc[most_affected(self._topology, self._get_unavailabilities(), None), columns]
 
     def _get_unavailabilities(self) -> dict[str, float]:

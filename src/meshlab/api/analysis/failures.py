@@ -11,6 +11,7 @@ from meshlab.api.result import Result, build_frame, finish_plot, format_name_lis
 from meshlab.model import InputError, State, Topology
 from meshlab.model.dependencies.edges import list_dependency_notes
 from meshlab.model.failover import failover_assumptions
+from meshlab.model.internet import list_uplink_assumptions
 from meshlab.model.omissions import list_omissions
 from meshlab.model.scope import compute_scope
 from meshlab.model.serving import NO_SERVICES
@@ -114,6 +115,7 @@ class SteadyState(Result):
             *(list_dependency_notes(self._topology) if observed else ()),
             *observed[1:],
             *self.coverage.not_ready_notes(),
+            *list_uplink_assumptions(self._topology, self.down),
             *(failover_assumptions(self._topology) if self.states else (NO_SERVICES,)),
             *list_omissions(self._topology, "fail"),
         )

@@ -24,6 +24,7 @@ from meshlab.availability.trees.formula import (
     list_events,
 )
 from meshlab.model import Topology, Workload
+from meshlab.model.components import Uplink
 from meshlab.model.platform.pod_replacement import find_failover_blocker
 from meshlab.model.reachability import network_classes
 from meshlab.model.serving import list_dependency_edges, node_ready, services_available
@@ -76,7 +77,7 @@ def _iter_relocating_failures(healthy: PermanentFailures) -> Iterator[str]:
     """Yield the links whose loss makes nodes NotReady and, if some path is missing anyway, the failure domains."""
     topology = healthy.topology
     nodes = [members[0].name for members in network_classes(topology, topology.workers)]
-    for link in topology.links:
+    for link in (*topology.links, *topology.get_components(Uplink)):
         state = PermanentFailures(topology, [link.name], [])
         if not healthy.network_is_intact or (
             state.can_schedule and not all(node_ready(state, node) for node in nodes)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Hashable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
@@ -31,6 +31,7 @@ from meshlab.availability.exact.importance import Importance, compute_importance
 from meshlab.availability.exact.mission import Mission, analyse_mission, outages_per_second
 from meshlab.availability.exact.shapes import ShapeCompiler
 from meshlab.availability.exact.structure import control_plane_formula, structure
+from meshlab.availability.trees.chain_recovery import extend_repairs
 from meshlab.availability.trees.delays import list_delay_suffixes
 from meshlab.availability.trees.formula import Formula, find_single_points, list_events, to_failure_circuit
 from meshlab.availability.trees.rates import (
@@ -38,9 +39,12 @@ from meshlab.availability.trees.rates import (
     SEED,
     collect_rates,
     sample_unavailabilities,
+    sample_unavailability,
+    to_rates,
     to_unavailabilities,
 )
-from meshlab.model import InputError, Link, Topology, UnknownComponent
+from meshlab.model import InputError, Link, Reliability, Topology, UnknownComponent
+from meshlab.model.components import Uplink
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.serving import NO_SERVICES
 
@@ -64,6 +68,7 @@ class ServiceAvailability:
     `unrated` names the machines, zones, sites, links and Omni that the service depends on and that have no failure
     rate in the spec. They are treated as never failing, so the unavailability is then a lower bound.
     `single_points_of_failure` names every component whose failure alone takes the service down.
+    `recovery_unavailability` is the part of `unavailability` in which blockchain nodes restart, catch up or resync.
     """
 
     service: str
@@ -76,6 +81,7 @@ class ServiceAvailability:
     mission: Mission | None = None
     unrated: tuple[str, ...] = ()
     single_points_of_failure: tuple[str, ...] = ()
+    recovery_unavailability: float = 0.0
 
     @property
     def unknown(self) -> bool:
@@ -96,6 +102,7 @@ class ServiceAvailability:
             "unavailability": self.unavailability,
             "interval": list(self.interval),
             "downtime_min_per_year": self.downtime_minutes_per_year,
+            "recovery_min_per_year": self.recovery_unavailability * MINUTES_PER_YEAR,
             "minimal_cut_sets": {
                 "count": self.cut_set_count,
                 "top": [{"events": list(c.events), "probability": c.probability} for c in self.cut_sets],
@@ -121,7 +128,8 @@ def availability(
 
     Components fail and are repaired independently; a shared dependency (zone, site, link, group, software) is a
     component of its own. Pods are rescheduled after the eviction delay if the control plane works and there is room.
-    Other recovery times, such as elections and reboots, are excluded: use the simulator for those.
+    A blockchain node is down until it is in sync again; see `trees.chain_recovery`.
+    Other recovery times, such as elections and unsealing, are excluded: use the simulator for those.
     The interval spans the 5th to 95th percentile when each uncertain rate is sampled from its own interval.
 
     Parameters
@@ -235,6 +243,7 @@ class _ServiceSolver:
         self._topology = topology
         self._max_listed = top
         self._mission_s = seconds
+        self._seed = seed
         self._rates = collect_rates(topology)
         self._draws = sample_unavailabilities(topology, samples, seed)
         """Unavailabilities sampled from each component's uncertain rates."""
@@ -252,12 +261,10 @@ class _ServiceSolver:
             name: classes.setdefault(parameters, len(classes))
             for name, parameters in self._rate_parameters.items()
         }
-        self._downtimes: dict[tuple[Formula, tuple[int | None, ...]], Downtime] = {}
+        self._downtimes: dict[Hashable, Downtime] = {}
         self._structures: dict[Formula, tuple[CutSets, int, tuple[str, ...]]] = {}
         """For each shape: its cut sets, their count and its single points of failure."""
-        self._solutions: dict[
-            tuple[Formula, tuple[int | None, ...]], tuple[ServiceAvailability, tuple[str, ...]]
-        ] = {}
+        self._solutions: dict[Hashable, tuple[ServiceAvailability, tuple[str, ...]]] = {}
 
     @cached_property
     def _shapes(self) -> ShapeCompiler:
@@ -279,29 +286,53 @@ class _ServiceSolver:
     ) -> Downtime:
         """Return only the unavailability. `shared` holds results by shape and rates, across topologies."""
         shape, names = self._find_shape(service, formula)
-        key = shape, tuple(map(self._rate_class.get, names.values()))
+        extended = extend_repairs(self._topology, service)
+        key = self._build_key(shape, names, extended)
         if key not in self._downtimes:
-            rates = tuple(self._rate_parameters.get(names.get(event, event)) for event in list_events(shape))
+            components = (names.get(event, event) for event in list_events(shape))
+            rates = tuple(extended.get(name) or self._rate_parameters.get(name) for name in components)
             if (shape, rates) not in shared:
-                shared[shape, rates] = self._evaluate_downtime(self._compile(service, shape), names)
+                shared[shape, rates] = self._evaluate_downtime(self._compile(service, shape), names, extended)
             self._downtimes[key] = shared[shape, rates]
         return self._downtimes[key]
 
-    def _evaluate_downtime(self, diagrams: CompiledCircuit, names: Mapping[str, str]) -> Downtime:
+    def _build_key(
+        self, shape: Formula, names: Mapping[str, str], extended: Mapping[str, Reliability]
+    ) -> Hashable:
+        """Return a key that is equal for services with the same solution. `extended` is from `extend_repairs`."""
+        repairs = tuple(map(extended.get, names.values() or list_events(shape))) if extended else ()
+        return shape, tuple(map(self._rate_class.get, names.values())), repairs
+
+    def _get_draws(self, name: str, extended: Mapping[str, Reliability]) -> NDArray[np.float64]:
+        if name not in extended:
+            return self._draws.get(name, self._zero_draws)
+        return sample_unavailability(
+            extended[name], self._topology[name].source, self._zero_draws.size, self._seed
+        )
+
+    def _evaluate_downtime(
+        self, diagrams: CompiledCircuit, names: Mapping[str, str], extended: Mapping[str, Reliability]
+    ) -> Downtime:
         # One row per failure event. Column 0 holds the point estimate and the others the samples.
         unavailabilities = np.zeros((len(diagrams.events), 1 + self._zero_draws.size))
         for row, event in zip(unavailabilities, diagrams.events, strict=True):
             name = names.get(event, event)
-            row[0] = self._unavailabilities.get(name, 0.0)
-            row[1:] = self._draws.get(name, self._zero_draws)
+            row[0] = (
+                extended[name].unavailability if name in extended else self._unavailabilities.get(name, 0.0)
+            )
+            row[1:] = self._get_draws(name, extended)
         results = evaluate_probabilities(diagrams, unavailabilities)
         return Downtime(float(results[0]), results[1:])
 
     def solve(self, service: str, formula: Formula, detailed: bool) -> ServiceAvailability:
         shape, names = self._find_shape(service, formula)
-        key = shape, tuple(map(self._rate_class.get, names.values()))
+        extended = extend_repairs(self._topology, service)
+        key = self._build_key(shape, names, extended)
         if (solved := self._solutions.get(key)) is None:
-            solved = self._solutions[key] = self._evaluate(service, shape, names), list_events(shape)
+            solved = self._solutions[key] = (
+                self._evaluate(service, shape, names, extended),
+                list_events(shape),
+            )
         result, used_events = solved
 
         def restore_names(numbered: Iterable[str]) -> list[str]:
@@ -333,7 +364,9 @@ class _ServiceSolver:
             ),
         )
 
-    def _evaluate(self, service: str, shape: Formula, names: Mapping[str, str]) -> ServiceAvailability:
+    def _evaluate(
+        self, service: str, shape: Formula, names: Mapping[str, str], extended: Mapping[str, Reliability]
+    ) -> ServiceAvailability:
         if shape not in self._structures:
             cut_sets = minimal_cut_sets(self._compile(service, shape))
             self._structures[shape] = cut_sets, cut_sets.count(), tuple(find_single_points(shape))
@@ -341,11 +374,14 @@ class _ServiceSolver:
         diagrams = cut_sets.compiled
         original_names = {event: names.get(event, event) for event in diagrams.events}
         event_rates = {
-            event: self._rates[name] for event, name in original_names.items() if name in self._rates
+            event: to_rates(extended[name]) if name in extended else self._rates[name]
+            for event, name in original_names.items()
+            if name in self._rates
         }
         p_down = to_unavailabilities(event_rates)
         unavailability, importance = compute_importance(diagrams, p_down)
-        draws = np.array([self._draws.get(name, self._zero_draws) for name in original_names.values()])
+        recovery = unavailability - self._evaluate_downtime(diagrams, names, {}).point if extended else 0.0
+        draws = np.array([self._get_draws(name, extended) for name in original_names.values()])
         return ServiceAvailability(
             service=service,
             unavailability=unavailability,
@@ -358,6 +394,7 @@ class _ServiceSolver:
             if self._mission_s is None
             else analyse_mission(diagrams, event_rates, self._mission_s),
             single_points_of_failure=single_points,
+            recovery_unavailability=max(0.0, recovery),
         )
 
     def _compile(self, service: str, formula: Formula) -> CompiledCircuit:
@@ -405,7 +442,8 @@ def _order_by_location(topology: Topology, names: Iterable[str]) -> list[str]:
 
     def position(name: str) -> tuple[int, int, int]:
         component = topology[name]
-        endpoints = (component.a, component.b) if isinstance(component, Link) else (name, name)
+        place = component.site if isinstance(component, Uplink) else name
+        endpoints = (component.a, component.b) if isinstance(component, Link) else (place, place)
         lower_rank, higher_rank = sorted(rank.get(endpoint, -1) for endpoint in endpoints)
         return higher_rank if higher_rank >= len(topology.control_plane) else -1, lower_rank, higher_rank
 

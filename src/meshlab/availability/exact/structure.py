@@ -92,7 +92,13 @@ class _FormulaBuilder(Conditions[Formula]):
             Instance(
                 pod.replica,
                 pod.node,
-                all_of([self.works(workload), self._rescheduling.pod_present(workload, pod.node)]),
+                all_of(
+                    [
+                        self.works(workload),
+                        self._rescheduling.pod_present(workload, pod.node),
+                        self.reaches_internet(pod.node) if workload.is_blockchain else AllOf(()),
+                    ]
+                ),
                 pod.since,
             )
             for pod in self.healthy.list_pods(workload)

@@ -5,6 +5,7 @@ Machines and links fail independently, which gives too many combinations to solv
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -127,7 +128,7 @@ def build_mesh_model(
     from itertools import combinations
 
     from meshlab.availability.exact.structure import machine_formula, path_formula
-    from meshlab.availability.trees.formula import AnyOf, list_events
+    from meshlab.availability.trees.formula import AllOf, AnyOf, list_events
     from meshlab.availability.trees.rates import collect_rates, to_unavailabilities
 
     unavailability = to_unavailabilities(collect_rates(topology))
@@ -142,7 +143,13 @@ def build_mesh_model(
         if path == AnyOf(()):
             continue
         tunnel = f"{a} - {b}"
-        links[a, b] = (tunnel, *(cause for cause in list_events(path) if unavailability.get(cause)))
+        causes = []
+        for part in path.parts if isinstance(path, AllOf) else (path,):
+            # Redundant uplinks are one cause, which occurs when all of them are down.
+            cause = " and ".join(list_events(part))
+            unavailability[cause] = math.prod(unavailability.get(name, 0.0) for name in list_events(part))
+            causes.append(cause)
+        links[a, b] = (tunnel, *filter(unavailability.get, causes))
         down[tunnel] = tunnel_down
     for cause in {cause for causes in (*machines.values(), *links.values()) for cause in causes}:
         down.setdefault(cause, unavailability.get(cause, 0.0))

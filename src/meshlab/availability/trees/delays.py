@@ -82,7 +82,7 @@ def delay_shares(topology: Topology) -> dict[str, tuple[float, float]]:
     promotion_delays = _list_promotion_delays(topology)
     for component in topology if delays or promotion_delays else ():
         machine_count = len(topology.machines_in(component.name))
-        can_cut_off_nodes = machine_count or component.kind == "link"
+        can_cut_off_nodes = machine_count or component.kind in ("link", "uplink")
         if can_cut_off_nodes and component.reliability and (repair := component.reliability.repair).mean > 0:
             zone_count = len({machine.place for machine in topology.machines_in(component.name)})
             # Evictions are rate-limited per zone. On average a node waits behind half of the others in its

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from meshlab.availability.trees.chain_recovery import extend_repairs
 from meshlab.availability.trees.delays import delay_shares
 
 if TYPE_CHECKING:
@@ -39,23 +40,25 @@ class ComponentRates:
         return self.unavailability * -math.expm1(-(self.failure_rate + self.repair_rate) * seconds)
 
 
-def collect_rates(topology: Topology) -> dict[str, ComponentRates]:
+def collect_rates(topology: Topology, service: str | None = None) -> dict[str, ComponentRates]:
     """Return the rates of every component that can fail and of every eviction delay.
 
     A component without a repair time is never down. A delay's rates make each failure count as one outage.
+    With `service`, repairs include the recovery of the blockchain nodes that it needs.
     """
     delays = {
         name: ComponentRates(1 / mean_repair_s, (1 - share) / share / mean_repair_s)
         for name, (share, mean_repair_s) in delay_shares(topology).items()
     }
+    extended = extend_repairs(topology, service) if service else {}
     return delays | {
-        component.name: _to_rates(component.reliability)
+        component.name: to_rates(extended.get(component.name, component.reliability))
         for component in topology
         if component.reliability and component.reliability.rate > 0
     }
 
 
-def _to_rates(reliability: Reliability) -> ComponentRates:
+def to_rates(reliability: Reliability) -> ComponentRates:
     mean = reliability.repair.mean
     return ComponentRates(reliability.rate, 1 / mean) if mean > 0 else ComponentRates(0.0, 1.0)
 
@@ -81,16 +84,17 @@ def sample_unavailabilities(
         reliability = component.reliability
         if reliability is None or reliability.rate <= 0 or reliability.repair.mean <= 0:
             continue
-        load = (
-            _draw_failure_rates(
-                (reliability.rate, reliability.low, reliability.high, reliability.source or component.source),
-                samples,
-                seed,
-            )
-            * reliability.repair.mean
-        )
-        draws[component.name] = load / (1 + load)
+        draws[component.name] = sample_unavailability(reliability, component.source, samples, seed)
     return draws
+
+
+def sample_unavailability(
+    reliability: Reliability, source: str, samples: int, seed: int
+) -> NDArray[np.float64]:
+    """Return the draws of `sample_unavailabilities` for one component, whose own source is `source`."""
+    estimate = (reliability.rate, reliability.low, reliability.high, reliability.source or source)
+    load = _draw_failure_rates(estimate, samples, seed) * reliability.repair.mean
+    return load / (1 + load)
 
 
 @lru_cache(maxsize=1_000)

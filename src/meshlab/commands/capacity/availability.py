@@ -237,7 +237,9 @@ def _export_fault_tree(spec: Path, service: str | None, file: Path, as_json: boo
         )
     if service not in formulas:
         raise UnknownComponent(service, formulas, "service")
-    write_output(file, to_open_psa(formulas[service], to_unavailabilities(collect_rates(topology)), service))
+    write_output(
+        file, to_open_psa(formulas[service], to_unavailabilities(collect_rates(topology, service)), service)
+    )
     print_result(
         {"file": str(file), "service": service},
         as_json,

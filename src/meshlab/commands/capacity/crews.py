@@ -75,17 +75,17 @@ def solve_with_crews(
     """Compute each service's availability with limited repair crews, exactly where feasible."""
     from meshlab.availability import structure
     from meshlab.availability.crews import availability_with_crews
+    from meshlab.availability.trees.chain_recovery import collect_reliabilities
     from meshlab.availability.trees.formula import to_failure_circuit
 
     formulas = structure(topology)
-    reliabilities = {c.name: c.reliability for c in topology if c.reliability}
     results = {}
     for name in services:
         report = progress(name)
         with show_activity(f"{name}: modelling repair crews"):
             results[name] = availability_with_crews(
                 to_failure_circuit(formulas[name]),
-                reliabilities,
+                collect_reliabilities(topology, name),
                 crews,
                 end=mission_s,
                 progress=lambda phase, report=report: report(phase, 0),  # type: ignore[misc]

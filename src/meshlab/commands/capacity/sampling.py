@@ -71,9 +71,9 @@ def sample_services(
     from meshlab.availability.trees.rates import collect_rates, to_unavailabilities
 
     formulas = structure(topology, only=services)
-    unavailabilities = to_unavailabilities(collect_rates(topology))
     results = {}
     for name in services:
+        unavailabilities = to_unavailabilities(collect_rates(topology, name))
         with _show_progress(name, " samples") as update:
             results[name] = sample(
                 CircuitProgram.from_circuit(to_failure_circuit(formulas[name]), unavailabilities),
@@ -89,16 +89,16 @@ def sample_missions(
     """Sample each service over a mission. `crews` limits how many components are repaired at once."""
     from meshlab.availability import structure
     from meshlab.availability.sampling import sample_mission
+    from meshlab.availability.trees.chain_recovery import collect_reliabilities
     from meshlab.availability.trees.formula import to_failure_circuit
 
     formulas = structure(topology, only=services)
-    reliabilities = {c.name: c.reliability for c in topology if c.reliability}
     results = {}
     for name in services:
         with _show_progress(name, " replicates") as update:
             results[name] = sample_mission(
                 to_failure_circuit(formulas[name]),
-                reliabilities,
+                collect_reliabilities(topology, name),
                 end=mission_s,
                 crews=crews,
                 progress=update,

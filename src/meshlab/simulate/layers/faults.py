@@ -10,12 +10,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from meshlab.model.internet import Hop, cuts_off_gateway, get_internet_routes
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
 from meshlab.model.units import humanize_duration
 from meshlab.simulate.scenario.kinds.interface import KUBELET, Effects, Process, Window
 from meshlab.simulate.scenario.scenario import FOREVER, Scenario, collect_effects
-from meshlab.simulate.tracks import Track
+from meshlab.simulate.tracks import Track, union_tracks
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
@@ -69,6 +70,11 @@ class FaultTracks:
     evicted: dict[Process, list[Window]] = field(default_factory=dict)
     """When a pod of Vault or of a blockchain node is absent because a drain evicted it."""
     events: list[Event] = field(default_factory=list)
+    offline: dict[str, Track[bool]] = field(default_factory=dict)
+    """Whether a machine has no route to the internet."""
+
+    def get_offline(self, machine: str) -> Track[bool]:
+        return self.offline.get(machine) or _NEVER
 
     def get_power(self, machine: str) -> Track[State]:
         return self.power.get(machine) or _ALWAYS_UP
@@ -158,11 +164,13 @@ def apply_faults(
     # A discovery service fails with the component that hosts it, such as Omni.
     if discovery and discovery.within and discovery.within in faults.broken:
         faults.broken.setdefault(discovery.name, faults.broken[discovery.within])
-    disks_locked = (
-        faults.broken.get(orchestrator.name) if orchestrator and orchestrator.disk_encryption else None
-    )
+    faults.offline = _build_offline_tracks(fault_effects, topology)
     for machine in topology.machines:
         if machine.name in fault_effects.powered_off:
+            disks_locked = None
+            if orchestrator and orchestrator.disk_encryption:
+                offline = faults.get_offline(machine.name) if orchestrator.hosted == "saas" else _NEVER
+                disks_locked = union_tracks(faults.get_broken(orchestrator.name), offline)
             boot = parameters.distribution(f"machine.{machine.name}.boot")
             rng = streams.get(f"{machine.name}/boot")
             faults.power[machine.name] = _build_power_track(
@@ -171,6 +179,33 @@ def apply_faults(
                 disks_locked,
             )
     return faults
+
+
+def list_hop_outages(hop: Hop, fault_effects: Effects) -> list[Window]:
+    """Return the windows in which every component of a hop has failed. The last failure is the cause."""
+    outages, *others = (merge_windows(fault_effects.failed.get(part.name, [])) for part in hop)
+    for windows in others:
+        outages = [
+            (max(start, since), min(end, until), cause if start > since else other_cause)
+            for start, end, cause in outages
+            for since, until, other_cause in windows
+            if max(start, since) < min(end, until)
+        ]
+    return outages
+
+
+def _build_offline_tracks(fault_effects: Effects, topology: Topology) -> dict[str, Track[bool]]:
+    routes = get_internet_routes(topology)
+    tracks = {}
+    for site, hops in routes.hops.items():
+        outages = [window for hop in hops for window in list_hop_outages(hop, fault_effects)]
+        partitions = [path for path in fault_effects.paths if path.loss >= 1 and routes.gateways[site]]
+        for machine in topology.machines_in(site) if outages or partitions else ():
+            cuts = (
+                path.window for path in partitions if cuts_off_gateway(topology, machine.name, path.groups)
+            )
+            tracks[machine.name] = windows_to_track([*outages, *cuts])
+    return tracks
 
 
 def compute_service_restart(crashed_at: float, fixed_at: float, parameters: Parameters) -> float:

@@ -8,11 +8,14 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from meshlab.model.sanitize import join_names
 from meshlab.simulate.layers.faults import FaultTracks, windows_to_track
 from meshlab.simulate.scenario.kinds.interface import Window
+from meshlab.simulate.scenario.scenario import FOREVER, Scenario, collect_effects
 from meshlab.simulate.tracks import Track, subtract_track
 
 if TYPE_CHECKING:
+    from meshlab.model.topology import Topology
     from meshlab.parameters import Parameters
     from meshlab.simulate.raft.timed.environment import RaftEnvironment
 
@@ -53,3 +56,25 @@ def add_dead_voters(environment: RaftEnvironment, group: str, faults: FaultTrack
         voting=environment.voting
         | {name: windows_to_track([window]) for name, window in dead_voters.items()},
     )
+
+
+def list_wiped_quorum_notes(topology: Topology, scenario: Scenario) -> list[str]:
+    """Name the Raft groups in which too many voters are certain to have an empty disk at the same time."""
+    losses = collect_effects(scenario.faults, topology).disks
+    wiped_sets = [
+        {machine for machine, at, lasts in losses if at == now or at < now < at + lasts < FOREVER}
+        for _, now, _ in losses
+        if now < scenario.horizon
+    ]
+    groups = [
+        group.name
+        for group in topology.raft_groups
+        if any(len(wiped.intersection(group.voters)) > group.tolerance for wiped in wiped_sets)
+    ]
+    if not groups:
+        return []
+    return [
+        f"Too many voters of {join_names(groups)} have an empty disk. Dead members count towards quorum and cannot be "
+        "removed without it, so recovery needs a manual restore from a snapshot or a surviving member. "
+        "That restore is not simulated."
+    ]

@@ -12,7 +12,13 @@ from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, Service
-from meshlab.model.serving import BooleanConditions, management_available, mesh_available, workers_by_site
+from meshlab.model.serving import (
+    BooleanConditions,
+    management_available,
+    mesh_available,
+    needs_internet,
+    workers_by_site,
+)
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder, Timeline
 from meshlab.simulate.layers.clients import REQUEST_TYPES, get_client_intervals
@@ -159,11 +165,11 @@ def build_machine_intervals(
 def build_failure_intervals(
     topology: Topology, faults: FaultTracks, horizon: float, always: Iterable[str]
 ) -> list[Interval]:
-    """Return the states of failed sites, zones and hosts, and of the components in `always`."""
+    """Return the states of failed sites, zones, hosts and uplinks, and of the components in `always`."""
     intervals: list[Interval] = []
     component_names = {
         *always,
-        *(name for name in faults.broken if topology[name].kind in ("site", "zone", "host")),
+        *(name for name in faults.broken if topology[name].kind in ("site", "zone", "host", "uplink")),
     }
     for name in sorted(component_names):
         builder = IntervalBuilder(name)
@@ -250,6 +256,9 @@ class _ClusterInstant(BooleanConditions):
 
     def running(self, machine: str) -> bool:
         return _is_up(self.faults, machine, self.now)
+
+    def reaches_internet(self, machine: str) -> bool:
+        return not self.faults.get_offline(machine).at(self.now)
 
 
 @dataclass
@@ -375,14 +384,15 @@ def _select_pairs(
 
 
 def build_management_intervals(topology: Topology, faults: FaultTracks, horizon: float) -> list[Interval]:
-    """Return the states of the management services, which follow those of their orchestrator."""
+    """Return the states of the management services. They are degraded while a machine cannot reach Omni."""
     intervals: list[Interval] = []
     for service in topology.services:
         if service.role != "management":
             continue
         builder = IntervalBuilder(service.name)
         names = [service.name, *(m for m in service.members if m in topology)]
-        tracks = [faults.get_broken(n) for n in names]
+        offline = list(faults.offline.values()) if needs_internet(topology, service) else []
+        tracks = [*offline, *(faults.get_broken(n) for n in names)]
         power_tracks = [faults.get_power(n) for n in names]
         for now in sorted(
             t for t in {*collect_change_times(tracks), *collect_change_times(power_tracks)} if t < horizon
@@ -391,6 +401,8 @@ def build_management_intervals(topology: Topology, faults: FaultTracks, horizon:
                 causes = [t.cause_at(now) for t in power_tracks if t.at(now) is not State.UP]
                 causes += [t.cause_at(now) for t in tracks if t.at(now)]
                 builder.set_state(now, State.DOWN, causes[-1])
+            elif causes := [track.cause_at(now) for track in offline if track.at(now)]:
+                builder.set_state(now, State.DEGRADED, f"some machines cannot reach Omni: {causes[0]}")
             elif now > 0:
                 builder.set_state(now, State.UP, "responding again")
         intervals += builder.build(horizon)

@@ -32,7 +32,7 @@ from meshlab.model.units import humanize_duration
 from meshlab.simulate.layers.faults import FaultTracks
 from meshlab.simulate.layers.underlay import Underlay
 from meshlab.simulate.scenario.scenario import FOREVER
-from meshlab.simulate.tracks import Track, collect_change_times
+from meshlab.simulate.tracks import Track, collect_change_times, union_tracks
 
 if TYPE_CHECKING:
     import numpy as np
@@ -162,18 +162,24 @@ def build_overlay(
     """Build the overlay of one replicate, determining when each rebooted machine rediscovers its peers."""
     peers_discovered: dict[str, Track[bool]] = {}
     discovery = topology.discovery
-    discovery_down = faults.get_broken(discovery.name) if discovery else None
+    discovery_down = faults.get_broken(discovery.name) if discovery else Track(False)
+    omni = topology.orchestrator
+    is_self_hosted = discovery and discovery.within and omni and omni.hosted == "self"
     fetch = parameters.distribution("discovery.fetch")
     for name, power in faults.power.items():
+        unreachable = (
+            discovery_down if is_self_hosted else union_tracks(discovery_down, faults.get_offline(name))
+        )
         track: Track[bool] = Track(power.at(0.0) is State.UP, power.cause_at(0.0))
         for time, state, cause in power.changes():
             if state is State.UP:
                 if topology.overlay is None:
                     track.set(time, True, cause)
                     continue
-                queried_at = discovery_down.next_at(time, False) if discovery_down else time
+                queried_at = unreachable.next_at(time, False)
                 if queried_at < FOREVER:
-                    suffix = " (the discovery service was down)" if queried_at > time else ""
+                    obstacle = "down" if discovery_down.at(time) else "unreachable"
+                    suffix = f" (the discovery service was {obstacle})" if queried_at > time else ""
                     discovered_at = queried_at + float(fetch.sample(streams.get(f"{name}/discovery")))
                     track.set(discovered_at, True, f"{name} discovered its KubeSpan peers{suffix}")
             else:

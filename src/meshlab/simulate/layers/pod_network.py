@@ -88,6 +88,7 @@ class PodNetwork:
             times.update(time for track in self.processes.values() for time in track.times)
         for machine in machines:
             times.update(self.infrastructure.faults.get_power(machine).times)
+            times.update(self.infrastructure.faults.get_offline(machine).times)
             for outage in self.node_outages.get(machine, ()):
                 times.update((outage.start, outage.unknown_at, outage.end))
         return times
@@ -140,6 +141,9 @@ class _ClusterInstant(BooleanConditions):
 
     def running(self, machine: str) -> bool:
         return self._faults.get_power(machine).at(self._now) is State.UP
+
+    def reaches_internet(self, machine: str) -> bool:
+        return not self._faults.get_offline(machine).at(self._now)
 
     def votes(self, group: RaftGroup, member: str) -> bool:
         return self._network.processes[group.name, member].at(self._now)

@@ -49,8 +49,8 @@ def simulate_vault_pods(
 
     A pod starts once its machine is up and the kubelet has synced with the API. Crashed and evicted pods
     restart on the same machine. With a Shamir seal, operators unseal all pods that are sealed when they arrive.
-    With ``awskms``, pods unseal automatically. A member that lost its disk or was removed is replaced manually,
-    and is a non-voter for autopilot's stabilisation time.
+    With ``awskms``, pods unseal automatically once they reach the internet. A member that lost its disk or was removed
+    is replaced manually, and is a non-voter for autopilot's stabilisation time.
     """
     pods = VaultPods()
     workload = next((w for w in topology.workloads if w.group == group.name), None)
@@ -80,7 +80,7 @@ def simulate_vault_pods(
             if any(start <= evicted_at <= end for evicted_at, _, _ in evictions):
                 started_at += control.get_replacement_delay(member, end)[0]
             restarts.append((started_at, member, start, cause))
-    unseal_schedule = _schedule_unseals(restarts, by_kms, parameters, streams, pods, horizon)
+    unseal_schedule = _schedule_unseals(restarts, by_kms, faults, parameters, streams, pods, horizon)
     for member in group.voters:
         is_unsealed: Track[bool] = Track(True)
         is_sealed: Track[bool] = Track(False)
@@ -201,6 +201,7 @@ def _list_pod_outages(
 def _schedule_unseals(
     restarts: list[tuple[float, str, float, str]],
     by_kms: bool,
+    faults: FaultTracks,
     parameters: Parameters,
     streams: RandomStreams,
     pods: VaultPods,
@@ -215,7 +216,7 @@ def _schedule_unseals(
             continue
         if by_kms:
             draw = parameters.distribution("vault.unseal-by-kms").sample(streams.get(f"{member}/kms"))
-            unsealed_at = started_at + float(draw)
+            unsealed_at = faults.get_offline(member).next_at(started_at, False) + float(draw)
             reason = f"the KMS unsealed the pod on {member}"
         else:
             if started_at > operator_arrival:

@@ -12,8 +12,9 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Host, Machine, MachineGroup
+from meshlab.model.internet import get_internet_routes
 from meshlab.model.units import humanize_duration
-from meshlab.simulate.layers.faults import merge_windows
+from meshlab.simulate.layers.faults import list_hop_outages, merge_windows
 from meshlab.simulate.scenario.scenario import FOREVER, Scenario, collect_effects
 from meshlab.simulate.tracks import Track
 
@@ -213,4 +214,9 @@ def _list_changes(topology: Topology, scenario: Scenario, class_of: dict[str, in
     for name in (name for name in fault_effects.failed if name in index):
         for start, end, cause in merge_windows(fault_effects.failed[name]):
             changes.append((start, end, np.array([index[name]]), 0.0, 1.0, cause))
+    routes = get_internet_routes(topology)
+    for link in topology.links:
+        for hop in routes.list_transit_hops(link):
+            for start, end, cause in list_hop_outages(hop, fault_effects):
+                changes.append((start, end, np.array([index[link.name]]), 0.0, 1.0, cause))
     return changes

@@ -5,7 +5,8 @@ its lag is within the chain's health limit. A crashed container restarts with th
 40 s and so on up to 300 s), so a fix takes effect at the next attempt.
 
 A worker that is partitioned from the control plane keeps its pods, and chain traffic does not use the mesh. The
-chain therefore stays `up` while the machine is `unreachable`.
+chain therefore stays `up` while the machine is `unreachable`. Without a route to the internet, the node is stale and
+counts as `down`. It is then `syncing` until it has caught up.
 
 During a network-wide halt the node is healthy but has no new blocks, which counts as `degraded`. Nothing
 restarts it, and a restart would not help.
@@ -17,9 +18,8 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.reachability import cannot_join_cluster
 from meshlab.model.states import State
-from meshlab.model.timeline import Interval, IntervalBuilder
-from meshlab.model.units import humanize_duration
-from meshlab.simulate.layers.chains import compute_catch_up_time, count_blocks
+from meshlab.model.timeline import Event, Interval, IntervalBuilder
+from meshlab.simulate.layers.chains import ChainSync
 from meshlab.simulate.layers.control_plane import ControlPlaneHistory
 from meshlab.simulate.layers.faults import FaultTracks, merge_windows
 from meshlab.simulate.layers.processes import build_pause_track, compute_container_restart
@@ -35,8 +35,8 @@ if TYPE_CHECKING:
 ChainOutage = tuple[float, float, str, str]
 """An outage of a blockchain node as (start, end, cause, recovery).
 
-The recovery is "warm" (restart with data intact), "resume" (after a pause), "restart" (new pod) or "empty" (new
-disk).
+The recovery is "warm" (restart with data intact), "resume" (after a pause or without peers), "restart" (new pod)
+or "empty" (new disk).
 """
 
 
@@ -47,12 +47,15 @@ def simulate_blockchain_nodes(
     control_plane: ControlPlaneHistory,
     streams: RandomStreams,
     horizon: float,
+    events: list[Event] | None = None,
 ) -> list[Interval]:
-    """Return the state intervals of all blockchain workloads."""
+    """Return the state intervals of all blockchain workloads. Manual snapshot restores are added to `events`."""
     intervals: list[Interval] = []
     for workload in topology.workloads:
         if workload.is_blockchain:
-            states = _simulate_chain(workload, topology, parameters, faults, control_plane, streams, horizon)
+            states = _simulate_chain(
+                workload, topology, parameters, faults, control_plane, streams, horizon, events
+            )
             intervals += _apply_halts(workload, states, faults, horizon)
     return intervals
 
@@ -95,11 +98,12 @@ def _simulate_chain(
     control_plane: ControlPlaneHistory,
     streams: RandomStreams,
     horizon: float,
+    events: list[Event] | None,
 ) -> list[Interval]:
     """Combine the replicas' states. A workload is degraded if some are down but `min_ready` are serving."""
     replica_builders = [
         simulate_chain_replica(
-            workload, machine, topology, parameters, faults, control_plane, streams, horizon
+            workload, machine, topology, parameters, faults, control_plane, streams, horizon, events
         )
         for machine in workload.machines[: workload.replicas]
     ]
@@ -134,13 +138,13 @@ def simulate_chain_replica(
     control_plane: ControlPlaneHistory,
     streams: RandomStreams,
     horizon: float,
+    events: list[Event] | None = None,
 ) -> IntervalBuilder:
     """Return the states of a blockchain workload's pod on one machine."""
     if cannot_join_cluster(topology, topology.machine(machine)):
         cause = f"{machine} cannot reach the control plane, so it runs no pods"
         return IntervalBuilder(workload.name, State.DOWN, cause)
-    # The role names the chain, such as "solana".
-    role = workload.role
+    sync = ChainSync(workload, parameters, faults.get_halted(workload.name))
     builder = IntervalBuilder(workload.name)
     outages = _list_outages(workload, machine, parameters, faults, control_plane, streams)
     for index, (start, end, cause, recovery) in enumerate(outages):
@@ -151,43 +155,15 @@ def simulate_chain_replica(
             break
         rng = streams.get(f"{workload.name}/{machine}")
         next_outage = outages[index + 1][0] if index + 1 < len(outages) else FOREVER
-        if recovery == "empty":
-            sync_s = float(parameters.distribution(f"{role}.resync").sample(rng))
-            text = f"{workload.name} syncs from an empty disk"
-        else:
-            warm_up_s = float(parameters.distribution(f"{role}.warm-restart").sample(rng))
-            if recovery == "resume":
-                warm_up_s = 0.0
-            rewind_s = sum(
-                seconds for at, seconds in faults.rewound.get(workload.name, ()) if start <= at <= end
-            )
-            lag = end - start + warm_up_s + rewind_s
-            rate = float(parameters.distribution(f"{role}.catch-up").sample(rng))
-            halted = faults.get_halted(workload.name)
-            if halted.constant:
-                catch_up_s = _compute_unhalted_catch_up(role, lag, parameters, rate)
-            else:
-                lag_blocks = count_blocks(start, end + warm_up_s, role, parameters, halted) + count_blocks(
-                    0.0, rewind_s, role, parameters
-                )
-                catch_up_s = compute_catch_up_time(
-                    lag_blocks, end + warm_up_s, role, parameters, rate, halted
-                )
-            resync_s = float(parameters.distribution(f"{role}.resync").sample(rng))
-            sync_s = warm_up_s + min(catch_up_s, resync_s)
-            text = f"{workload.name} restarts {humanize_duration(lag)} behind the chain" + (
-                ", restoring a snapshot to catch up faster" if resync_s < catch_up_s else ""
-            )
+        rewind_s = sum(seconds for at, seconds in faults.rewound.get(workload.name, ()) if start <= at <= end)
+        result = sync.recover(start, end, recovery, rewind_s, next_outage, rng)
         if end < next_outage:
-            builder.set_state(end, State.SYNCING, text)
-        if end + sync_s < next_outage:
-            builder.set_state(end + sync_s, State.UP, f"{workload.name} has caught up and is healthy")
+            builder.set_state(end, State.SYNCING, result.description)
+        if result.manual_step and events is not None:
+            events.append(Event(end, workload.name, result.manual_step, "snapshot-restore"))
+        if result.synced_at < next_outage:
+            builder.set_state(result.synced_at, State.UP, f"{workload.name} has caught up and is healthy")
     return builder
-
-
-def _compute_unhalted_catch_up(role: str, lag: float, parameters: Parameters, rate: float) -> float:
-    """Return the seconds until a node that is `lag` seconds behind a running chain is within its health limit."""
-    return compute_catch_up_time(lag / parameters.value(f"{role}.block-time"), 0.0, role, parameters, rate)
 
 
 def _list_outages(
@@ -210,6 +186,9 @@ def _list_outages(
     for start, end, is_active, cause in blocked.spans(FOREVER):
         if is_active:
             spans.append((start, end, cause, "resume"))
+    for start, end, is_active, cause in faults.get_offline(machine).spans(FOREVER):
+        if is_active:
+            spans.append((start, end, f"stale: {machine} cannot reach its peers ({cause})", "resume"))
     for start, end, is_active, cause in faults.get_broken(workload.name).spans(FOREVER):
         if is_active:
             restarted_at = faults.find_kubelet_up_time(

@@ -59,6 +59,11 @@ class Prediction:
             notes.append(
                 f"Pods of {join_truncated(rejected)} were rejected: {next(iter(rejected.values()))}."
             )
+        restores = {event.component: event.text for event in events if event.kind == "snapshot-restore"}
+        notes += [
+            f"In at least one run, {text}. The operator is assumed to start at once."
+            for text in restores.values()
+        ]
         return (*notes, *self.assumptions)
 
     def typical(self) -> Timeline:

@@ -94,7 +94,9 @@ def simulate_layers(
         for machine, kubelet_down in faults.kubelet_down.items()
     }
     intervals += objectives.build_process_intervals(faults, running, sealed, horizon)
-    intervals += simulate_blockchain_nodes(topology, parameters, faults, control_plane, streams, horizon)
+    intervals += simulate_blockchain_nodes(
+        topology, parameters, faults, control_plane, streams, horizon, events
+    )
     intervals += objectives.build_machine_intervals(topology, faults, overlay, horizon)
     always_shown = [part.name for part in (topology.discovery, topology.orchestrator) if part]
     intervals += objectives.build_failure_intervals(topology, faults, horizon, always_shown)

@@ -10,10 +10,12 @@ from typing import TYPE_CHECKING
 from meshlab.gc_tuning import reduce_gc_frequency
 from meshlab.model.errors import InputError
 from meshlab.model.failover import failover_assumptions, with_ready_pods
+from meshlab.model.internet import list_uplink_assumptions
 from meshlab.model.omissions import list_omissions
 from meshlab.model.scope import compute_scope
 from meshlab.parameters import Parameters
 from meshlab.simulate.layers.maintenance.operations import list_operations
+from meshlab.simulate.layers.members import list_wiped_quorum_notes
 from meshlab.simulate.layers.objectives import summarize_services
 from meshlab.simulate.layers.underlay import build_underlay
 from meshlab.simulate.run.dask_jobs import map_on_dask
@@ -87,7 +89,13 @@ def simulate(
         )
     check_scenario(scenario, topology)
     scope = compute_scope(topology)
-    assumptions = (*failover_assumptions(topology), *list_omissions(topology, "simulate"))
+    targets = {name for fault in scenario.faults for name in fault.names}
+    assumptions = (
+        *list_wiped_quorum_notes(topology, scenario),
+        *list_uplink_assumptions(topology, targets),
+        *failover_assumptions(topology),
+        *list_omissions(topology, "simulate"),
+    )
     if list_operations(scenario):
         assumptions += list_maintenance_assumptions(topology)
     if fail_not_ready:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from meshlab.model.components import Component, LoadBalancer, RaftGroup, Workload
 from meshlab.model.dependencies.paths import Instance
 from meshlab.model.failover import Failover, list_unready_members
+from meshlab.model.internet import cuts_off_gateway
 from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.reachability import network_classes
 from meshlab.model.scope import NODE_STATES, NODES, compute_scope
@@ -24,6 +25,7 @@ from meshlab.model.serving import (
     group_ready,
     leader_available,
     list_dependency_edges,
+    needs_internet,
     node_ready,
     raft_available,
     replica_hosts,
@@ -50,7 +52,8 @@ class WorkloadState:
     `nodes` has the machine of each ready pod, and `moved` counts the rescheduled pods. `interrupted` means that the
     workload serves again only after the eviction delay or the promotion of a replica. `cause` is a key of
     `model.platform.pod_replacement.REASONS`, ``pending``, ``dependency``, ``storage``, ``no-leader``, ``other-pods``,
-    ``not-ready``, ``failed`` or empty; `detail` describes it. The state is that of the workload's `ServingGroup`.
+    ``not-ready``, ``no-internet``, ``failed`` or empty; `detail` describes it.
+    The state is that of the workload's `ServingGroup`.
     """
 
     name: str
@@ -142,6 +145,8 @@ def _evaluate_services(failures: PermanentFailures) -> dict[str, State]:
     for service in topology.services:
         if service.name in available:
             degraded = service.role == "mesh" and not _is_fully_connected(failures)
+            if needs_internet(topology, service):
+                degraded = not all(failures.reaches_internet(machine.name) for machine in topology.machines)
             states[service.name] = _to_state(available[service.name], degraded)
     for endpoint in topology.get_components(LoadBalancer):
         if endpoint.name in available:
@@ -298,6 +303,10 @@ def _explain_workload(
     if lost_node := next((node for node in bound_nodes if node and not failures.running(node)), ""):
         cause = find_failover_blocker(workload) or failures.find_eviction_blocker(lost_node)
         return cause, f"{lost_node} is down and {REASONS[cause]}"
+    if stale_node := next(
+        (node for node in bound_nodes if node and not failures.can_serve(workload, node)), ""
+    ):
+        return "no-internet", f"{stale_node} cannot reach the internet, so it receives no new blocks"
     for replica in sorted(failures.find_unready_replicas(workload)):
         if node := failures.get_initial_nodes(workload)[replica]:
             return "not-ready", f"its pod on {node} is not Ready"
@@ -334,6 +343,13 @@ class PermanentFailures(BooleanConditions):
 
     def running(self, machine: str) -> bool:
         return machine not in self._stopped
+
+    def reaches_internet(self, machine: str) -> bool:
+        return super().reaches_internet(machine) and not any(
+            cuts_off_gateway(self.topology, machine, [[place] for place in cut])
+            for cut in self._cuts
+            if not isinstance(cut, str)
+        )
 
     def votes(self, group: RaftGroup, member: str) -> bool:
         return (group.name, member) not in self._unready_members
@@ -421,7 +437,7 @@ class PermanentFailures(BooleanConditions):
         nodes = zip(self.get_initial_nodes(workload), self.nodes_of(workload), strict=True)
         for replica, (initial, current) in enumerate(nodes) if self.works(workload) else ():
             if current and (current == initial or initial in self._unreachable):
-                pods.append(Instance((workload.name, replica), initial, self.running(initial)))
+                pods.append(Instance((workload.name, replica), initial, self.can_serve(workload, initial)))
             if current and current != initial:
                 pods.append(Instance((workload.name, replica), current, self.running(current), since=1.0))
         return pods
@@ -458,7 +474,7 @@ class PermanentFailures(BooleanConditions):
 
     def get_ready_nodes(self, workload: Workload) -> list[str]:
         """Return the machine of each pod, or an empty string if the pod is not ready."""
-        return [node if self.runs_on(node) else "" for node in self.nodes_of(workload)]
+        return [node if node and self.can_serve(workload, node) else "" for node in self.nodes_of(workload)]
 
     def pods_ready(self, workload: Workload, count: int) -> bool:
         return sum(map(bool, self.get_ready_nodes(workload))) >= count

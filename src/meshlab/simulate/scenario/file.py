@@ -13,6 +13,7 @@ from meshlab.model.components import Component
 from meshlab.model.data_files import data_file
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.formats import check_format
+from meshlab.model.internet import expand_uplink_name
 from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text
 from meshlab.model.parsing.invisible import parse_or_name_invisible
 from meshlab.model.spec.bundled import file_or_bundled
@@ -198,7 +199,7 @@ class _ScenarioParser:
             expansions = [self._select(part, path) for part in value]
             return [[name for part in expansions for name in part]] if all(expansions) else []
         if not is_selector(value):
-            return [value]
+            return expand_uplink_name(self.topology, value) if isinstance(value, str) else [value]
         try:
             return list(select(value, self.topology))
         except InvalidSelector as error:

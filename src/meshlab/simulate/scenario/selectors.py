@@ -14,13 +14,14 @@ from meshlab.model.components import (
     Link,
     LoadBalancer,
     Machine,
+    MachineGroup,
     RaftGroup,
     Service,
     Site,
     Workload,
-    Zone,
 )
 from meshlab.model.errors import MeshlabError
+from meshlab.model.internet import find_link_sites
 from meshlab.model.profiles import CHAINS
 from meshlab.model.suggestions import suggest_names
 from meshlab.model.topology import Topology
@@ -50,11 +51,19 @@ def _list_remote_sites(topology: Topology) -> list[Component]:
 
 
 def _list_wan_links(topology: Topology) -> list[Link]:
-    def get_site(name: str) -> str:
-        end = topology[name]
-        return end.site if isinstance(end, Machine | Zone) else name
+    return [link for link in topology.links if len(find_link_sites(topology, link)) > 1]
 
-    return [link for link in topology.links if get_site(link.a) != get_site(link.b)]
+
+def _list_replaceable_voters(topology: Topology) -> list[Machine]:
+    """The etcd voters in Auto Scaling groups. The groups that meshlab provisions are suspended."""
+    voters = {voter for group in topology.raft_groups if group.engine == "etcd" for voter in group.voters}
+    members = {
+        name
+        for group in topology.get_components(MachineGroup)
+        if group.technology == "autoscaling-group" and not group.provision
+        for name in group.machines
+    }
+    return [machine for machine in topology.machines if machine.name in voters and machine.name in members]
 
 
 def _make_raft_role(noun: str, engine: str) -> _SelectorRole:
@@ -75,6 +84,7 @@ ROLES = {
     "worker": _SelectorRole("worker", lambda topology: topology.workers),
     "node": _SelectorRole("node", lambda topology: (*topology.control_plane, *topology.workers)),
     "etcd": _make_raft_role("etcd group", "etcd"),
+    "asg-voter": _SelectorRole("auto-scaled etcd voter", _list_replaceable_voters),
     "vault": _make_raft_role("Vault group", "hashicorp"),
     "api": _SelectorRole(
         "Kubernetes API service",

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from meshlab.model import Link, Machine, RaftGroup, Site, State, Topology, Zone
-from meshlab.model.components import LoadBalancer
+from meshlab.model import Machine, RaftGroup, Site, State, Topology, Zone
+from meshlab.model.components import LoadBalancer, Uplink
 from meshlab.model.failover import failover_assumptions
+from meshlab.model.internet import list_uplink_assumptions
 from meshlab.model.omissions import list_omissions
 from meshlab.model.sanitize import join_truncated
 from meshlab.reporting.html import html_table, render_message
@@ -113,7 +114,11 @@ class FailurePanel(Panel):
             self._refresh()
 
     def _list_notes(self) -> list[str]:
-        return [*failover_assumptions(self.topology), *list_omissions(self.topology, "fail")]
+        return [
+            *list_uplink_assumptions(self.topology),
+            *failover_assumptions(self.topology),
+            *list_omissions(self.topology, "fail"),
+        ]
 
     def _evaluate(self) -> dict[str, State]:
         topology = self.topology
@@ -230,7 +235,7 @@ class FailurePanel(Panel):
             )
             if component
         ]
-        links = [link.name for link in topology.get_components(Link)]
+        links = [link.name for link in (*topology.links, *topology.get_components(Uplink))]
         return {
             "sites and zones": [
                 component.name

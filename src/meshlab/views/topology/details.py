@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from meshlab.model import Component, Link, Machine, RaftGroup, Site, Zone
-from meshlab.model.components import Host, LoadBalancer, Workload
+from meshlab.model.components import Host, LoadBalancer, Uplink, Workload
 from meshlab.model.sanitize import join_truncated
-from meshlab.model.units import humanize_bytes
+from meshlab.model.units import humanize_bandwidth, humanize_bytes
 from meshlab.views.topology.drawing import TopologyDrawer
 from meshlab.views.topology.links import describe_link
 from meshlab.views.topology.places import describe_site_type
@@ -26,6 +26,7 @@ def describe_components(drawer: TopologyDrawer) -> dict[str, list[str]]:
         *topology.hosts,
         *topology.machines,
         *topology.links,
+        *topology.get_components(Uplink),
         *topology.get_components(LoadBalancer),
         *filter(None, (topology.orchestrator, topology.discovery)),
         *topology.all_workloads,
@@ -44,7 +45,18 @@ def _describe(drawer: TopologyDrawer, component: Component) -> list[str]:
         case Machine():
             return _describe_machine(drawer, component)
         case Site():
-            return [describe_site_type(component), component.network, _count_machines(drawer, component)]
+            route = component.internet_via and f"Internet via {component.internet_via}"
+            return [
+                describe_site_type(component),
+                component.network,
+                _count_machines(drawer, component),
+                route,
+            ]
+        case Uplink():
+            return [
+                f"uplink of {component.site}",
+                humanize_bandwidth(component.bandwidth) if component.bandwidth else "",
+            ]
         case Zone():
             return [f"zone of {component.site}", component.subnet, _count_machines(drawer, component)]
         case Host():

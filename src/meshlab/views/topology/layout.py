@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from meshlab.model import Topology
+from meshlab.model.internet import get_internet_routes
 from meshlab.views.topology.pools import Card
 from meshlab.views.topology.shapes import Box
 
@@ -18,6 +19,7 @@ ROW_HEIGHT = 0.27
 SITE_HEADER = 0.52
 ZONE_HEADER = 0.30
 _MAX_COLUMNS = 4
+_UPLINK_INDENT = 0.70
 
 
 @dataclass(frozen=True)
@@ -63,6 +65,7 @@ class SiteLayout:
     zones: dict[str, Box] = field(default_factory=dict)
     cards: dict[str, Box] = field(default_factory=dict)
     rails: dict[str, float] = field(default_factory=dict)
+    uplinks: dict[str, Box] = field(default_factory=dict)
 
 
 @dataclass
@@ -121,6 +124,11 @@ def compute_layout(
             site.rails[group] = site.box.bottom - 0.22 - index * ROW_HEIGHT
 
     y = _get_top(topology, sizes) + site_height + 0.10
+    for site in sites:
+        for row, uplink in enumerate(get_internet_routes(topology).stated_uplinks[site.name]):
+            left = site.box.x + _UPLINK_INDENT
+            site.uplinks[uplink.name] = Box(left, y + row * ROW_HEIGHT, site.box.right - left, 0.23)
+    y += ROW_HEIGHT * max((len(site.uplinks) for site in sites), default=0)
     rails = {}
     for group in (group for group, home in home_sites.items() if not home):
         y += ROW_HEIGHT

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from itertools import combinations, pairwise
 
 from meshlab.model import Link, State, Topology
+from meshlab.model.internet import get_internet_routes, list_chain_sites
 from meshlab.model.reachability import network_classes, path_components
 from meshlab.model.units import humanize_bandwidth
 from meshlab.views import style
@@ -28,7 +29,20 @@ def list_drawn_links(topology: Topology) -> set[str]:
 def has_path(topology: Topology, states: Mapping[str, State], a: str, b: str) -> bool:
     """Return whether two machines can connect, and nothing between them is known to have failed."""
     parts = () if a == b else path_components(topology, a, b)
-    return parts is not None and all(states.get(part.name, State.UP).serving for part in parts)
+    if parts is None:
+        return False
+    uplinks = get_internet_routes(topology).list_transit_hops(topology.link_between(a, b))
+    hops = [*([part.name] for part in parts), *([part.name for part in hop] for hop in uplinks)]
+    return all(any(states.get(name, State.UP).serving for name in hop) for hop in hops)
+
+
+def describe_internet_role(topology: Topology, link: Link) -> list[str]:
+    """Return a label if blockchain nodes reach the internet over a link."""
+    routes = get_internet_routes(topology)
+    for site in list_chain_sites(topology):
+        if any(link in hop for hop in routes.hops[site]):
+            return ["internet route" if routes.gateways[site] else "assumed uplink"]
+    return []
 
 
 def _count_broken_tunnels(canvas: Canvas, left: SiteLayout, right: SiteLayout) -> int:
@@ -107,7 +121,7 @@ def _draw_adjacent_link(canvas: Canvas, link: Link, left: float, right: float, y
     for x in (left, right):
         canvas.add(Line(((x, y - 0.08), (x, y + 0.08)), style.TEXT_COLOUR, 2.2, z=2.1))
     middle = (left + right) / 2
-    headline, *details = describe_link(link)
+    headline, *details = describe_link(link) + describe_internet_role(canvas.topology, link)
     if canvas.layout.compact:
         headline = headline.removesuffix(" one way")
         details.insert(0, "one way")
@@ -130,7 +144,7 @@ def _draw_distant_link(canvas: Canvas, link: Link, first: Box, second: Box, y: f
     )
     canvas.add(Line(points, colour, 1.6, dash, z=0.8))
     middle = (first.middle + second.middle) / 2
-    text = f"{link.a} - {link.b}: {', '.join(describe_link(link))}"
+    text = f"{link.a} - {link.b}: {', '.join(describe_link(link) + describe_internet_role(canvas.topology, link))}"
     half_width = estimate_width(text, 7) / 2
     canvas.add_text(middle, y, text, 7, align="center", background=style.BACKGROUND_COLOUR)
     canvas.add_state_chip(middle + half_width + 0.9, y, canvas.states.get(link.name))

@@ -8,6 +8,7 @@ from meshlab.model import MachineGroup, Site, State
 from meshlab.views import style
 from meshlab.views.topology.canvas import Canvas, tint
 from meshlab.views.topology.layout import SITE_HEADER, ZONE_HEADER, SiteLayout
+from meshlab.views.topology.services import draw_component_box
 from meshlab.views.topology.shapes import Box, Line, Rectangle
 from meshlab.views.topology.text import estimate_width, truncate, truncate_name
 
@@ -30,7 +31,7 @@ def describe_site_type(site: Site) -> str:
 
 
 def draw_site(canvas: Canvas, layout: SiteLayout) -> None:
-    """Draw a site's frame, its header and its zones."""
+    """Draw a site's frame, its header, its zones and its uplinks."""
     site = next(site for site in canvas.topology.sites if site.name == layout.name)
     box = layout.box
     fill, edge = style.SITE_COLOURS[site.place]
@@ -56,6 +57,11 @@ def draw_site(canvas: Canvas, layout: SiteLayout) -> None:
     canvas.add_target(site.name, box, primary=False)
     for zone in layout.zones:
         _draw_zone(canvas, layout, zone, edge)
+    for uplink, slot in layout.uplinks.items():
+        x, y = slot.x - 0.12, slot.y + slot.height / 2
+        canvas.add(Line(((x, box.bottom), (x, y), (slot.x, y)), edge, 1.3))
+        canvas.add_text(x - 0.06, y, "uplink", 7, colour=style.MUTED_COLOUR, align="right")
+        draw_component_box(canvas, uplink, slot)
 
 
 def _describe_site_contents(canvas: Canvas, name: str) -> str:

@@ -20,6 +20,7 @@ from meshlab.model.components import (
     RaftGroup,
     Service,
     Site,
+    Uplink,
     Workload,
     Zone,
 )
@@ -56,6 +57,7 @@ _FAILABLE_TYPES = (
     Machine,
     MachineGroup,
     Link,
+    Uplink,
     Overlay,
     Discovery,
     Orchestrator,
