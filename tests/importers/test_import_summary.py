@@ -1,6 +1,6 @@
 """The import summary groups repeated gaps, and gap wording from earlier releases is still recognised."""
 
-from dataclasses import replace
+import json
 from pathlib import Path
 
 import pytest
@@ -9,6 +9,7 @@ from meshlab.importers import import_design
 from meshlab.importers.condensed import dump_condensed_spec
 from meshlab.importers.summary import summarize_import
 from meshlab.model.spec import parse, reference
+from meshlab.model.spec.write import to_spec_dict
 from meshlab.review.interface import is_specified
 
 DRAWING = """flowchart TD
@@ -47,7 +48,9 @@ def test_summary_lists_each_assumption_once(tmp_path: Path) -> None:
     ],
 )
 def test_current_and_legacy_gap_wording_is_parsed(gap: str, fields: tuple[str, ...]) -> None:
-    machine = replace(reference().machine("master-1"), gaps=(gap,))
+    spec = to_spec_dict(reference())
+    spec["machines"][0]["gaps"] = [gap]
+    machine = parse(json.dumps(spec))["master-1"]
     assert not any(is_specified(machine, field) for field in fields)
     assert is_specified(machine, "disks")
     assert parse(dump_condensed_spec(reference().with_component(machine), "x"))["master-1"].gaps == fields

@@ -5,6 +5,13 @@ shamir-seal-needs-people:
   sound: &unsealed
     raft-groups: *group
     workloads: {vault-server: {<<: *pods, seal: awskms}}
+seal-not-in-image:
+  warning:
+    raft-groups: *group
+    workloads: {vault-server: {<<: *pods, seal: awskms, image: "openbao/openbao:2.7.2"}}
+  sound:
+    raft-groups: *group
+    workloads: {vault-server: {<<: *pods, seal: awskms, image: "openbao/openbao:2.6.2"}}
 vault-pods-unprotected:
   info: *unsealed
 vault-voters-elsewhere:

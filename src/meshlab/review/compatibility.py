@@ -77,3 +77,10 @@ def parse_image(text: str) -> tuple[str, Version]:
     """Return an image's base name and version: ``("agave", (3, 0, 0))`` for ``anzaxyz/agave:v3.0.0``."""
     name, _, tag = text.partition("@")[0].rpartition("/")[2].partition(":")
     return name, parse_version(tag)
+
+
+def lacks_kms_seal(image: str) -> bool:
+    """Return whether a Vault image is OpenBao 2.7 or later, where the ``awskms`` seal is a plugin."""
+    name, version = parse_image(image)
+    has_floating_tag = image.rpartition("/")[2] in (name, f"{name}:latest", f"{name}:2")
+    return "bao" in name and (has_floating_tag or version >= (2, 7))

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from meshlab.model.components import Machine
+from meshlab.model.components import Machine, Workload
 from meshlab.model.topology import Topology
 from meshlab.model.units import humanize_duration
+from meshlab.review.compatibility import lacks_kms_seal
 from meshlab.review.interface import Finding, is_specified, join_names, review_rule
 
 LIVENESS_QUERY = (
@@ -18,6 +19,10 @@ LIVENESS_QUERY = (
 From Vault 1.19, a standby without contact to the active server answers 474, even with ``standbyok``, and a removed
 server answers 530 (hashicorp/vault pull request 28991). Unknown parameters are ignored.
 """
+
+_OTHER_IMAGES = (
+    "HashiCorp Vault and OpenBao 2.6 have the seal, but only a Vault without data can change to them"
+)
 
 
 @review_rule(
@@ -56,6 +61,34 @@ def _estimate_downtime_s(machine: Machine) -> float:
     return max(machine.boot.quantile(0.99), repair)
 
 
+def find_auto_unseal_obstacle(topology: Topology, workload: Workload) -> str:
+    """Return why meshlab cannot give a Vault the ``awskms`` seal; empty if it can."""
+    regions = {site.name for site in topology.sites if site.place == "aws-region"}
+    if outside := [
+        m.name for m in topology.machines if m.name in workload.machines and m.site not in regions
+    ]:
+        return f"AWS KMS needs the IAM role of an EC2 instance, and Vault runs on {join_names(outside)}"
+    if lacks_kms_seal(workload.image):
+        return f"{workload.image} has no built-in AWS KMS seal. {_OTHER_IMAGES}"
+    return ""
+
+
+@review_rule("seal-not-in-image", sources=["https://openbao.org/docs/configuration/seal/"])
+def check_seal_in_image(topology: Topology) -> Iterator[Finding]:
+    """Flag an AWS KMS seal with an image that needs a plugin for it."""
+    for workload in topology.workloads:
+        if workload.role == "vault" and workload.seal == "awskms" and lacks_kms_seal(workload.image):
+            yield Finding(
+                "seal-not-in-image",
+                "warning",
+                (workload.name,),
+                f"{workload.image} has no built-in awskms seal, so `meshlab plan` refuses this spec",
+                "Since OpenBao 2.7 this seal is a plugin, which meshlab does not install. Without it the server exits.",
+                f"workloads {workload.name}: seal awskms, image {workload.image}",
+                f"Set `seal: shamir`. {_OTHER_IMAGES}.",
+            ).downgrade_if_assumed((workload, "image"), (workload, "seal"))
+
+
 @review_rule(
     "shamir-seal-needs-people",
     sources=[
@@ -74,6 +107,11 @@ def check_manual_unseal(topology: Topology) -> Iterator[Finding]:
             "Use auto-unseal (seal: awskms) with a deletion-protected KMS key in the control plane's region, and "
             "distribute recovery keys. Otherwise document who is paged and how long unsealing takes."
         )
+        if obstacle := find_auto_unseal_obstacle(topology, workload):
+            fix = (
+                "Document who is paged and how long unsealing takes, and list this rule in `accepted-risks`. "
+                f"meshlab cannot set up auto-unseal here: {obstacle}."
+            )
         seal_specified = is_specified(workload, "seal") and workload.seal != ""
         if seal_specified and workload.seal == "shamir":
             yield Finding(

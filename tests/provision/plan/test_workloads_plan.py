@@ -23,7 +23,12 @@ from meshlab.provision.request import PlanRequest
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import MissingPrerequisiteError
 from meshlab.provision.systems.session import open_context
-from meshlab.provision.systems.vault.rollout import add_vault_rollout, describe_deferred_rollout
+from meshlab.provision.systems.vault.keys import ROOT_REVOKED
+from meshlab.provision.systems.vault.rollout import (
+    SNAPSHOT_STEP,
+    add_vault_rollout,
+    describe_deferred_rollout,
+)
 from meshlab.provision.systems.vault.steps import PODS_STEP, STATEFUL_SET_STEP
 from meshlab.provision.workloads import index_objects, plan_workload_removal, plan_workloads
 from support import needs
@@ -42,6 +47,49 @@ def preview(cluster: Topology, target: Target, **changes: Any) -> Plan:
     for workload in cluster.workloads:
         cluster = cluster.with_component(replace(workload, **changes))
     return plan_workloads(cluster, target, compare_live=False)
+
+
+def plan_rollout(
+    cluster: Topology, target: Target, pods: list[str], image: str = "", secrets: tuple[str, ...] = ()
+) -> tuple[Plan, list[str]]:
+    """Return a plan and its rollout steps. The pods run the cluster's image, and the spec has `image`."""
+    plan = preview(cluster, target)
+    live = plan[STATEFUL_SET_STEP].settings["manifest"] | {
+        "metadata": {"generation": 2},
+        "status": {"observedGeneration": 2, "updateRevision": "new"},
+    }
+
+    def make_pod(number: int, state: str) -> dict[str, Any]:
+        labels = {
+            "controller-revision-hash": "old" if "old" in state else "new",
+            "vault-active": str("active" in state).lower(),
+        }
+        container = {
+            "state": {"waiting" if "stopped" in state else "running": {}},
+            "lastState": {"terminated": {}} if "crashed" in state else {},
+        }
+        return {
+            "metadata": {"name": f"vault-{number}", "labels": labels},
+            "spec": live["spec"]["template"]["spec"] | {"nodeName": f"master-{number + 1}"},
+            "status": {
+                "conditions": [{"type": "Ready", "status": str("sealed" not in state)}],
+                "containerStatuses": [container],
+            },
+        }
+
+    api = SimpleNamespace(
+        ready=lambda: True, get=lambda *_: live, list=lambda *_: [make_pod(*pod) for pod in enumerate(pods)]
+    )
+    context: Any = SimpleNamespace(
+        target=target, secret_store=secrets, connections=SimpleNamespace(kubernetes=api)
+    )
+    if image:
+        cluster = cluster.with_component(replace(cluster["vault-server"], image=image))
+        plan = preview(cluster, target)
+    builder = PlanBuilder(cluster, target, list(plan), completed_steps=frozenset({STATEFUL_SET_STEP}))
+    add_vault_rollout(builder, context)
+    added = [step.id for step in builder.steps[len(plan) :]]
+    return replace(plan, steps=sort_topologically(tuple(builder.steps))), added
 
 
 def list_manifests(plan: Plan, kind: str) -> list[dict[str, Any]]:
@@ -130,42 +178,55 @@ def test_a_vault_that_cannot_serve_is_alive_but_not_ready(
 def test_rollout_follows_the_state_of_the_pods(
     cluster: Topology, target: Target, pods: list[str], expected: list[str], is_deferred: bool
 ) -> None:
-    def make_pod(number: int, state: str) -> dict[str, Any]:
-        labels = {
-            "controller-revision-hash": "old" if "old" in state else "new",
-            "vault-active": str("active" in state).lower(),
-        }
-        return {
-            "metadata": {"name": f"vault-{number}", "labels": labels},
-            "spec": {"nodeName": f"master-{number + 1}"},
-            "status": {
-                "conditions": [{"type": "Ready", "status": str("sealed" not in state)}],
-                "containerStatuses": [{"state": {"waiting" if "stopped" in state else "running": {}}}],
-            },
-        }
+    plan, added = plan_rollout(cluster, target, pods)
 
-    plan = preview(cluster, target)
-    live = plan[STATEFUL_SET_STEP].settings["manifest"] | {
-        "metadata": {"generation": 2},
-        "status": {"observedGeneration": 2, "updateRevision": "new"},
-    }
-    api = SimpleNamespace(
-        ready=lambda: True, get=lambda *_: live, list=lambda *_: [make_pod(*pod) for pod in enumerate(pods)]
-    )
-    context: Any = SimpleNamespace(
-        target=target, secret_store={}, connections=SimpleNamespace(kubernetes=api)
-    )
-    builder = PlanBuilder(cluster, target, list(plan), completed_steps=frozenset({STATEFUL_SET_STEP}))
-
-    add_vault_rollout(builder, context)
-
-    added = [step.id for step in builder.steps[len(plan) :]]
-    plan = replace(plan, steps=sort_topologically(tuple(builder.steps)))
     assert added == [f"vault/{name}" for name in expected]
     assert bool(describe_deferred_rollout(plan)) == is_deferred
     for number, step in enumerate(added):
         assert {STATEFUL_SET_STEP, *added[:number]} <= plan.ancestors(step)
         assert (step in plan.ancestors(PODS_STEP)) == ("replace" in step)
+
+
+@pytest.mark.parametrize("pods", [["active", "", ""], ["sealed"] * 3, ["sealed stopped crashed"] * 3, []])
+@pytest.mark.parametrize(
+    ("image", "reason"),
+    [
+        ("openbao/openbao:2.6", "downgrade"),
+        ("mirror.example:5000/openbao:2.7.1", "downgrade"),
+        ("hashicorp/vault:3.0.0", "product"),
+    ],
+)
+def test_image_that_cannot_open_the_data_is_refused(
+    cluster: Topology, target: Target, pods: list[str], image: str, reason: str
+) -> None:
+    with pytest.raises(CannotPlan, match=reason):
+        plan_rollout(cluster, target, pods, image)
+
+
+@pytest.mark.parametrize("pods", [["active", "", ""], ["active", "", "sealed stopped"]])
+@pytest.mark.parametrize("tag", ["2.7", "2.10.0", "latest"])
+def test_snapshot_precedes_a_change_of_image(
+    cluster: Topology, target: Target, pods: list[str], tag: str
+) -> None:
+    plan, added = plan_rollout(cluster, target, pods, f"openbao/openbao:{tag}")
+
+    for step in {STATEFUL_SET_STEP, *added} - {SNAPSHOT_STEP}:
+        assert SNAPSHOT_STEP in plan.ancestors(step)
+    assert bool(plan[SNAPSHOT_STEP].caution) == (tag == "latest")
+
+
+def test_image_does_not_change_while_no_snapshot_can_be_taken(cluster: Topology, target: Target) -> None:
+    with pytest.raises(CannotPlan, match="quorum"):
+        plan_rollout(cluster, target, ["", "sealed", "sealed"], "openbao/openbao:2.8.0")
+    with pytest.raises(CannotPlan, match="vault_token_file"):
+        plan_rollout(cluster, target, ["active", "", ""], "openbao/openbao:2.8.0", (ROOT_REVOKED,))
+
+
+def test_image_that_never_started_can_be_taken_back(cluster: Topology, target: Target) -> None:
+    plan, added = plan_rollout(cluster, target, ["sealed stopped"] * 3, "openbao/openbao:2.6.2")
+
+    assert added == [f"vault/replace-vault-{number}" for number in range(3)]
+    assert plan[added[0]].caution
 
 
 @pytest.mark.parametrize("role", ["solana", "tron"])

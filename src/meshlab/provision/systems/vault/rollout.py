@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from meshlab.model import State
 from meshlab.provision.manifests.vault import NAMESPACE, STATEFUL_SET, Manifest, list_pod_names
-from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.plan import Plan
@@ -26,10 +26,19 @@ from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
 from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.vault import keys
+from meshlab.provision.systems.vault.images import (
+    ServerImage,
+    is_server_running,
+    list_images_on_data,
+    require_compatible_image,
+)
 from meshlab.provision.systems.vault.seal_migration import RestartForSealMigration
+from meshlab.provision.systems.vault.snapshots import SaveVaultSnapshot
 from meshlab.provision.systems.vault.steps import PODS_STEP, STATEFUL_SET_STEP
 
 UPDATE_DURATION = StepDuration(40.0, 0.4, 8.0)
+SNAPSHOT_STEP = "vault/save-before-image"
+_SNAPSHOT_DURATION = StepDuration(10.0, 0.6, 0.5)
 _MIN_REPLICAS = 3
 """With fewer, a restart loses quorum."""
 _OUTDATED = FieldDiff("pod template", "previous", "current", "the pod runs an earlier template")
@@ -40,6 +49,7 @@ _READ_PERMISSIONS = frozenset(
 _STEP_DOWN_CAUTION = (
     "Vault is unavailable for a few seconds while its active server steps down for the update"
 )
+_NO_SNAPSHOT_CAUTION = "no Vault server is running, so its image changes without a snapshot"
 _MANUAL_UPDATE = "delete each pod yourself, and apply again to unseal it"
 
 
@@ -72,8 +82,7 @@ class _Servers:
 
     def is_stopped(self, name: str) -> bool:
         """Return whether a pod's server is not running, so that replacing the pod costs no vote."""
-        statuses = self.pods[name].get("status", {}).get("containerStatuses") or ()
-        return not any("running" in status.get("state", {}) for status in statuses)
+        return not is_server_running(self.pods[name])
 
     def is_active(self, name: str) -> bool:
         labels = self.pods[name]["metadata"]["labels"]
@@ -121,31 +130,92 @@ class ReplaceStoppedVaultPod(Operation):
         return self.wait_until(context, replace_pod, context.target.timeouts.pods_running)
 
 
-def add_vault_rollout(builder: PlanBuilder, context: OperationContext) -> None:
-    """Add a step for each pod that is outdated, or will be once the plan has applied the StatefulSet."""
+def add_vault_rollout(builder: PlanBuilder, context: OperationContext, *, report_only: bool = False) -> None:
+    """Add a step for each pod that is outdated, or will be once the plan has applied the StatefulSet.
+
+    Raises
+    ------
+    CannotPlan
+        The spec's image must not open the existing data, or no snapshot can precede the change of image.
+        With `report_only`, the StatefulSet's step reports the image as a difference instead.
+    """
+    try:
+        _add_rollout(builder, context)
+    except CannotPlan:
+        if not report_only:
+            raise
+
+
+def _add_rollout(builder: PlanBuilder, context: OperationContext) -> None:
     steps = {step.id: step for step in builder.steps}
     was_deployed = STATEFUL_SET_STEP in builder.completed_steps or keys.INIT_REPLY in context.secret_store
     if STATEFUL_SET_STEP not in steps or not was_deployed:
         return
     desired = steps[STATEFUL_SET_STEP].settings["manifest"]["spec"]
+    image = ServerImage.from_pod(desired["template"])
     try:
         with translate_kubernetes_errors("reading Vault's pods"):
             if not context.connections.kubernetes.ready():  # each read would wait for its timeout
                 return
+            pods = context.connections.kubernetes.list("v1", "Pod", NAMESPACE)
+        # Pods can outlive their StatefulSet, so they are checked before it is read.
+        names = list_pod_names(desired["replicas"])
+        on_data = list_images_on_data([pod for pod in pods if pod["metadata"]["name"] in names])
+        require_compatible_image(image, on_data)
         servers = _Servers.read(context)
         will_change = any(diff_manifest(desired["template"], servers.stateful_set["spec"]["template"]))
         outdated = list(servers.pods) if will_change else servers.list_outdated()
     except (StepFailed, SecretStoreError):  # the StatefulSet's own step reports this
         return
-    if stopped := list(filter(servers.is_stopped, outdated)):
-        _add_replacements(builder, steps[PODS_STEP], stopped)
+    previous = ServerImage.from_pod(servers.stateful_set["spec"]["template"])
+    if not servers.pods:  # scaled to zero, so only the template says what wrote the data
+        require_compatible_image(image, [previous])
+    changes_image = previous.reference != image.reference
+    stopped = list(filter(servers.is_stopped, outdated))
     running = [name for name in outdated if name not in stopped]
-    if running and (obstacle := _find_obstacle(builder, context, servers, desired["replicas"])):
-        step = steps[STATEFUL_SET_STEP]
-        caution = f"the pod template of {', '.join(running)} stays outdated, because {obstacle}"
-        builder.steps[builder.steps.index(step)] = replace(step, caution=caution)
-    else:
+    if stopped:
+        caution = _NO_SNAPSHOT_CAUTION if changes_image and not running else ""
+        _add_replacements(builder, steps[PODS_STEP], stopped, caution)
+    obstacle = _find_obstacle(builder, context, servers, desired["replicas"]) if running else ""
+    step = steps[STATEFUL_SET_STEP]
+    runs_other_image = running and any(current.reference != image.reference for current in on_data)
+    if runs_other_image and (changes_image or not obstacle):
+        _add_snapshot(builder, context, servers, (image, *on_data))
+        if changes_image:  # from then on, any pod that is recreated runs the new image
+            step = replace(step, needs=(*step.needs, SNAPSHOT_STEP))
+    if obstacle:
+        step = replace(
+            step, caution=f"the pod template of {', '.join(running)} stays outdated, because {obstacle}"
+        )
+    builder.steps[builder.steps.index(steps[STATEFUL_SET_STEP])] = step
+    if not obstacle:
         _add_updates(builder, servers, running)
+
+
+def _add_snapshot(
+    builder: PlanBuilder, context: OperationContext, servers: _Servers, images: Sequence[ServerImage]
+) -> None:
+    """Add the snapshot that precedes a change of image, or raise `CannotPlan` if it cannot be taken."""
+    refusal = "Vault's image changes only after a snapshot"
+    if not keys.has_token(context.target, context.secret_store):
+        raise CannotPlan(f"{refusal}, and the root token was revoked: set vault_token_file in the target")
+    ready_count = sum(is_condition_true(pod, "Ready") for pod in servers.pods.values())
+    if ready_count <= servers.stateful_set["spec"]["replicas"] // 2:
+        current = ServerImage.from_pod(servers.stateful_set["spec"]["template"]).reference
+        raise CannotPlan(
+            f"{refusal}, and Vault has no quorum: first apply with `image: {current}` to unseal it"
+        )
+    unversioned = ", ".join(sorted({image.reference for image in images if not image.version}))
+    builder.add(
+        SNAPSHOT_STEP,
+        SaveVaultSnapshot.name,
+        "Take a Vault snapshot before the image changes",
+        "A new version may rewrite the data, so going back needs this snapshot. It is saved in the state directory.",
+        _SNAPSHOT_DURATION,
+        settings={"pods": list(servers.pods)},
+        caution=unversioned
+        and f"the version of {unversioned} is unknown: check that this is not a downgrade",
+    )
 
 
 def list_possible_updates(plan: Plan) -> list[Step]:
@@ -156,7 +226,7 @@ def list_possible_updates(plan: Plan) -> list[Step]:
     pods = list_pod_names(step.settings["manifest"]["spec"]["replicas"])
     return [
         replace(step, operation=operation.name, settings={"pods": pods, "pod": pod, "migrates": ""})
-        for operation in OPERATIONS
+        for operation in (*OPERATIONS, SaveVaultSnapshot)
         for pod in pods
     ]
 
@@ -180,7 +250,7 @@ def _find_obstacle(builder: PlanBuilder, context: OperationContext, servers: _Se
     return ""
 
 
-def _add_replacements(builder: PlanBuilder, pods_wait: Step, names: Sequence[str]) -> None:
+def _add_replacements(builder: PlanBuilder, pods_wait: Step, names: Sequence[str], caution: str) -> None:
     replacements = [
         builder.add(
             f"vault/replace-{name}",
@@ -190,6 +260,7 @@ def _add_replacements(builder: PlanBuilder, pods_wait: Step, names: Sequence[str
             APPLY_DURATION,
             STATEFUL_SET_STEP,
             settings={"pod": name},
+            caution=caution,
         )
         for name in names
     ]

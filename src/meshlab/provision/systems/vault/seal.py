@@ -9,17 +9,15 @@ from meshlab.live.checks import CheckResult
 from meshlab.model import Workload
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.context import OperationContext
-from meshlab.review.compatibility import parse_image
+from meshlab.review.compatibility import lacks_kms_seal, parse_image
 
-_FIX = "use a HashiCorp Vault or OpenBao 2.6 image, or set `seal: shamir`"
+_FIX = "set `seal: shamir`; only a Vault without data can change to a HashiCorp Vault or OpenBao 2.6 image"
 
 
 def check_kms_support(workload: Workload) -> CheckResult:
     """Decide from an image's name and tag whether it has the ``awskms`` seal built in."""
     name, version = parse_image(workload.image)
-    name_and_tag = workload.image.rpartition("/")[2]
-    has_floating_tag = name_and_tag in (name, f"{name}:latest", f"{name}:2")
-    if "bao" in name and (has_floating_tag or version >= (2, 7)):
+    if lacks_kms_seal(workload.image):
         detail = f"{workload.image} lacks the awskms seal (a plugin since OpenBao 2.7)"
         return CheckResult("vault.seal", "fail", detail, _FIX)
     is_recognized = bool(version) if "bao" in name else "vault" in name
