@@ -20,6 +20,9 @@ def main() -> None:
     parser.add_argument("folder", type=Path, help="holds one folder per case")
     parser.add_argument("--seed", type=int, help="record a new series with this seed")
     parser.add_argument("--failures", type=int, default=22, help="faults for triage; there are 22 kinds")
+    parser.add_argument(
+        "--histories", type=int, choices=range(5), default=4, help="faults that follow a failed revision"
+    )
     parser.add_argument("--disruptions", type=int, default=9, help="node losses, drains and partitions")
     parser.add_argument(
         "--record-only", action="store_true", help="do not score, so that the cases stay unseen"
@@ -33,7 +36,9 @@ def main() -> None:
             parser.error(f"cannot start the test cluster: {reason}")
         if any(options.folder.glob(f"{options.seed}-*")):
             parser.error(f"{options.folder} already has seed {options.seed}; omit --seed to replay it")
-        for folder in record_series(options.seed, options.failures, options.disruptions, options.folder):
+        for folder in record_series(
+            options.seed, options.failures, options.disruptions, options.folder, options.histories
+        ):
             print(f"recorded {folder}", flush=True)
     if options.record_only:
         return

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 import random
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from campaign.application import Application, Manifest
+from campaign.application import DATABASE_PATH, Application, Manifest
 from support.clock import until
 from support.real_cluster.cluster import BUSYBOX, RealCluster
 from support.real_cluster.images import with_programs
@@ -18,6 +19,8 @@ from support.real_cluster.node import CNI_CONFIG, Node
 NODE_HOLD_S = 90
 """Long enough for a lost node to become NotReady, and for its pods to be replaced."""
 DRAIN_HOLD_S = 60
+BAD_REVISION_S = 25
+"""How long a failing revision of an earlier history stays in place."""
 _NODE_LOST = "stopped posting|unreachable"
 
 
@@ -55,6 +58,51 @@ class FaultSource:
         """Return one fault of each kind that triage should explain, in random order."""
         faults = [*self._draw_rollouts(), *self._draw_service_faults(), *self._draw_node_faults()]
         return self._rng.sample(faults, len(faults))
+
+    def draw_histories(self, settle: Callable[[], None]) -> list[Fault]:
+        """Return faults that follow a failed revision. `settle` waits until the cluster is healthy."""
+        database = self._application.database
+        stateful_set = f"statefulset/{database}"
+        name = self._rng.choice(self._application.services).name
+
+        def set_buffers(value: str) -> Manifest:
+            return {"containers": [{"name": "main", "env": [{"name": "BUFFERS", "value": value}]}]}
+
+        def set_command(path: str) -> Manifest:
+            return {"containers": [{"name": "main", "command": [path]}]}
+
+        @contextmanager
+        def roll_back() -> Iterator[None]:
+            with self._roll_out(stateful_set, set_buffers("17XB")):
+                time.sleep(BAD_REVISION_S)
+            settle()
+            with self._reject_database_clients():
+                yield
+
+        @contextmanager
+        def fix_forward() -> Iterator[None]:
+            with self._roll_out(stateful_set, set_buffers("18XB")):
+                time.sleep(BAD_REVISION_S)
+                self._patch_template(stateful_set, set_buffers("18MB"))
+                settle()
+                with self._reject_database_clients():
+                    yield
+
+        @contextmanager
+        def fail_twice(target: str, first: Manifest, second: Manifest) -> Iterator[None]:
+            with self._roll_out(target, first):
+                time.sleep(BAD_REVISION_S)
+                self._patch_template(target, second)
+                yield
+
+        commands = fail_twice(f"deployment/{name}", set_command("/app/one"), set_command("/app/two"))
+        buffers = fail_twice(stateful_set, set_buffers("19XB"), set_buffers("20XB"))
+        return [
+            Fault("after-rollback", roll_back(), database, "pg_hba"),
+            Fault("second-bad-revision", commands, name, "/app/"),
+            Fault("after-fix-forward", fix_forward(), database, "pg_hba"),
+            Fault("second-bad-database-revision", buffers, database, "shared_buffers"),
+        ]
 
     def _draw_worker(self) -> Node:
         return self._rng.choice(list(self._cluster.nodes.values())[1:])
@@ -150,13 +198,31 @@ class FaultSource:
         yield
         self._kubectl("patch", target, "-p", json.dumps({"spec": repaired}), namespace=namespace)
 
+    def _patch_template(self, target: str, pod: Manifest, namespace: str = "") -> None:
+        patch = {"spec": {"template": {"spec": pod}}}
+        self._kubectl("patch", target, "-p", json.dumps(patch), namespace=namespace)
+
     @contextmanager
     def _roll_out(self, target: str, pod: Manifest, namespace: str = "") -> Iterator[None]:
-        self._kubectl(
-            "patch", target, "-p", json.dumps({"spec": {"template": {"spec": pod}}}), namespace=namespace
-        )
+        """Change a template, and roll it back after the block. Triage's undo may have done that already."""
+        [workload] = self._cluster.get("-n", namespace or self._application.namespace, target)
+        self._patch_template(target, pod, namespace)
         yield
-        self._kubectl("rollout", "undo", target, namespace=namespace)
+        patch = [{"op": "replace", "path": "/spec/template", "value": workload["spec"]["template"]}]
+        self._kubectl("patch", target, "--type=json", "-p", json.dumps(patch), namespace=namespace)
+
+    @contextmanager
+    def _reject_database_clients(self) -> Iterator[None]:
+        """Make the database refuse its clients while it stays Ready. No Kubernetes object changes."""
+        application = self._application
+        rules = self._cluster.nodes[application.database_node].path(f"{DATABASE_PATH}/pg/pg_hba.conf")
+        reload = ("exec", f"{application.database}-0", "--", "sh", "-c", "kill -HUP 1")
+        text = rules.read_text()
+        rules.write_text("host all all all reject\n")
+        self._kubectl(*reload)
+        yield
+        rules.write_text(text)
+        self._kubectl(*reload, check=False)  # A harmful undo may have stopped it.
 
     @contextmanager
     def _break_kube_proxy(self) -> Iterator[None]:

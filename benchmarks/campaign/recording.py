@@ -2,7 +2,7 @@
 
 | File | Contents |
 |---|---|
-| `case.json` | The fault, the right answer, and for how long each service did not serve |
+| `case.json` | The fault, the right answer, for how long each service did not serve, and the effect of each undo |
 | `before.zip` | A snapshot of the healthy cluster, from which `simulate` predicts |
 | `during/`, `repaired/` | What `triage --from-cluster` reads at the end of the fault, and after its repair |
 """
@@ -13,6 +13,7 @@ import http.client
 import itertools
 import json
 import random
+import shlex
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -25,6 +26,7 @@ import kubernetes
 import meshlab
 from campaign.application import DATABASE_PATH, POSTGRES, Application, Manifest, draw_application
 from campaign.faults import Fault, FaultSource
+from campaign.scoring import list_undo_commands
 from meshlab.api.live.triage import save_evidence
 from support.clock import until
 from support.real_cluster.bootstrap import start_cluster
@@ -37,6 +39,8 @@ STABLE_S = 10
 """A repair is complete once everything has been Ready and serving for this long."""
 STUCK_S = 25
 """A repair deletes pods that stay unready this long. A StatefulSet never replaces them, and back-off takes minutes."""
+UNDO_S = 20
+"""How long an undo has to take effect."""
 
 
 class Recorder:
@@ -63,11 +67,20 @@ class Recorder:
             with fault.injection:
                 downtime = early.result() if early else self._measure_downtime(fault.hold_s)
                 capture("during")
+                commands = list_undo_commands(folder / "during") if fault.component else []
+                undos = [self._try_undo(command) for command in commands]
         self.wait_until_healthy()
         capture("repaired")
         case = {key: getattr(fault, key) for key in ("kind", "component", "reason", "hold_s", "scenario")}
-        case |= {"downtime_s": downtime, "application": asdict(self._application)}
+        case |= {"downtime_s": downtime, "undos": undos, "application": asdict(self._application)}
         (folder / "case.json").write_text(json.dumps(case, indent=1))
+
+    def _try_undo(self, command: str) -> Manifest:
+        """Run a command that triage printed, and return each service's downtime just before and afterwards."""
+        before = self._measure_downtime(STABLE_S)
+        self._cluster.kubectl(*shlex.split(command)[1:])
+        time.sleep(UNDO_S)
+        return {"command": command, "before_s": before, "after_s": self._measure_downtime(STABLE_S)}
 
     def wait_until_healthy(self) -> None:
         unready_since: dict[str, float] = {}
@@ -135,7 +148,9 @@ class Recorder:
                 return False
 
 
-def record_series(seed: int, failures: int, disruptions: int, output: Path) -> Iterator[Path]:
+def record_series(
+    seed: int, failures: int, disruptions: int, output: Path, histories: int = 0
+) -> Iterator[Path]:
     """Start a cluster with the seed's application, and yield the folder of each fault when it is complete."""
     rng = random.Random(seed)
     with start_cluster(WORKERS) as cluster:
@@ -151,6 +166,8 @@ def record_series(seed: int, failures: int, disruptions: int, output: Path) -> I
         cluster.nodes[application.database_node].run("install", "-d", "-o", "999", DATABASE_PATH)
         cluster.apply(*application.build_manifests())
         recorder = Recorder(cluster, application)
+        if histories:
+            faults[:0] = source.draw_histories(recorder.wait_until_healthy)[:histories]
         try:
             cluster.wait_until_ready(1, "-n", application.namespace, "pod", f"{application.database}-0")
             recorder.wait_until_healthy()

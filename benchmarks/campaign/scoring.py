@@ -46,6 +46,17 @@ def _triage(evidence: Path) -> Document:
     return (causes[0] if causes else dict.fromkeys(columns, "")) | {"ongoing": incident.ongoing}
 
 
+def list_undo_commands(evidence: Path) -> list[str]:
+    """Return the undo that triage prints for a capture, if any."""
+    changes = meshlab.load_incident(evidence).changes()
+    return list(changes.query("trigger")["undo"].dropna())
+
+
+def list_harmed(undo: Document) -> list[str]:
+    """Return the services that served without a pause before an undo, but not afterwards."""
+    return [name for name, seconds in undo["after_s"].items() if seconds and not undo["before_s"][name]]
+
+
 def is_diagnosis_right(case: Document) -> bool:
     answer = case["during"]
     has_component = re.search(rf"\b{re.escape(case['component'])}\b", answer["object"] or answer["cause"])
@@ -74,6 +85,9 @@ def list_errors(case: Document) -> list[str]:
         errors.append(f"expected {case['component']} ({case['reason']}), got {case['during']}")
     if case["component"] and is_false_alarm(case):
         errors.append(f"alarm after the repair: {case['repaired']}")
+    for undo in case.get("undos", ()):
+        if harmed := list_harmed(undo):
+            errors.append(f"`{undo['command']}` stopped {', '.join(harmed)}")
     return errors
 
 
@@ -86,10 +100,12 @@ def summarize(cases: list[Document]) -> list[str]:
         for case in predicted
         for name in _list_stopped(case["predicted_s"]) | _list_stopped(case["downtime_s"])
     ]
+    undos = [undo for case in cases for undo in case.get("undos", ())]
     lines = [
         f"triage: right component and reason in {len(diagnosed) - len(wrong)} of {len(diagnosed)}",
         f"triage: {wrong.count('high')} wrong at high confidence",
         f"triage: an alarm after {sum(map(is_false_alarm, diagnosed))} of {len(diagnosed)} repairs",
+        f"triage: {sum(bool(list_harmed(undo)) for undo in undos)} of {len(undos)} undos stopped a serving workload",
         f"simulate: right set of stopped services in {sum(map(is_prediction_right, predicted))} of {len(predicted)}"
         f" (nothing stopped in {sum(not _list_stopped(case['downtime_s']) for case in predicted)})",
     ]

@@ -24,7 +24,7 @@ def test_seed_determines_the_application_and_its_faults(load, tmp_path):
         rng = random.Random(seed)
         application = load("application").draw_application(rng, ["w-1", "w-2"])
         source = load("faults").FaultSource(RealCluster(tmp_path, 2), application, rng)
-        faults = [*source.draw_failures(), *source.draw_disruptions()]
+        faults = [*source.draw_failures(), *source.draw_disruptions(), *source.draw_histories(lambda: None)]
         return application.build_manifests(), [
             (fault.kind, fault.component, fault.scenario) for fault in faults
         ]
@@ -51,3 +51,8 @@ def test_diagnosis_needs_the_component_and_the_reason(load, difference, is_right
 def test_prediction_needs_exactly_the_stopped_services(load, db, web, is_right):
     case = {"downtime_s": {"db": 90, "web": 5}, "predicted_s": {"db": db, "web": web}}
     assert load("scoring").is_prediction_right(case) is is_right
+
+
+def test_undo_is_harmful_only_to_what_served_before(load):
+    undo = {"before_s": {"db": 0, "api": 10, "web": 0}, "after_s": {"db": 4, "api": 10, "web": 0}}
+    assert load("scoring").list_harmed(undo) == ["db"]

@@ -32,6 +32,9 @@ def roll_out(shop, name, age_s=910, **container):
     spec["template"]["spec"]["containers"][0].update(container)
     new = shop.add("ReplicaSet", f"{name}-7c8d9f6b55", owner=("Deployment", name), spec=copy.deepcopy(spec))
     new["metadata"].update(creationTimestamp=ago(age_s), annotations={REVISION: "2"})
+    shop.pod(name)["metadata"]["ownerReferences"][0]["name"] = new["metadata"]["name"]
+    shop.pod(name)["metadata"]["creationTimestamp"] = ago(age_s)
+    shop.pod(name)["status"]["conditions"][-1]["lastTransitionTime"] = ago(age_s - 5)
 
 
 def change_pool(shop):
@@ -191,3 +194,91 @@ def test_later_capture_supplies_the_state(saved, tmp_path):
         incident = meshlab.load_incident(files)
         assert "Deployment shop/cart" in list(incident.failing()["object"])
         assert any(healthy.name in note for note in incident.notes)
+
+
+def add_revision(shop, number, age_s, suffix, **container):
+    """Add a revision of cart that has no pods."""
+    spec = copy.deepcopy(shop.objects["Deployment", "cart"]["spec"])
+    spec["template"]["spec"]["containers"][0].update(image=f"cart:{number}", **container)
+    revision = shop.add("ReplicaSet", f"cart-{suffix}", owner=("Deployment", "cart"), spec=spec)
+    revision["metadata"].update(creationTimestamp=ago(age_s), annotations={REVISION: str(number)})
+    return revision
+
+
+def get_last_rollout(shop):
+    return [change for change in list_history(shop.to_snapshot()) if change.action == "rollout"][-1]
+
+
+def test_rollback_has_no_undo_with_or_without_a_baseline(tmp_path):
+    shop = build_shop()
+    first = copy.deepcopy(shop.objects["Deployment", "cart"]["spec"])
+    roll_out(shop, "cart", image="cart:2")
+    before = save(shop, tmp_path / "before.zip", 800)
+    shop.objects["Deployment", "cart"]["spec"] = first
+    shop.objects["ReplicaSet", "cart-5d9c7b6f48"]["metadata"]["annotations"] = {REVISION: "3"}
+    assert not get_last_rollout(shop).undo
+    changes = meshlab.load_incident(shop.save(tmp_path / "now"), baseline=before).changes()
+    assert list(changes["undo"].isna() & changes["undo_note"].notna()) == [True]
+
+
+def test_undo_skips_a_revision_that_never_replaced_its_predecessor():
+    shop = build_shop()
+    add_revision(shop, 2, 600, "bbbbb")
+    add_revision(shop, 3, 300, "ccccc")
+    assert get_last_rollout(shop).undo.endswith("--to-revision=1")
+
+
+@pytest.mark.parametrize(
+    ("events", "has_undo"),
+    [
+        ([("BackOff", 310, 8)], False),
+        ([("Unhealthy", 305, 8)], False),
+        ([("Unhealthy", 550, 25)], False),
+        ([("FailedScheduling", 1_400, 1)], False),
+        ([("FailedScheduling", 1_400, 1), ("Scheduled", 1_300, 1)], True),
+        ([("BackOff", 900, 8), ("Started", 890, 1)], True),
+        ([("Unhealthy", 305, 1)], True),
+    ],
+)
+def test_undo_never_returns_to_a_revision_that_was_failing(events, has_undo):
+    shop = build_shop()
+    shop.remove_pod("cart")
+    shop.objects["ReplicaSet", "cart-5d9c7b6f48"]["metadata"]["creationTimestamp"] = ago(1_500)
+    add_revision(shop, 2, 300, "bbbbb")
+    for reason, age_s, count in events:
+        shop.add_event("Pod", "cart", reason, "", age_s, count)
+    assert bool(get_last_rollout(shop).undo) is has_undo
+
+
+def test_serving_workload_is_not_sent_back_to_a_short_lived_revision():
+    shop = build_shop()
+    shop.remove_pod("cart")
+    add_revision(shop, 2, 600, "bbbbb")
+    add_revision(shop, 3, 300, "ccccc")["status"] = {"readyReplicas": 1}
+    assert not get_last_rollout(shop).undo
+
+
+@pytest.mark.parametrize("changes_image", [True, False])
+def test_undo_names_the_configuration_that_it_leaves(changes_image):
+    shop = build_shop()
+    shop.remove_pod("cart")
+    sources = [{"configMapRef": {"name": "settings"}}, {"secretRef": {"name": "login"}}]
+    for number, suffix in enumerate(("5d9c7b6f48", "bbbbb"), 1):
+        template = add_revision(shop, number, 900 // number, suffix, envFrom=sources)["spec"]["template"]
+        template["metadata"]["annotations"] = {"checksum/config": suffix}
+        template["spec"]["containers"][0]["image"] = suffix if changes_image else "cart"
+    rollout = get_last_rollout(shop)
+    assert bool(rollout.undo) is changes_image
+    assert "ConfigMap settings" in rollout.undo_note and "Secret login" in rollout.undo_note
+
+
+@pytest.mark.parametrize(("error", "is_trigger"), [("disk error", False), ("invalid value of POOL", True)])
+def test_quiet_rollout_is_the_trigger_only_if_the_error_names_it(error, is_trigger, tmp_path):
+    shop = build_shop()
+    roll_out(
+        shop, "cart", 1_500, env=[{"name": "LEVEL", "value": "info"}, {"name": "POOL", "value": "other"}]
+    )
+    shop.crash("cart")
+    shop.add_event("Pod", "cart", "BackOff", "Back-off restarting failed container", count=29)
+    shop.log("cart", f"FATAL {error}")
+    assert bool(shop.triage(tmp_path)["ranking"]["causes"][0]["trigger"]) is is_trigger

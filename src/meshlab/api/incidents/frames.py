@@ -132,11 +132,12 @@ def tabulate_changes(summary: Mapping[str, Any]) -> pd.DataFrame:
             *_get_fields_and_evidence(change, "text"),
             *(change.get(key) or None for key in ("action", "object", "undo")),
             change == get_trigger(summary),
+            change.get("undo_note") or None,
         )
         for change in list_changes(summary)
     ]
     texts = dict.fromkeys(("description", "evidence", "action", "object", "undo"), TEXT_DTYPE)
-    return _build_frame(rows, time=TIME_DTYPE, **texts, trigger=bool)
+    return _build_frame(rows, time=TIME_DTYPE, **texts, trigger=bool, undo_note=TEXT_DTYPE)
 
 
 def tabulate_timeline(milestones: Iterable[Milestone]) -> pd.DataFrame:

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
+from meshlab.model.parsing.coercion import as_mapping
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.changes.comparison import HIDDEN, OBJECT, STATE, SnapshotComparison
 from meshlab.model.snapshot.changes.fields import Difference, describe_differences
 from meshlab.model.snapshot.changes.history import build_scaling
 from meshlab.model.snapshot.changes.interface import ObjectChange, build_kubectl
-from meshlab.model.snapshot.changes.rollouts import ROLLOUT_KINDS, get_creation
+from meshlab.model.snapshot.changes.outcomes import get_creation
+from meshlab.model.snapshot.changes.rollouts import ROLLOUT_KINDS
 from meshlab.model.snapshot.files import read_snapshot
 from meshlab.model.snapshot.records import Detail, Key, Record
 from meshlab.model.snapshot.storage import save_snapshot
@@ -43,6 +46,7 @@ def merge_baseline(history: Sequence[ObjectChange], comparison: SnapshotComparis
     """Return the changes since the baseline. The history supplies their times, and the baseline earlier values."""
     since = comparison.before.at or 0.0
     changes = [change for change in history if change.at is not None and change.at >= int(since)]
+    rollouts = {change.key: change for change in history if change.action == "rollout"}
     for key, differences in comparison.differences.items():
         by_action: dict[str, list[Difference]] = {}
         for difference in differences:
@@ -56,8 +60,16 @@ def merge_baseline(history: Sequence[ObjectChange], comparison: SnapshotComparis
             latest = max(known, key=lambda change: change.at or 0.0, default=None)
             if latest:
                 changes.remove(latest)
-            changes.append(_build_change(comparison, key, action, group, latest.at if latest else None))
+            merged = _build_change(comparison, key, action, group, latest.at if latest else None)
+            changes.append(_copy_undo(merged, rollouts.get(key), since) if action == "rollout" else merged)
     return changes
+
+
+def _copy_undo(change: ObjectChange, rollout: ObjectChange | None, since: float) -> ObjectChange:
+    """Only the revisions show what `rollout undo` restores. It need not be the template of the baseline."""
+    if rollout is None or (rollout.at is not None and rollout.at < int(since)):
+        return replace(change, undo_note="No undo is offered: the evidence lacks the earlier revision.")
+    return replace(change, undo=rollout.undo, undo_note=rollout.undo_note, is_repair=rollout.is_repair)
 
 
 def _classify(key: Key, difference: Difference) -> str:
@@ -81,14 +93,22 @@ def _build_change(
         return ObjectChange(key, action, get_creation(new) or None, "was created", new.source)
     if action == "scaling":
         return build_scaling(new, differences[0].before, differences[0].after, at, new.source)
-    undo = ""
-    if action in ("rollout", "cordon"):
-        undo = build_kubectl("rollout undo" if action == "rollout" else "uncordon", key)
+    undo = note = ""
+    if action == "cordon":
+        undo = build_kubectl("uncordon", key)
+    elif new.kind == "Service" and _has_pods(new, comparison.after) and not _has_pods(old, comparison.after):
+        note = "No undo is offered: the earlier selector matches no Ready pod."
     elif new.kind == "Service" and (patch := list(_iter_service_patch(old, new))):
         undo = build_kubectl("patch", key, "--type=json", "-p", json.dumps(patch, separators=(",", ":")))
     texts = {"reboot": "rebooted", "cordon": "was cordoned"}
     text = texts.get(action, f"differs from the baseline: {describe_differences(differences)}")
-    return ObjectChange(key, action, at, text, new.source, undo, tuple(differences))
+    return ObjectChange(key, action, at, text, new.source, undo, tuple(differences), undo_note=note)
+
+
+def _has_pods(service: Record, snapshot: Snapshot) -> bool:
+    selector = as_mapping(service.get("spec", "selector"))
+    pods = snapshot.get_records("Pod", service.namespace)
+    return any(pod.health.state == "up" and selector.items() <= pod.labels.items() for pod in pods)
 
 
 def _iter_service_patch(old: Record, new: Record) -> Iterator[dict[str, object]]:

@@ -6,6 +6,7 @@ coincidence in time and place, so it does not affect the ranking.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -20,8 +21,11 @@ from meshlab.model.dependencies.services import ServiceResolver
 from meshlab.model.parsing.coercion import as_mapping, dig
 from meshlab.model.snapshot import Record, Snapshot
 from meshlab.model.snapshot.changes.comparison import SnapshotComparison
+from meshlab.model.snapshot.changes.fields import RESTARTED_AT
 from meshlab.model.snapshot.changes.history import list_history
 from meshlab.model.snapshot.changes.interface import ObjectChange, format_object
+from meshlab.model.snapshot.changes.outcomes import Outcomes
+from meshlab.model.snapshot.changes.rollouts import group_revisions
 from meshlab.model.snapshot.files.captures import MIXED_CAPTURES
 from meshlab.model.snapshot.health import unix_time
 from meshlab.model.snapshot.records import Key
@@ -30,6 +34,16 @@ OWN_WINDOW_S, DEPENDENCY_WINDOW_S = 1800.0, 600.0
 """How long before the onset a change counts. These are estimates."""
 CLOCK_SLACK_S = 15.0
 """A change can be recorded just after its first effect."""
+QUIET_S, KNOWN_TEMPLATE_QUIET_S = 60.0, 15.0
+"""Pods that were Ready without warnings for this long clear a change, or a restart or rollback. These are estimates."""
+_FIELDS_BY_FAULT = {
+    "container-oom": r"resources\.|\.image$",
+    "evicted-repeatedly": r"resources\.|\.image$|^volumes",
+    "liveness-fails": r"(?:liveness|startup)Probe",
+    "service-port": r"\.ports",
+    "no-endpoints": r"^labels",
+}
+"""The fields that can cause a fault although the pods were Ready at first."""
 MAX_OBJECTS = 20
 Json = dict[str, Any]
 
@@ -86,6 +100,7 @@ def _serialize(change: ObjectChange) -> Json:
         "text": change.text if is_sentence else f"{label} {change.text}",
         "differences": [difference._asdict() for difference in change.differences],
         "undo": change.undo,
+        "undo_note": change.undo_note,
         "proof": [change.source] if change.source else [],
     }
 
@@ -99,6 +114,8 @@ class _TriggerSelector:
         self._objects = objects
         self._changes = [change for change in changes if _is_in_effect(change)]
         self._baseline = baseline
+        self._outcomes = Outcomes(objects.snapshot, objects.capture.at)
+        self._revisions = group_revisions(objects.snapshot)
         self._resolver = ServiceResolver(objects.snapshot)
         self._keys = {format_object(item.key): item.key for item in (*objects.snapshot, *(baseline or ()))}
         self._keys |= {format_object(change.key): change.key for change in changes}
@@ -124,18 +141,40 @@ class _TriggerSelector:
         is_unscheduled = any(
             record.kind == "Pod" and not self._objects.get_node(record) for record in records
         )
-        for change in self._changes:
+        suspects = list(self._iter_suspects(cause, own | needed, onset))
+        for change in suspects:
             if (
                 change.key in own
                 and change.action != "cordon"
                 and self._precedes(change, onset, OWN_WINDOW_S)
             ):
                 return _serialize(change)
-        for change in self._changes:
+        for change in suspects:
             is_related = is_unscheduled if change.action == "cordon" else change.key in needed
             if is_related and not change.is_repair and self._precedes(change, onset, DEPENDENCY_WINDOW_S):
                 return _serialize(change)
         return None
+
+    def _iter_suspects(
+        self, cause: Mapping[str, Any], keys: set[Key], onset: float
+    ) -> Iterator[ObjectChange]:
+        """Yield the changes of some objects that were neither replaced nor cleared before the onset, and cordons."""
+        replaced = set()
+        for change in self._changes:
+            if change.key not in keys and change.action != "cordon":
+                continue
+            if change.action == "rollout" and change.at is not None and change.at < onset:
+                if change.key in replaced:
+                    continue
+                replaced.add(change.key)
+            if not self._was_quiet_after(change, onset) or _is_implicated(change, cause):
+                yield change
+
+    def _was_quiet_after(self, change: ObjectChange, onset: float) -> bool:
+        if change.at is None or change.key not in self._revisions:
+            return False
+        quiet_s = self._outcomes.measure_quiet_period(self._revisions[change.key][-1], change.at, onset)
+        return quiet_s >= (KNOWN_TEMPLATE_QUIET_S if _has_known_template(change) else QUIET_S)
 
     def _precedes(self, change: ObjectChange, onset: float, window_s: float) -> bool:
         if change.at is None:  # With a baseline, every undated change was made after it.
@@ -161,6 +200,27 @@ class _TriggerSelector:
                 yield "Service", reference.address.namespace, reference.address.name
                 if service := self._resolver.find_service(reference.address):
                     yield from self._iter_owners(service)
+
+
+def _has_known_template(change: ObjectChange) -> bool:
+    return change.is_repair or [difference.field for difference in change.differences] == [RESTARTED_AT]
+
+
+def _is_implicated(change: ObjectChange, cause: Mapping[str, Any]) -> bool:
+    """Return whether a changed field can cause the fault, or the error names a changed variable or a new value."""
+    if _has_known_template(change):
+        return False
+    pattern = _FIELDS_BY_FAULT.get(cause["fault"])
+    quoted = _split_words(" ".join(line["text"] for line in cause["for"]))
+    for field, before, after in change.differences:
+        words = (_split_words(after) - _split_words(before)) | set(re.findall(r"\.env\[(\w+)\]", field))
+        if (pattern and re.search(pattern, field)) or not quoted.isdisjoint(words):
+            return True
+    return False
+
+
+def _split_words(text: str) -> set[str]:
+    return set(re.findall(r"\w[\w-]{3,}", text))
 
 
 def _is_in_effect(change: ObjectChange) -> bool:

@@ -29,9 +29,12 @@ def describe_trigger(summary: Summary) -> list[Entry]:
     if not (trigger := get_trigger(summary)):
         return []
     time = Times(summary)(trigger["at"]) or "since the baseline"
-    commands = (trigger["undo"],) if trigger["undo"] and not selected(summary)["resolved"] else ()
-    text = f"{time}: {excerpt(trigger['text'], MAX_TEXT_LENGTH)}" + (". To undo it:" if commands else "")
-    return [Entry(text, commands=commands)]
+    text = f"{time}: {excerpt(trigger['text'], MAX_TEXT_LENGTH)}"
+    if selected(summary)["resolved"]:
+        return [Entry(text)]
+    commands = (trigger["undo"],) if trigger["undo"] else ()
+    advice = " ".join(filter(None, (trigger.get("undo_note"), "To undo it:" if commands else "")))
+    return [Entry(f"{text}. {advice}" if advice else text, commands=commands)]
 
 
 def describe_changes(summary: Summary) -> list[Entry]:

@@ -13,7 +13,8 @@ from typing import NamedTuple
 from meshlab.model.parsing.coercion import as_mappings, as_number, as_string, as_strings
 from meshlab.model.snapshot.changes.fields import Difference
 from meshlab.model.snapshot.changes.interface import ObjectChange, build_kubectl
-from meshlab.model.snapshot.changes.rollouts import get_creation, group_revisions, iter_rollouts
+from meshlab.model.snapshot.changes.outcomes import Outcomes, get_creation, get_event_time
+from meshlab.model.snapshot.changes.rollouts import group_revisions, iter_rollouts
 from meshlab.model.snapshot.health import unix_time
 from meshlab.model.snapshot.records import Record
 from meshlab.model.snapshot.snapshot import Snapshot
@@ -42,15 +43,16 @@ class _ScalingStep(NamedTuple):
 def list_history(snapshot: Snapshot, captured_at: float = math.nan) -> list[ObjectChange]:
     """Return the changes in no particular order. `captured_at` dates the Events that only have an age."""
     revisions = group_revisions(snapshot)
+    outcomes = Outcomes(snapshot, captured_at)
     changes = [
-        change for key, records in revisions.items() for change in iter_rollouts(snapshot, key, records)
+        change for key, records in revisions.items() for change in iter_rollouts(outcomes, key, records)
     ]
     for record in snapshot:
         if record.kind in _EDITED_KINDS:
             changes += _iter_edits(record)
         if record.kind not in ("Deployment", "StatefulSet", "Node"):
             continue
-        events = [(_get_event_time(event, captured_at), event) for event in snapshot.events(record)]
+        events = [(get_event_time(event, captured_at), event) for event in snapshot.events(record)]
         events.sort(key=lambda pair: (pair[0], pair[1].name))
         if record.kind == "Deployment":
             changes += _iter_deployment_scalings(record, events, revisions.get(record.key, ()))
@@ -61,14 +63,6 @@ def list_history(snapshot: Snapshot, captured_at: float = math.nan) -> list[Obje
     return changes
 
 
-def _get_event_time(event: Record, captured_at: float) -> float:
-    """Return the Unix time of an Event's last occurrence, or 0."""
-    if (age_s := event.get("metadata", "ageSeconds")) is not None and math.isfinite(captured_at):
-        return captured_at - as_number(age_s)
-    times = (event.get("series", "lastObservedTime"), event.get("lastTimestamp"), event.get("eventTime"))
-    return unix_time(next(filter(None, times), None)) or 0.0
-
-
 def _get_message(event: Record) -> str:
     return as_string(event.get("message") or event.get("note"))
 
@@ -76,6 +70,10 @@ def _get_message(event: Record) -> str:
 def build_scaling(workload: Record, before: str, after: str, at: float | None, source: str) -> ObjectChange:
     """Return a change of replicas. `before` is empty if unknown. No command scales a workload back to zero."""
     can_undo = str(workload.get("spec", "replicas")) == after and before not in ("", "0")
+    note = ""
+    if can_undo and workload.kind == "StatefulSet" and as_number(before) < as_number(after):
+        can_undo = False
+        note = "No undo is offered: removing members of a StatefulSet can break its quorum."
     return ObjectChange(
         workload.key,
         "scaling",
@@ -85,6 +83,7 @@ def build_scaling(workload: Record, before: str, after: str, at: float | None, s
         build_kubectl("scale", workload.key, f"--replicas={before}") if can_undo else "",
         (Difference("spec.replicas", before, after),),
         is_repair=before == "0",
+        undo_note=note,
     )
 
 

@@ -26,6 +26,8 @@ class ObjectChange:
         The command that reverts it; empty if there is none, or a later change has replaced it.
     is_repair
         Whether it restores an earlier revision, or starts a workload that had no replicas.
+    undo_note
+        What `undo` does not restore, or why there is no command.
     """
 
     key: Key
@@ -36,6 +38,7 @@ class ObjectChange:
     undo: str = ""
     differences: tuple[Difference, ...] = ()
     is_repair: bool = False
+    undo_note: str = ""
 
 
 def format_object(key: Key) -> str:

@@ -7,7 +7,9 @@ from collections.abc import Iterator, Sequence
 from meshlab.model.parsing.coercion import as_mappings, as_number, as_string, as_strings
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.snapshot.changes.fields import RESTARTED_AT, compare_templates, describe_differences
-from meshlab.model.snapshot.changes.interface import ObjectChange, build_kubectl
+from meshlab.model.snapshot.changes.interface import ObjectChange
+from meshlab.model.snapshot.changes.outcomes import Outcomes, get_creation
+from meshlab.model.snapshot.changes.undo import RolloutStep, Undo, plan_undo
 from meshlab.model.snapshot.health import unix_time
 from meshlab.model.snapshot.records import Detail, Key, Record
 from meshlab.model.snapshot.snapshot import Snapshot
@@ -33,11 +35,6 @@ def group_revisions(snapshot: Snapshot) -> dict[Key, list[Record]]:
     return groups
 
 
-def get_creation(record: Record) -> float:
-    """Return the Unix time at which an object was created, or 0."""
-    return unix_time(record.get("metadata", "creationTimestamp")) or 0.0
-
-
 def _get_number(revision: Record) -> int:
     annotation = revision.get("metadata", "annotations", "deployment.kubernetes.io/revision")
     return int(as_number(annotation or revision.get("revision")))
@@ -49,23 +46,34 @@ def _list_earlier_numbers(revision: Record) -> list[int]:
     return [int(as_number(number)) for number in history.split(",") if number]
 
 
-def iter_rollouts(snapshot: Snapshot, workload: Key, revisions: Sequence[Record]) -> Iterator[ObjectChange]:
-    """Yield each step from one of a workload's revisions to the next."""
-    steps = [
+def _list_steps(revisions: Sequence[Record]) -> list[RolloutStep]:
+    uses = [
         (number, revision)
         for revision in revisions
         for number in (*_list_earlier_numbers(revision), _get_number(revision))
     ]
-    steps.sort(key=lambda step: step[0])
-    for index, (number, revision) in enumerate(steps[1:], 1):
-        previous_number, previous = steps[index - 1]
+    steps: list[RolloutStep] = []
+    for number, revision in sorted(uses, key=lambda use: use[0]):
+        created = get_creation(revision)
+        is_rollback = any(
+            step.revision is revision or created < get_creation(step.revision) for step in steps
+        )
+        steps.append(RolloutStep(number, revision, is_rollback))
+    return steps
+
+
+def iter_rollouts(outcomes: Outcomes, workload: Key, revisions: Sequence[Record]) -> Iterator[ObjectChange]:
+    """Yield each step from one of a workload's revisions to the next."""
+    snapshot = outcomes.snapshot
+    steps = _list_steps(revisions)
+    for index, (number, revision, is_rollback) in enumerate(steps[1:], 1):
+        previous_number, previous, _ = steps[index - 1]
         if previous is revision:  # The revisions in between were deleted.
             continue
         is_current = index == len(steps) - 1
-        earliest = max(get_creation(earlier) for _, earlier in steps[:index])
-        is_rollback = get_creation(revision) < earliest or any(item is revision for _, item in steps[:index])
         at = get_creation(revision) or None
         if is_rollback:
+            earliest = max(get_creation(step.revision) for step in steps[:index])
             at = _estimate_rollback_time(snapshot, workload, revision, earliest) if is_current else None
         is_complete = previous.detail == revision.detail >= Detail.DESCRIBED
         differences, unknown = (
@@ -79,19 +87,17 @@ def iter_rollouts(snapshot: Snapshot, workload: Key, revisions: Sequence[Record]
         if number - previous_number > 1:
             text += f", compared with {previous_number}"
         detail = "a restart" if is_restart else describe_differences(differences) or _describe_hidden(unknown)
-        undo = ""
-        if is_current and not is_restart:
-            target = [f"--to-revision={_get_number(previous)}"] if previous_number else []
-            undo = build_kubectl("rollout undo", workload, *target)
+        undo = plan_undo(workload, steps, differences, outcomes) if is_current else Undo()
         yield ObjectChange(
             workload,
             "rollout",
             at,
             f"{text}: {detail}",
             revision.source,
-            undo,
+            undo.command,
             tuple(differences),
             is_rollback,
+            undo.note,
         )
 
 
