@@ -11,7 +11,7 @@ machine-lost:
   check: talosctl -n {address} version
   advice:
     do: restore power or connectivity to {component}, then unseal its Vault pod if it has one
-    why: a member counts towards the etcd and Vault quorums even while it is down
+    why: a member counts towards its quorum even while it is down
     never: do not restart another control plane node in the meantime
   scenario: 'fail: master-2'
   injection:

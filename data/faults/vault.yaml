@@ -8,7 +8,7 @@ disruptive-rejoin:
   leads-to: [election, no-leader]
   check: vault operator raft list-peers
   advice:
-    do: no immediate action is needed; upgrade to a version with Raft pre-vote (hashicorp/raft 1.7)
+    do: no immediate action is needed; check that every server has Raft pre-vote (hashicorp/raft 1.7 or later)
     why: a follower that missed heartbeats raises the term, and the leader steps down
   scenario: 'pause: vault, machine: master-2, for: 30s'
   injection:

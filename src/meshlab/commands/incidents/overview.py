@@ -172,11 +172,10 @@ def _count_objects(labels: Sequence[str]) -> str:
 
 
 def _list_next_steps(summary: Summary) -> Iterator[_Item]:
-    prefix = "if it recurs: " if selected(summary).get("resolved") else ""
-    for step in list_advice_actions(summary["ranking"]):
+    for step in list_advice_actions(summary["ranking"], is_resolved=bool(selected(summary).get("resolved"))):
         if step.kind == "tell apart" and _is_minor(summary):
             continue
-        text = excerpt(prefix + step.text if step.kind == "now" else step.text, QUOTE_LENGTH)
+        text = excerpt(step.instruction, QUOTE_LENGTH)
         rank = 1 if step.kind == "tell apart" else _REQUIRED
         yield _Item("next", Entry(text, commands=step.commands[:MAX_COMMANDS]), rank)
 

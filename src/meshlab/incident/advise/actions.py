@@ -7,13 +7,15 @@ import shlex
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from meshlab.incident.advise.adaptation import adapt_to_error, adapt_to_system
+from meshlab.incident.advise.adaptation import adapt_to_error, adapt_to_system, adapt_to_version
 from meshlab.incident.advise.confirmation import STATE_TESTS, is_confirmed
+from meshlab.incident.advise.roles import adapt_to_role
 from meshlab.incident.catalogue.interface import VARIABLE_PATTERN, FaultDefinition, fill_template
 from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, get_fault_definition
 from meshlab.incident.detect.subjects import identify
 from meshlab.model import Topology
+from meshlab.model.snapshot import Snapshot
 
 _SAFE_VALUE_PATTERN = re.compile(r"[\w/][\w.:@/+=-]{0,252}", re.ASCII)
 """Values come from logs. One that could be an option or escape a template's quotes counts as unknown."""
@@ -35,6 +37,10 @@ def build_advice(
     fault = _get_adapted_fault(finding, capture)
     if fault is None:
         raise ValueError(f"a finding of kind {finding.kind!r} is not a fault")
+    if evidence is not None:
+        fault = _adapt_to_cluster(
+            fault, finding.component, evidence, capture.snapshot if capture else Snapshot()
+        )
     confirmed = (
         bool(fault.advice.destructive)
         and not resolved
@@ -57,13 +63,23 @@ def build_fault_advice(
     fault: FaultDefinition, component: str, topology: Topology | None = None, *, confirmed: bool = False
 ) -> dict[str, Any]:
     """Return `build_advice` for a simulated or user-stated fault. `confirmed` includes the destructive steps."""
-    values = {} if topology is None else identify(component, Evidence((), topology))
-    return _render_advice(fault, component, values, confirmed)
+    if topology is None:
+        return _render_advice(fault, component, {}, confirmed)
+    evidence = Evidence((), topology)
+    fault = _adapt_to_cluster(fault, component, evidence, Snapshot())
+    return _render_advice(fault, component, identify(component, evidence), confirmed)
 
 
 def build_fault_check_command(fault: FaultDefinition, component: str, topology: Topology) -> str:
     """Return `build_check_command` for a simulated or user-stated fault."""
     return _select_check(fault, identify(component, Evidence((), topology)))
+
+
+def _adapt_to_cluster(
+    fault: FaultDefinition, component: str, evidence: Evidence, snapshot: Snapshot
+) -> FaultDefinition:
+    fault = adapt_to_role(fault, component, evidence, snapshot)
+    return adapt_to_version(fault, component, evidence, snapshot)
 
 
 def _get_adapted_fault(finding: IncidentFinding, capture: Capture | None) -> FaultDefinition | None:

@@ -1,4 +1,4 @@
-"""Adapt the advice of the catalogue to the quoted error, and to nodes that do not run Talos."""
+"""Adapt the catalogue's advice to the quoted error, to the installed version, and to nodes that do not run Talos."""
 
 from __future__ import annotations
 
@@ -7,13 +7,15 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from meshlab.incident.catalogue.interface import FaultDefinition
+from meshlab.incident.detect.interface import Evidence
 from meshlab.model.parsing.coercion import as_string
 from meshlab.model.snapshot import Snapshot
 
+_READ_LOG = "read the container's log: the application reports that it or a dependency is unhealthy"
 _PROBE_ACTIONS = {
     r"statuscode: 40[45]": "correct the probe's path: the container does not serve it",
     r"statuscode: 40[13]": "point the probe at a path that needs no credentials",
-    r"statuscode: 5\d\d": "read the container's log: the application reports that it or a dependency is unhealthy",
+    r"statuscode: 5\d\d": _READ_LOG,
     r"malformed HTTP|HTTP response to HTTPS": "correct the probe's protocol: the port serves another one",
     r"not found in \$PATH|no such file": "correct the probe's command: it needs a file that the container lacks",
     r"connection refused": "nothing listens on the probe's port: correct it, or allow more time to start",
@@ -23,11 +25,25 @@ _PROBE_ACTIONS = {
 _ACTIONS = {
     "probes-fail": _PROBE_ACTIONS,
     "liveness-fails": _PROBE_ACTIONS,
+    "container-exits": {
+        r"is forbidden: User .* cannot ": "grant its service account the quoted permission with a role and a binding",
+        r"authentication failed|access denied for user|WRONGPASS": "make its credentials match the server's",
+    },
+    "no-endpoints": {
+        r"no workload is named after it": "restore the workload behind the Service; if it exists, correct the selector"
+    },
     "runtime-hangs": {
         r"container runtime is down": "read the runtime's log on {component}, and start it if it has stopped"
     },
 }
 """For each fault, the action that replaces its general one if the error matches a pattern."""
+_FIXED_IN_KUBERNETES = {
+    "stale-connection": (
+        (1, 20),
+        "restart the kubelet on {component}, and check the proxies on its path to the API server",
+    ),
+}
+"""The version that makes an upgrade pointless, and the action from then on. See kubernetes/kubernetes#95981."""
 _SYSTEMD_COMMANDS = {
     r"services": "systemctl status kubelet containerd",
     r"service (kubelet|containerd)": r"systemctl status \1",
@@ -50,8 +66,28 @@ def adapt_to_error(fault: FaultDefinition, text: str) -> FaultDefinition:
     """Return a fault with the action that fits the text of its finding."""
     for pattern, action in _ACTIONS.get(fault.id, {}).items():
         if re.search(pattern, text, re.IGNORECASE):
-            return replace(fault, advice=replace(fault.advice, do=action))
+            logs = (
+                ("kubectl -n {namespace} logs {pod} --all-containers --tail=100",)
+                if action == _READ_LOG
+                else ()
+            )
+            return replace(fault, check=(*logs, *fault.check), advice=replace(fault.advice, do=action))
     return fault
+
+
+def adapt_to_version(
+    fault: FaultDefinition, node_name: str, evidence: Evidence, snapshot: Snapshot
+) -> FaultDefinition:
+    """Return a fault without the advice to upgrade, if the installed Kubernetes already has the fix."""
+    if not fault.group or fault.id not in _FIXED_IN_KUBERNETES:
+        return fault
+    fixed_in, action = _FIXED_IN_KUBERNETES[fault.id]
+    node = snapshot.find("Node", "", node_name)
+    version = as_string(node.get("status", "nodeInfo", "kubeletVersion")) if node else ""
+    if not version and evidence.has_spec:
+        version = evidence.topology.versions.kubernetes
+    is_fixed = tuple(map(int, re.findall(r"\d{1,9}", version))) >= fixed_in
+    return replace(fault, advice=replace(fault.advice, do=action)) if is_fixed else fault
 
 
 def adapt_to_system(fault: FaultDefinition, node_name: str, snapshot: Snapshot) -> FaultDefinition:

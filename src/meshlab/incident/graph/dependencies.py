@@ -37,6 +37,8 @@ _API_PATTERN = lazy_regex(
     r"|etcdserver: |https://\S+/apis/\S+k8s\.io/|:443/api/v1/namespaces/",
     re.IGNORECASE,
 )
+_FORBIDDEN_PATTERN = lazy_regex(r"is forbidden: User .* cannot ")
+"""An RBAC denial, which shows that the API server works."""
 _APPLICATION_FAULTS = ("container-exits", "ends-again", "job-failed", "pod-not-ready", "service-unreachable")
 _PROBE_FAULTS = ("probes-fail", "liveness-fails")
 _NODE_TAINT_PATTERN = lazy_regex(
@@ -248,6 +250,8 @@ class Dependencies:
             return True
         if name.startswith("kube-apiserver"):
             return bool(_ETCD_PATTERN.search(explanation.lines[0].text))
+        if _FORBIDDEN_PATTERN.search(explanation.lines[0].text):
+            return False
         names_api = any(address[:2] == ("default", "kubernetes") for address in self.list_named(failure))
         return names_api or bool(_API_PATTERN.search(explanation.text))
 
@@ -368,7 +372,9 @@ def is_application_failure(failure: Failure) -> bool:
     explanation = failure.explanation
     if explanation.fault.id in _PROBE_FAULTS:
         return explanation.role != "cause"
-    return explanation.fault.id in _APPLICATION_FAULTS
+    return explanation.fault.id in _APPLICATION_FAULTS and not _FORBIDDEN_PATTERN.search(
+        explanation.lines[0].text
+    )
 
 
 def list_own_errors(failure: Failure) -> list[str]:

@@ -21,7 +21,7 @@ from meshlab.model.snapshot import Detail, Record
 from meshlab.model.snapshot.health import unix_time
 
 CONTROL_PLANE_PODS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd")
-_CONTROL_PLANE_LABELS = tuple(
+CONTROL_PLANE_LABELS = tuple(
     f"node-role.kubernetes.io/{role}" for role in ("control-plane", "controlplane", "master")
 )
 DEPLOYMENT_POD_PATTERN = re.compile(r"(.+)-[b-df-hj-np-tv-z\d]{5,10}-\w{5}")
@@ -221,7 +221,7 @@ class ObjectIndex:
         )
 
     def is_control_plane(self, node: Record) -> bool:
-        return any(label in copy.labels for copy in self.get_copies(node) for label in _CONTROL_PLANE_LABELS)
+        return any(label in copy.labels for copy in self.get_copies(node) for label in CONTROL_PLANE_LABELS)
 
     def describe_exhausted_quota(self, namespace: str, *resources: str) -> Line | None:
         """Return a statement on a ResourceQuota that allows no more of one of `resources`."""

@@ -139,6 +139,8 @@ class ServiceFailures:
             text = f"no pod matches the selector {_format_labels(selector)}" if selector else "no endpoints"
             if namesake and (labels := self.objects.get_labels(namesake)):
                 text += f"; the pods of {namesake.kind} {namesake.name} have {_format_labels(labels)}"
+            elif selector and not namesake and self.objects.is_listed("Deployment", service.namespace):
+                text += "; no workload is named after it"
             explanation = explain("no-endpoints", Line(service.source, text), source=SPEC)
             is_certain = is_used or (namesake is not None and not self._may_be_empty(service, selector))
             self._add(Failure("Service", check, explanation, service), errors, is_certain=is_certain)

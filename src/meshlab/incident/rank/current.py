@@ -239,7 +239,7 @@ def _build_hypothesis(cause: RootCause, signal: Signal, repeats: Sequence[Hypoth
     if explanation.doubt:
         reasons.append(explanation.doubt)
     elif explanation.role != "cause":
-        reasons.append("the line does not state the reason")
+        reasons.append("no rule identifies the underlying reason in these lines")
     return Hypothesis(
         (signal, *(other for repeat in repeats for other in repeat.signals if not other.refuted)),
         0.0,

@@ -8,7 +8,9 @@ from typing import Any, Literal
 
 OPERATOR = "operator"
 """The ``author`` of advice that the operator wrote."""
-Kind = Literal["now", "never", "wake", "prevent", "detect", "tell apart", "model", "follow-up"]
+Kind = Literal[
+    "now", "if it recurs", "never", "wake", "prevent", "detect", "tell apart", "model", "follow-up"
+]
 """``follow-up`` marks an action that the operator wrote."""
 
 
@@ -22,8 +24,13 @@ class Action:
     evidence: tuple[str, ...] = ()
     commands: tuple[str, ...] = ()
 
+    @property
+    def instruction(self) -> str:
+        """The text, with its condition if the incident is over."""
+        return f"{self.kind}: {self.text}" if self.kind == "if it recurs" else self.text
 
-def list_advice_actions(ranking: Mapping[str, Any]) -> list[Action]:
+
+def list_advice_actions(ranking: Mapping[str, Any], *, is_resolved: bool = False) -> list[Action]:
     """Return how to confirm the first cause, what to do and avoid, and the operator's own actions."""
     actions = [
         Action(
@@ -32,10 +39,11 @@ def list_advice_actions(ranking: Mapping[str, Any]) -> list[Action]:
         for check in ranking["decide_by"]
     ]
     listed = {check["command"] for check in ranking["decide_by"]}
+    urgency: Kind = "if it recurs" if is_resolved else "now"
     for advice in ranking["advice"]:
         commands = tuple(command for command in advice.get("commands", ()) if command not in listed)
-        kind: Kind = "follow-up" if advice.get("author") == OPERATOR else "now"
+        kind: Kind = "follow-up" if advice.get("author") == OPERATOR else urgency
         actions.append(Action(kind, advice["do"], advice["why"], commands=commands))
         if advice["never"]:
-            actions.append(Action("never", advice["never"]))
+            actions.append(Action("never", "if it recurs, " * is_resolved + advice["never"]))
     return actions

@@ -57,6 +57,14 @@ def with_kms_unseal(topology: Topology) -> Topology:
     return reduce(Topology.with_component, vaults, topology)
 
 
+def can_use_kms(topology: Topology) -> bool:
+    """Return False if `plan` would refuse the AWS KMS seal, because of Vault's image or its machines."""
+    from meshlab.review.vault import find_auto_unseal_obstacle
+
+    vaults = (workload for workload in topology.workloads if workload.role == "vault")
+    return not any(find_auto_unseal_obstacle(topology, vault) for vault in vaults)
+
+
 def with_pre_vote(topology: Topology) -> Topology:
     """Return the topology with PreVote enabled in every Raft group."""
     groups = (replace(group, prevote=True) for group in topology.raft_groups)
@@ -230,7 +238,7 @@ def _vary_design(topology: Topology) -> Iterator[tuple[str, Topology]]:
             changed = change(topology)
         except InputError:
             continue
-        if changed != topology:
+        if changed != topology and (name != KMS_UNSEAL or can_use_kms(topology)):
             yield name, changed
 
 

@@ -81,8 +81,6 @@ class ReportFacts:
         The classified log records of the period.
     simulations
         The description of each simulation, by its citation.
-    is_resolved
-        Whether the advice applies only if the fault recurs.
     trigger
         The change that most likely set off the first cause.
     replay, lanes, worst_states
@@ -109,7 +107,6 @@ class ReportFacts:
     details: tuple[Section, ...]
     log_rows: tuple[EvidenceRow, ...]
     simulations: Mapping[str, str]
-    is_resolved: bool = False
     replay: Replay | None = None
     lanes: tuple[Lane, ...] = ()
     worst_states: Mapping[str, State] = field(default_factory=dict)

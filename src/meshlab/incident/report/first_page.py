@@ -23,6 +23,7 @@ MAX_QUOTES, MAX_CHOSEN_QUOTES = 2, 4
 MAX_QUOTE_LENGTH = 600
 ACTION_LABELS = {
     "now": "Now",
+    "if it recurs": "If it recurs",
     "never": "Avoid",
     "wake": "Page",
     "tell apart": "Check",
@@ -141,13 +142,12 @@ def _show_evidence(cause: Mapping[str, Any]) -> Iterator[Block]:
 
 def _list_actions(facts: ReportFacts) -> Iterator[Block]:
     shown, rest = split_actions(facts.actions)
-    labels = ACTION_LABELS | ({"now": "If it recurs"} if facts.is_resolved else {})
     for action in shown:
-        is_prohibition = action.text.startswith(("do not ", "never "))
+        is_prohibition = action.text.startswith(("do not ", "never ", "if it recurs, "))
         text = (
             f"{action.text[0].upper()}{action.text[1:]}"
             if is_prohibition
-            else f"{labels[action.kind]}: {action.text}"
+            else f"{ACTION_LABELS[action.kind]}: {action.text}"
         )
         yield Statement(text + f" ({action.why})" * bool(action.why), action.evidence[:1])
         yield from map(Code, action.commands[:MAX_COMMANDS])

@@ -90,10 +90,12 @@ def collect_log_facts(
             if row.dated and start <= row.time <= end and row.kind not in ("command", "sample")
         ),
         simulations=simulation.descriptions if isinstance(simulation, CauseSimulation) else {},
-        is_resolved=bool(selected(summary).get("resolved")),
         lanes=lanes,
         worst_states=find_worst_states(episode),
-        trigger=Statement(f"Likely trigger: {trigger['text']}.", tuple(trigger["proof"]))
+        trigger=Statement(
+            f"Likely trigger: {trigger['text']}. {trigger.get('undo_note', '')}".strip(),
+            tuple(trigger["proof"]),
+        )
         if trigger
         else None,
     )
@@ -109,7 +111,8 @@ def list_log_actions(summary: Summary, simulation: CauseSimulation | NotSimulate
     ):
         text = f"undo the {trigger['action']} of {trigger['object']}"
         undo = [Action("now", text, "it is the likely trigger", tuple(trigger["proof"]), (trigger["undo"],))]
-    return *undo, *list_advice_actions(summary["ranking"]), *list_preventive_actions(simulation.tried or ())
+    advice = list_advice_actions(summary["ranking"], is_resolved=bool(selected(summary).get("resolved")))
+    return *undo, *advice, *list_preventive_actions(simulation.tried or ())
 
 
 def _conclude(summary: Summary) -> tuple[str, Statement]:

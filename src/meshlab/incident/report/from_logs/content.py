@@ -226,13 +226,14 @@ def changes(summary: Summary) -> list[Entry]:
 
 def actions(summary: Summary) -> list[Entry]:
     """Return the advice for the first cause as entries. Advice for a resolved episode is marked as such."""
-    prefix = {"now": "if it recurs: "} if selected(summary).get("resolved") else {}
     return [
         Entry(
-            prefix.get(action.kind, "") + action.text + (f" ({action.why})" if action.why else ""),
+            action.instruction + (f" ({action.why})" if action.why else ""),
             commands=action.commands,
         )
-        for action in list_advice_actions(summary["ranking"])
+        for action in list_advice_actions(
+            summary["ranking"], is_resolved=bool(selected(summary).get("resolved"))
+        )
     ]
 
 

@@ -28,12 +28,13 @@ from meshlab.incident.report.counterfactuals import (
     KMS_UNSEAL,
     SPEC_CHANGES,
     Counterfactual,
+    can_use_kms,
     list_preventive_actions,
     select_worthwhile,
 )
 from meshlab.incident.report.formatting import format_range
 from meshlab.incident.report.from_logs.summary import list_confirmed
-from meshlab.model import State, Timeline, Topology
+from meshlab.model import Interval, State, Timeline, Topology
 from meshlab.model.units import humanize_duration
 
 MAX_CITATIONS = 2
@@ -64,7 +65,7 @@ def recommend_actions(
     proposed = [
         *([CHECK_OBSERVER] if explanation.all_silent else []),
         *([replace(BYPASS_OMNI, evidence=omni)] if explanation.unprobed_s else []),
-        *_advise_on_cause(explanation, ranking),
+        *_advise_on_cause(incident, explanation, ranking),
         *_list_recovery_actions(incident, explanation),
         *_list_deciding_checks(incident.topology, explanation),
         *list_preventive_actions(counterfactuals),
@@ -83,19 +84,37 @@ def _merge_actions(actions: Sequence[Action]) -> Action:
     return replace(actions[0], why="; ".join(filter(None, reasons)), evidence=tuple(evidence)[:MAX_CITATIONS])
 
 
-def _advise_on_cause(explanation: Explanation, ranking: Mapping[str, Any] | None) -> list[Action]:
+def _advise_on_cause(
+    incident: Incident, explanation: Explanation, ranking: Mapping[str, Any] | None
+) -> list[Action]:
     """Return the advice for a confirmed or logged cause. A simulated one is advised on by the final state."""
-    advice = list_advice_actions(ranking) if ranking else []
+    # A logged fault without any symptom, such as an expiring certificate, may still be present.
+    is_resolved = bool(explanation.first_symptom) and not list_unhealthy_at_end(incident.timeline)
+    actions = list_advice_actions(ranking, is_resolved=is_resolved) if ranking else []
     if ranking and list_confirmed(ranking):
-        return advice
-    written = [action for action in advice if action.kind == "follow-up"]
+        return actions
+    written = [action for action in actions if action.kind == "follow-up"]
     logged = explanation.best.logged_cause if explanation.known else explanation.leading_logged_cause
     if logged is None:
         return written
-    return [
-        _convert_advice(build_fault_advice(FAULTS[logged.kind], logged.components[0]), logged.proof),
-        *written,
+    advice = build_fault_advice(FAULTS[logged.kind], logged.components[0], incident.topology)
+    action = _convert_advice(advice, logged.proof)
+    return [replace(action, kind="if it recurs") if is_resolved else action, *written]
+
+
+def list_unhealthy_at_end(observed: Timeline) -> list[Interval]:
+    """Return the last interval of each component that was still unhealthy when the recording ended."""
+    histories = [intervals for name in observed.components if (intervals := observed.get_intervals(name))]
+    unhealthy = [
+        history[-1]
+        for history in histories
+        if history[-1].state is not State.UP
+        and (history[-1].length > BLIP_S or all(interval.state is not State.UP for interval in history[-2:]))
     ]
+    # A path that drops large packets affects no service. A changed boot id stays changed, and is no fault.
+    last_parts = {interval.component: interval for interval in observed.parts}.values()
+    lasting = (part for part in last_parts if part.end >= observed.horizon and part.length > BLIP_S)
+    return unhealthy or [part for part in lasting if part.state not in (State.UP, State.BOOTING)]
 
 
 def cite_last_failures(observed: Timeline, names: Iterable[str]) -> tuple[str, ...]:
@@ -215,7 +234,7 @@ def _list_design_changes(incident: Incident, proposed: Collection[str]) -> list[
         )
     vault = next((workload for workload in topology.workloads if workload.role == "vault"), None)
     is_manual = vault is not None and vault.seal == "shamir" and KMS_UNSEAL not in proposed
-    if is_manual and _was_vault_machine_lost(incident):
+    if is_manual and can_use_kms(topology) and _was_vault_machine_lost(incident):
         changes.append(
             Action(
                 "prevent",

@@ -19,7 +19,11 @@ from meshlab.incident.report.facts import Milestone, ReplayCheck, ReportFacts
 from meshlab.incident.report.formatting import percent
 from meshlab.incident.report.from_logs.summary import list_confirmed
 from meshlab.incident.report.recording import details
-from meshlab.incident.report.recording.actions import cite_last_failures, recommend_actions
+from meshlab.incident.report.recording.actions import (
+    cite_last_failures,
+    list_unhealthy_at_end,
+    recommend_actions,
+)
 from meshlab.incident.report.recording.details import cite_first_samples, to_sentence
 from meshlab.incident.report.timeline import list_dated_changes
 from meshlab.model import Interval, State, Timeline
@@ -101,18 +105,9 @@ def check_replay(explanation: Explanation, outages: Sequence[Outage], *, is_conf
 
 def describe_final_state(observed: Timeline) -> Statement:
     """Return whether anything was still unhealthy when the recording ended."""
-    histories = [intervals for name in observed.components if (intervals := observed.get_intervals(name))]
-    unhealthy = [
-        history[-1]
-        for history in histories
-        if history[-1].state is not State.UP
-        and (history[-1].length > BLIP_S or all(interval.state is not State.UP for interval in history[-2:]))
-    ]
-    # A path that drops large packets affects no service. A changed boot id stays changed, and is no fault.
-    last_parts = {interval.component: interval for interval in observed.parts}.values()
-    lasting = (part for part in last_parts if part.end >= observed.horizon and part.length > BLIP_S)
-    unhealthy = unhealthy or [part for part in lasting if part.state not in (State.UP, State.BOOTING)]
+    unhealthy = list_unhealthy_at_end(observed)
     if not unhealthy:
+        histories = filter(None, map(observed.get_intervals, observed.components))
         evidence = cite_first_samples(history[-1] for history in histories)[:2]
         return Statement("Resolved: all observed components were healthy when the recording ended.", evidence)
     states = "; ".join(
