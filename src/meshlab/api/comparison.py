@@ -8,10 +8,12 @@ from datetime import date
 from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
+from meshlab.api.analysis.orders import build_order_frame
 from meshlab.api.arguments import Duration
 from meshlab.api.result import Result, build_frame, format_name_list
 from meshlab.model import InputError, Topology
 from meshlab.model.scope import compute_scope
+from meshlab.planning.capacity.headroom import GROWTH
 from meshlab.planning.explore.measures import COMPARED_REQUEST_TYPES, list_summed_services
 from meshlab.planning.report.chapters.redundancy import describe_status
 from meshlab.planning.report.formatting import span
@@ -77,7 +79,7 @@ def compare(
         topology = design._prepare_design() if hasattr(design, "_prepare_design") else design
         result = WhatIfEvaluator(topology, samples=samples, seed=seed, day=day)(change, horizon_s)
         evaluated.append(EvaluatedDesign(label, topology, result))
-    return DesignComparison(evaluated)
+    return DesignComparison(evaluated, day)
 
 
 def _check_designs(designs: object) -> None:
@@ -121,7 +123,8 @@ class EvaluatedDesign:
 class DesignComparison(Result):
     """The N+1 date, downtime, latency and cost of several designs. Returned by `meshlab.compare`."""
 
-    def __init__(self, designs: Sequence[EvaluatedDesign]) -> None:
+    def __init__(self, designs: Sequence[EvaluatedDesign], day: date | None = None) -> None:
+        self._day = day
         self._designs = tuple(designs)
         self._requests = [
             request
@@ -159,6 +162,7 @@ class DesignComparison(Result):
         """Return one row per design. An unknown value is missing, and an unbounded latency is infinite.
 
         ``n_plus_one`` is ``lost``, ``ends`` (on ``n_plus_one_date``), ``holds``, ``no-growth-data`` or ``unknown``.
+        A full disk, volume, link or quota also ends it.
         ``downtime_min_per_year`` sums all services. ``usd_per_month`` is a lower bound unless ``fully_priced``.
         """
         rows = []
@@ -187,6 +191,22 @@ class DesignComparison(Result):
             "fully_priced": bool,
         }
         return build_frame(rows, columns)
+
+    def schedule(self) -> pd.DataFrame:
+        """Return the orders of each design, as `Cluster.size_workers` does."""
+        import pandas as pd
+
+        from meshlab.planning.explore.sizing import size_workers
+        from meshlab.planning.purchasing.schedule import build_schedule
+
+        frames = {}
+        for design in self._designs:
+            result = design.result
+            sizing = size_workers(
+                design.topology, horizon=result.horizon, day=self._day, growth=result.change.growth
+            )
+            frames[design.label] = build_order_frame(build_schedule(sizing))
+        return pd.concat(frames, names=["design"])
 
     def _display_frame(self) -> pd.DataFrame:
         import pandas as pd
@@ -226,6 +246,9 @@ class DesignComparison(Result):
 
 def _list_notes(design: EvaluatedDesign) -> list[str]:
     notes = list(compute_scope(design.topology).notes)
+    if headroom := design.result.headroom:
+        notes += [headroom.answer] if headroom.limited_by == GROWTH else []
+        notes += headroom.omissions
     if design.services:
         notes.append(f"Downtime is the sum over {format_name_list(design.services, 12)}")
     return notes + [f"The cost excludes {text}" for text in design.result.total.missing]

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 DEFAULT_SAMPLE_COUNT = 20_000
 """Shared by the bill, the plan, the what-if panel and the explorer, so that their figures for a design agree."""
+CONFIDENCE = 0.9
+"""The required probability that no resource runs out within the horizon."""
 
 
 class GrowthSampler:

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
+from meshlab.api.analysis.orders import build_order_frame
 from meshlab.api.design import Design, get_topology_fields
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import Topology
@@ -27,8 +28,9 @@ from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.dated_demand import without_planned
 from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.end_dates import format_amount
+from meshlab.planning.capacity.exhaustion import find_first_limit
 from meshlab.planning.capacity.forecast import iter_sampled_forecasts
-from meshlab.planning.capacity.projection import SINGLE_NODE, find_headroom
+from meshlab.planning.capacity.projection import SINGLE_NODE
 from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.report.dates import Runout
 from meshlab.planning.report.formatting import DAYS, MOST_YEARS, years
@@ -108,26 +110,33 @@ class Capacity(Result):
 
     @cached_property
     def headroom(self) -> Headroom:
-        """The date on which the first node pool stops surviving the loss of a node, host or zone."""
+        """The date on which a node pool stops surviving a single loss, or a disk, volume, link or quota runs out."""
         with NotebookProgressBar("Finding the N+1 date") as bar:
-            return find_headroom(self._demand, self._horizon_s, progress=self._progress or bar.update)
+            return find_first_limit(self._demand, self._horizon_s, progress=self._progress or bar.update)
 
     @cached_property
     def _sizing(self) -> Sizing | None:
         """The fix for each pool; None if no pool needs one, or if the cluster is too large."""
         headroom = self.headroom
-        needs_fix = self._demand.dated.workloads or any(
-            pool.earliest or pool.autoscaler or pool.status == SINGLE_NODE for pool in headroom.pools
+        needs_fix = (
+            self._demand.dated.workloads
+            or headroom.exhaustions
+            or any(pool.earliest or pool.autoscaler or pool.status == SINGLE_NODE for pool in headroom.pools)
         )
         if not self._needs_schedule and (
             not needs_fix or len(self._topology.machines) > MAX_MACHINES_WITH_FIX
         ):
             return None
+        return self._size_pools()
+
+    def _size_pools(self) -> Sizing:
         from meshlab.planning.explore.sizing import size_pools
 
         with NotebookProgressBar("Sizing the workers") as bar:
             progress = self._progress or bar.update
-            return size_pools(self._demand, headroom, self._horizon_s, seed=self._seed, progress=progress)
+            return size_pools(
+                self._demand, self.headroom, self._horizon_s, seed=self._seed, progress=progress
+            )
 
     @cached_property
     def _schedule(self) -> Schedule | None:
@@ -136,6 +145,12 @@ class Capacity(Result):
         from meshlab.planning.purchasing.schedule import build_schedule
 
         return build_schedule(self._sizing, self._budget, seed=self._seed, progress=self._progress)
+
+    def schedule(self) -> pd.DataFrame:
+        """Return the orders, as `Cluster.size_workers` does."""
+        from meshlab.planning.purchasing.schedule import build_schedule
+
+        return build_order_frame(self._schedule or build_schedule(self._size_pools(), seed=self._seed))
 
     @property
     def _losses(self) -> tuple[Loss, ...]:
@@ -194,7 +209,7 @@ class Capacity(Result):
         return [text for text in self._fit_summary.shortages if text not in reasons]
 
     def _find_first_runout(self) -> Runout | None:
-        """Return the resource that runs out first. The measured CPU and memory of nodes are part of the N+1 date."""
+        """Return the resource that runs out first, of those that the headroom has not dated."""
         dated_nodes = {name for pool in self.headroom.pools if pool.date for name in pool.machines}
         for runout in self._runouts:
             resource = runout.resource
@@ -205,6 +220,10 @@ class Capacity(Result):
                 resource.subject in dated_nodes
                 and resource.resource in RESOURCES
                 and resource.rests_on in ("measured", "synthetic")
+            )
+            is_dated |= any(
+                item.date and (item.subject, item.resource) == (resource.subject, resource.resource)
+                for item in self.headroom.exhaustions
             )
             if resource.fits and not resource.generic and not is_dated:
                 return runout
@@ -227,6 +246,7 @@ class Capacity(Result):
     def notes(self) -> Sequence[str]:
         maxima = self.headroom.maxima
         return (
+            *((*map(str, self._schedule.orders), *self._schedule.notes) if self._schedule else ()),
             *self._list_fix_lines(),
             *self._split_findings()[1],
             *self.coverage.notes,

@@ -13,11 +13,12 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, cast
 
 from meshlab.api import arguments
+from meshlab.api.analysis.orders import build_order_frame
 from meshlab.api.arguments import Duration
 from meshlab.api.result import Result, Table, build_frame, finish_plot
 from meshlab.model import InputError, Topology, UnknownComponent
 from meshlab.planning.capacity.checks import ClusterDemand
-from meshlab.planning.capacity.projection import find_headroom
+from meshlab.planning.capacity.exhaustion import find_first_limit
 from meshlab.planning.explore import Exploration, explore, formatting, parse_limits, voter_table
 from meshlab.planning.explore.measures import DAYS_PER_MONTH
 from meshlab.planning.explore.pool_totals import PoolTotals, compute_pool_totals
@@ -26,7 +27,6 @@ from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.progress import Progress
 from meshlab.planning.purchasing.schedule import build_schedule, summarize_purchases
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
-from meshlab.planning.usage.sample import SAMPLE_USAGE_NOTE
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -162,7 +162,7 @@ class Comparison(Result):
         for variant in exploration.designs:
             measures = variant.measures
             if variant.rejected:
-                verdict = f"rejected: {variant.rejected.constraint}"
+                verdict = f"rejected: {variant.rejected.label}"
             else:
                 verdict = "Pareto-optimal" if variant.front else "dominated"
             rows.append(
@@ -203,7 +203,7 @@ class Comparison(Result):
 
 
 class WorkerSizing(Table):
-    """When N+1 capacity ends, and what to order to keep it. Returned by `Cluster.size_workers`.
+    """When the first resource runs out, and what to order. Returned by `Cluster.size_workers`.
 
     It displays the `schedule`. `to_frame` has the alternative fixes, cheapest first.
 
@@ -212,23 +212,30 @@ class WorkerSizing(Table):
     status
         ``lost`` (already today), ``ends`` (on `date`), ``holds``, ``no-growth-data`` or ``unknown``.
     date
-        The first day without N+1 capacity at median growth; None if there is none before the horizon.
+        The first day without N+1 capacity, or with a full disk, volume, link or quota, at median growth; None if there
+        is none before the horizon.
     fixed
         The cluster with the first change applied; None if no change is needed or none helps.
     pools
         The date and the fix of each node pool, earliest first.
     budget_date
         The first day on which the bill exceeds the budget; None without a budget, or if no priced order does.
+    budget_status
+        ``within``, ``exceeded``, or ``unknown`` if an item has no price; None without a budget.
+    total_usd
+        All bills and purchases until the horizon; a lower bound if an item has no price.
     """
 
     def __init__(self, cluster: Topology, horizon: float, day: date, budget: float | None = None) -> None:
         with NotebookProgressBar("Finding the N+1 date") as bar:
             demand = ClusterDemand(cluster, day)
-            headroom = find_headroom(demand, horizon, progress=bar.update)
+            headroom = find_first_limit(demand, horizon, progress=bar.update)
         with NotebookProgressBar(f"{headroom.answer}. Planning the purchases") as bar:
             self._sizing = sizing = size_pools(demand, headroom, horizon, progress=bar.update)
             self._schedule = build_schedule(sizing, budget, progress=bar.update)
         self.budget_date = self._schedule.budget_date
+        self.budget_status = self._schedule.budget_status
+        self.total_usd = self._schedule.usd_total
         self.status = sizing.headroom.status
         self.date = sizing.headroom.date
         self.pools = sizing.pools
@@ -253,35 +260,29 @@ class WorkerSizing(Table):
         super().__init__(". ".join(title), build_frame(rows, columns), [f"{note}." for note in notes])
 
     def schedule(self) -> pd.DataFrame:
-        """Return what to order, by when, when it is needed, and the whole monthly bill afterwards.
+        """Return each order with its dates, the whole monthly bill afterwards, and the price of its hardware.
 
         The dates assume growth at its 90th percentile. The bill is NaN from the first change without a price on.
         """
-        rows = (
-            (number, order.order_by, order.needed_by, order.description, order.usd_per_month)
-            for number, order in enumerate(self._schedule.orders, 1)
-        )
-        dates = dict.fromkeys(("order_by", "needed_by"), "datetime64[s]")
-        return build_frame(rows, {"order": int, **dates, "change": str, "usd_per_month": float})
+        return build_order_frame(self._schedule)
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
-        """Draw the demand and the capacity of the pool that runs out first. A new figure also shows the bill."""
-        from meshlab.views.plots.pool_capacity import plot_pool_capacity
+        """Draw the use and the limit of what runs out first. A new figure also shows the next limits and the bill."""
+        from meshlab.views.plots.pool_capacity import plot_purchases
 
-        is_sample = SAMPLE_USAGE_NOTE in self._sizing.demand.topology.inputs.notes
-        return finish_plot(
-            plot_pool_capacity(self._totals, ax, is_sample=is_sample, schedule=self._schedule), ax
-        )
+        return finish_plot(plot_purchases(self._sizing, self._schedule, self._totals, ax), ax)
 
     @cached_property
     def _totals(self) -> PoolTotals | None:
         return compute_pool_totals(self._sizing, [order.change for order in self._schedule.orders])
 
     def _display_frame(self) -> pd.DataFrame:
-        return self.schedule().astype({"order_by": str, "needed_by": str})
+        frame = self.schedule().astype({"order_by": str, "needed_by": str})
+        return frame if frame["purchase_usd"].any() else frame.drop(columns="purchase_usd")
 
     def _repr_html_(self) -> str:
-        plot: str = cast("Any", self.plot())._repr_mimebundle_()["text/html"] if self._totals else ""
+        has_forecast = self._totals or self._sizing.headroom.exhaustions
+        plot: str = cast("Any", self.plot())._repr_mimebundle_()["text/html"] if has_forecast else ""
         return super()._repr_html_() + plot
 
     def to_dict(self) -> dict[str, Any]:

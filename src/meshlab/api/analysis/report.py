@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from datetime import date
 from functools import cached_property, partial
+from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -137,9 +139,15 @@ class CapacityReport(Result):
         return Table(actions.TITLE if len(frame) else "No change is recommended", frame)
 
     def __repr__(self) -> str:
-        lines = format_summary(self._report.summary)
-        answer_count = min(len(self._report.summary.headline), 2)
-        for width in range(400, 0, -20):
+        summary = self._report.summary
+        answer_count = min(len(summary.headline), 2)
+        # Leave out the key results, and then the last details, rather than cut every line to a few words.
+        variants = [format_summary(summary)]
+        variants += [
+            format_summary(replace(summary, details=summary.details[:count]), brief=True)
+            for count in range(len(summary.details), -1, -1)
+        ]
+        for lines, width in product(variants, range(400, 60, -20)):
             text = "\n".join(
                 shorten(line, 300 if n < answer_count else width) for n, line in enumerate(lines)
             )

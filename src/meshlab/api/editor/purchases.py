@@ -10,10 +10,10 @@ from meshlab.reporting.html import render_message
 
 
 def render_purchases(topology: Topology, horizon: float, growth: float) -> str:
-    """Return one line of HTML for each order within `horizon` seconds, and one for the savings."""
+    """Return the first limit, each order within `horizon` seconds, the total and the savings, as lines of HTML."""
     sizing = size_workers(topology, horizon=horizon, growth=growth)
-    orders = build_schedule(sizing).orders
-    lines = [f"By {order.order_by}: {order.description} ({order.change.price})" for order in orders]
-    lines = lines or [sizing.headroom.answer, *sizing.fix_lines]
+    schedule = build_schedule(sizing)
+    lines = [sizing.headroom.answer, *(map(str, schedule.orders) if schedule.orders else sizing.fix_lines)]
+    lines += schedule.money_lines
     lines.append(find_savings(topology, sizing.day, horizon, growth=growth).summary)
     return "<p>" + "<br>".join(render_message(f"{line}.") for line in lines) + "</p>"

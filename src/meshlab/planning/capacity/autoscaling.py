@@ -27,7 +27,7 @@ class AutoscalerMaxima:
     def summary(self) -> str:
         """The result as a sentence."""
         maxima = join_truncated((f"{maximum} replicas of {name}" for name, _, maximum in self.workloads), 3)
-        condition = f"if the autoscalers reach their maximum ({maxima})"
+        condition = f"if autoscalers and CronJobs reach their maximum ({maxima})"
         if self.fits is False:
             return f"There is no N+1 capacity {condition}, and the pods do not fit even without a loss"
         if self.n_plus_one is False:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
 from meshlab.model.inputs import Measurement
+from meshlab.model.internet import get_internet_routes
 from meshlab.model.profiles import is_managed_role
 from meshlab.planning.capacity.fits import find_data_disk, get_data_disk_bytes
 from meshlab.planning.capacity.requirements import ETCD_ROW_SELECTOR, RequirementCalculator
@@ -106,11 +107,12 @@ class ResourceConsumer:
 
 
 def sample_consumption(
-    topology: Topology, sampler: GrowthSampler, traffic_sampler: PriceSampler
+    topology: Topology, sampler: GrowthSampler, traffic_sampler: PriceSampler | None
 ) -> Iterator[ResourceConsumption]:
     """Yield the consumption of every resource for which the topology or the growth table has data.
 
-    `traffic_sampler` samples control-plane traffic, with the same sample count and seed as `sampler`.
+    `traffic_sampler` samples control-plane traffic, with the same sample count and seed as `sampler`. Without it,
+    CPU (including that of WireGuard) and memory are left out.
     """
     from meshlab.model.scheduling import place
 
@@ -125,7 +127,8 @@ def sample_consumption(
         measurements_by_resource.setdefault((measurement.subject, measurement.resource), []).append(
             measurement
         )
-        yield from _sample_measured_resource(topology, measurement, sampler)
+        if traffic_sampler or measurement.resource == "storage":
+            yield from _sample_measured_resource(topology, measurement, sampler)
     for machine in topology.machines:
         pods = [
             topology.workload(name)
@@ -147,7 +150,7 @@ def sample_consumption(
         if senders and machine.network_rate:
             yield _sample_traffic(machine.name, "network", machine.network_rate, senders, sampler)
         needed_pods = [workload for workload in pods if not workload.is_expendable]
-        for resource in ("cores", "memory"):
+        for resource in ("cores", "memory") if traffic_sampler else ():
             if not any(
                 measurement.trend.fitted
                 for measurement in measurements_by_resource.get((machine.name, resource), ())
@@ -169,7 +172,8 @@ def sample_consumption(
                     calculator,
                 )
     yield from _sample_uplinks(topology, sampler, consumers_by_name)
-    yield from _sample_wireguard_load(topology, sampler, traffic_sampler)
+    if traffic_sampler:
+        yield from _sample_wireguard_load(topology, sampler, traffic_sampler)
     for consumption in _sample_databases_and_volumes(topology, sampler, consumers_by_name):
         if not any(
             measurement.part in ("", "data")
@@ -397,14 +401,12 @@ def _sample_traffic(
 def _sample_uplinks(
     topology: Topology, sampler: GrowthSampler, consumers_by_name: Mapping[str, ResourceConsumer]
 ) -> Iterator[ResourceConsumption]:
-    """Yield each data centre's uplink, assuming that its fastest external link carries the blockchain traffic."""
+    """Yield each site's route to the internet, with its own blockchain traffic and that which it forwards."""
+    routes = get_internet_routes(topology)
     for site in topology.sites:
-        if site.place != "datacentre":
-            continue
-        bandwidths = [
-            link.bandwidth for link in topology.links if site.name in (link.a, link.b) and link.a != link.b
-        ]
-        site_machines = {machine.name for machine in topology.machines if machine.site == site.name}
+        site_machines = {
+            m.name for m in topology.machines if site.name in (m.site, routes.gateways.get(m.site))
+        }
         # Count every replica at the site, since each one syncs the chain independently.
         consumers = [
             consumers_by_name[workload.name]
@@ -413,7 +415,7 @@ def _sample_uplinks(
             if name in site_machines
             and sampler.has_rows(consumers_by_name[workload.name].selector, "traffic")
         ]
-        max_bandwidth_bps = max(bandwidths, default=0.0)
+        max_bandwidth_bps = routes.compute_bandwidth(site.name)
         if consumers and max_bandwidth_bps:
             yield _sample_traffic(site.name, "uplink", max_bandwidth_bps, consumers, sampler)
 

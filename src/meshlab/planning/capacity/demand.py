@@ -20,7 +20,8 @@ from meshlab.planning.clients import build_row_selector
 from meshlab.planning.sampling import triangular_quantile
 from meshlab.planning.table_validation import RELATIVE_GROWTH_UNIT, UNIT_SCALE
 from meshlab.planning.tables import RangeRow
-from meshlab.planning.usage.sampling import evaluate_trend, quantile_to_score
+from meshlab.planning.usage.pods import PodUse, estimate_pod_use
+from meshlab.planning.usage.sampling import quantile_to_score
 
 REQUESTS = "requests"
 MEASURED_USE = "measured use"
@@ -102,6 +103,7 @@ class DemandSources:
         """Yield the use per pod of each measured workload. If its history is too short, it grows by its rows."""
         score = quantile_to_score(quantile)
         for workload in self._topology.all_workloads:
+            uses = []
             for resource in RESOURCES:
                 if (measurement := self._measurements.get((workload.name, resource))) is None:
                     continue
@@ -110,15 +112,27 @@ class DemandSources:
                     for name in self._families.get(workload.name, [workload.name])
                     if name == workload.name or (name, resource) not in self._measurements
                 ]
-                pod_count = max(sum(map(place(self._topology).running, names)), 1)
-                used, daily_growth = evaluate_trend(measurement.trend, self._day, score)
-                level = max(used, 0.0) / pod_count
+                running = sum(map(place(self._topology).running, names))
+                uses.append(use := estimate_pod_use(workload, measurement, running, self._day, score))
                 for name in names:
                     if measurement.trend.fitted:
                         basis = "synthetic" if measurement.is_synthetic else "measured"
-                        yield Demand(name, resource, level, daily_growth / pod_count, basis)
+                        yield Demand(name, resource, use.level, use.daily_growth, basis)
                     else:
-                        yield self._grow_by_rows(name, resource, level, quantile)
+                        yield self._grow_by_rows(name, resource, use.level, quantile)
+            if uses and scales_by_replicas(workload) and (workload.replicas or workload.max_replicas):
+                yield from self._iter_measured_replicas(workload, uses, quantile)
+
+    def _iter_measured_replicas(
+        self, workload: Workload, uses: list[PodUse], quantile: float
+    ) -> Iterator[Demand]:
+        """Yield the replicas at the measured peak, if they exceed those of the spec or are growing."""
+        family = map(self._topology.workload, self._families.get(workload.name, [workload.name]))
+        added = max(max(use.replicas for use in uses) - sum(member.replicas for member in family), 0)
+        daily_growth = max(use.daily_replicas for use in uses)
+        if added or daily_growth:
+            stated = self._grow_by_rows(workload.name, "replicas", workload.replicas + added, quantile)
+            yield stated._replace(daily_growth=max(daily_growth, stated.daily_growth))
 
     def get_relative_growth(self, workload: str, resource: str, quantile: float) -> float:
         """Return the daily growth of a workload's total request, as a fraction of today's."""

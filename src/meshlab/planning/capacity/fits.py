@@ -9,6 +9,7 @@ from datetime import date
 from ipaddress import ip_network
 
 from meshlab.model import Disk, Machine, Topology, Workload
+from meshlab.model.internet import get_internet_routes
 from meshlab.model.profiles import PROFILES
 from meshlab.model.scheduling import Placement
 from meshlab.model.scheduling.compiled import IMPORT_GAP_DESCRIPTIONS
@@ -287,12 +288,15 @@ def _check_cpu_or_memory(
             f"Talos needs {format_resource_amount(resource, minimum)}, "
             f"{machine.name} has {format_resource_value(resource, available)}"
         )
-    reasons += [
+    low_requests = [
         f"{requirement.name} requests {format_resource_amount(resource, requirement.asked)} "
         f"but needs {format_resource_value(resource, requirement.least)}"
         for requirement in requirements
         if 0 < requirement.asked < requirement.least and not total_fit.reason
     ]
+    advice = [total_fit.advice] if total_fit.advice else []
+    # A pod may use idle CPU beyond its request, but it is evicted first for using more memory.
+    (advice if resource == "cores" else reasons).extend(low_requests)
     missing_input = (
         f"{resource} used by {first_few(unsized_workloads, 6)}; set `{resource}` in the spec"
         if unsized_workloads
@@ -307,7 +311,7 @@ def _check_cpu_or_memory(
         not reasons,
         "; ".join(reasons),
         missing_input,
-        total_fit.advice,
+        "; ".join(advice),
     )
 
 
@@ -463,27 +467,22 @@ def _get_disk_performance(disk: Disk, resource: str, disk_performance: DiskPerfo
 def _check_network(
     topology: Topology, workloads_by_machine: Mapping[str, WorkloadCounts], calculator: RequirementCalculator
 ) -> Iterator[Fit]:
-    """Check required bandwidth against each machine's interface and each data centre's fastest uplink."""
+    """Check required bandwidth against each machine's interface and each site's route to the internet."""
     for machine in topology.machines:
         yield from _check_bandwidth(
             machine.name, "network", machine.network_rate, workloads_by_machine[machine.name], calculator
         )
+    routes = get_internet_routes(topology)
     for site in topology.sites:
-        if site.place == "datacentre":
-            site_locations = {site.name, *(zone.name for zone in topology.zones if zone.site == site.name)}
-            uplinks = [
-                link.bandwidth
-                for link in topology.links
-                if (link.a in site_locations) != (link.b in site_locations)
-            ]
+        bandwidth = routes.compute_bandwidth(site.name)
+        if bandwidth or site.place == "datacentre":
             site_workloads = [
                 load
-                for machine in topology.machines_in(site.name)
+                for machine in topology.machines
+                if site.name in (machine.site, routes.gateways.get(machine.site))
                 for load in workloads_by_machine[machine.name]
             ]
-            yield from _check_bandwidth(
-                site.name, "uplink", max(uplinks, default=0.0), site_workloads, calculator
-            )
+            yield from _check_bandwidth(site.name, "uplink", bandwidth, site_workloads, calculator)
 
 
 def _check_bandwidth(

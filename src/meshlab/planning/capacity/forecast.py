@@ -104,7 +104,7 @@ class SampledForecast:
 
     def quantiles(self, *probabilities: float) -> tuple[float, ...]:
         """Return quantiles of the days left; infinity means never."""
-        return _pick_quantiles(self.days, probabilities)
+        return pick_quantiles(self.days, probabilities)
 
     def summarise(self, horizon: float) -> Resource:
         """Return the forecast for a horizon in seconds."""
@@ -220,14 +220,15 @@ def find_first_exhausted(
     first_indices = np.zeros(sampler.count, np.intp)
     labels: list[str] = []
     for consumption in sample_consumption(topology, sampler, traffic_sampler):
-        days = _compute_days_left(consumption)
+        days = compute_days_left(consumption)
         first_indices[days < first_days] = len(labels)
         np.minimum(first_days, days, out=first_days)
         labels.append(f"{consumption.subject}'s {consumption.resource}")
     return first_days, labels[np.bincount(first_indices).argmax()] if labels else "nothing"
 
 
-def _compute_days_left(consumption: ResourceConsumption) -> NDArray[np.float64]:
+def compute_days_left(consumption: ResourceConsumption) -> NDArray[np.float64]:
+    """Return the days until the limit is reached in each sample; infinity means never."""
     import numpy as np
 
     headroom = np.maximum(consumption.limit - consumption.used, 0.0)
@@ -238,13 +239,14 @@ def _compute_days_left(consumption: ResourceConsumption) -> NDArray[np.float64]:
 
 
 def _build_forecast(consumption: ResourceConsumption, method: str) -> SampledForecast:
-    days = _compute_days_left(consumption)
-    low, mid, high = _pick_quantiles(days, (0.05, 0.5, 0.95))
+    days = compute_days_left(consumption)
+    low, mid, high = pick_quantiles(days, (0.05, 0.5, 0.95))
     used = _summarise_usage(consumption.used, method)
     return SampledForecast(consumption, days, used, Estimate(low, mid, high, 0.9, method))
 
 
-def _pick_quantiles(days: NDArray[np.float64], probabilities: Iterable[float]) -> tuple[float, ...]:
+def pick_quantiles(days: NDArray[np.float64], probabilities: Iterable[float]) -> tuple[float, ...]:
+    """Return quantiles of samples that may be infinite."""
     import numpy as np
 
     sorted_days = np.sort(days)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from datetime import date as Date
 from typing import Any
 
@@ -11,6 +11,8 @@ from meshlab.model.sanitize import join_truncated
 from meshlab.model.scope import Scope
 from meshlab.planning.capacity.autoscaling import AutoscalerMaxima
 
+GROWTH = "growth"
+"""The `limited_by` of a disk, volume, link or quota."""
 _EXCEPTION_LABELS = {
     "pinned": "Replicas that cannot move off a lost node or zone",
     "irreplaceable": "Running, but no node would accept a replacement",
@@ -30,6 +32,35 @@ class ExceptedPods:
     workload: str
     pods: int
     reason: str
+
+
+@dataclass(frozen=True)
+class Exhaustion:
+    """A disk, volume, link or quota that may run out within the horizon. Amounts are in `unit`: ``B`` or ``bps``.
+
+    `earliest`, `date` and `latest` are as in `Headroom`. With growth at its 90th percentile, it lasts until
+    `needed_by`, and `needed` would last until the horizon. `used` and `used_at_end` have the 5th, 50th and 95th
+    percentile of today's use and of that at the horizon.
+    """
+
+    subject: str
+    resource: str
+    unit: str
+    users: tuple[str, ...]
+    limit: float
+    needed: float
+    earliest: Date
+    needed_by: Date | None
+    date: Date | None
+    latest: Date | None
+    used: tuple[float, ...]
+    used_at_end: tuple[float, ...]
+    is_measured: bool
+
+    @property
+    def name(self) -> str:
+        """The resource and its component, as in ``disk space of worker-3``."""
+        return f"{self.resource} {'in' if ' of ' in self.resource else 'of'} {self.subject}"
 
 
 @dataclass(frozen=True)
@@ -65,7 +96,8 @@ class PoolHeadroom:
 class Headroom:
     """Until when the pods of any one lost node, host, zone or site fit on the remaining nodes.
 
-    The status, the dates and their cause are those of the pool that loses N+1 capacity first.
+    The status, the dates and their cause are those of the pool that loses N+1 capacity first. In the result of
+    `exhaustion.find_first_limit`, they are those of a disk, volume, link or quota if that runs out earlier.
 
     Attributes
     ----------
@@ -80,7 +112,8 @@ class Headroom:
     pool, pools
         The name of the pool that `date` belongs to, and the result of every pool, earliest first.
     resource, limited_by
-        The resource that is lacking on `date`, and whether for the ``requests`` or at ``measured use``.
+        The resource that is lacking on `date`, and whether for the ``requests`` or at ``measured use``. For a
+        disk, volume, link or quota, `limited_by` is ``growth``.
     domain, pending
         The loss that fails first (empty if capacity is lacking without any loss), and the workloads left Pending.
     exceptions
@@ -100,12 +133,16 @@ class Headroom:
         The capacity with every autoscaler at its maximum, and a warning if only that loses N+1 capacity today.
     missing_input
         Why the spec cannot prove spare capacity on today's nodes; empty if it can.
-    only_site
+    only_site, only_zone
         The site of all workers, if they share one. Its loss is then not part of the answer.
     disconnected
         The workers that cannot reach the control plane. With any, the status is ``lost``.
     unmeasured_nodes
         The nodes that lack a usage series although other workers have one. With any, `date` is an upper bound.
+    exhaustions
+        The disks, volumes, links and quotas that may run out, earliest first.
+    omissions
+        Sentences about demand that cannot apply and limits that cannot be checked.
     """
 
     status: str
@@ -133,20 +170,25 @@ class Headroom:
     maxima: AutoscalerMaxima | None = None
     missing_input: str = ""
     only_site: str = ""
+    only_zone: str = field(default="", kw_only=True)
     disconnected: tuple[str, ...] = ()
     unmeasured_nodes: tuple[str, ...] = ()
+    exhaustions: tuple[Exhaustion, ...] = ()
+    omissions: tuple[str, ...] = ()
 
     @property
     def caveats(self) -> list[str]:
         """The limits of the answer and the exceptions to it, one sentence each."""
-        lines = []
+        lines = list(self.omissions)
         if self.unmeasured_nodes:
             names = join_truncated(self.unmeasured_nodes, 4)
             lines.append(f"No usage series for {names}, so any N+1 date is an upper bound")
         lines += [
             f"Pool {pool.name} is autoscaled by {pool.autoscaler}" for pool in self.pools if pool.autoscaler
         ]
-        if self.only_site:
+        if self.only_zone:
+            lines.append(f"All workers are in zone {self.only_zone}, so N+1 does not cover its loss")
+        elif self.only_site:
             lines.append(f"All workers are in site {self.only_site}, so N+1 does not cover its loss")
         return [*lines, *self.exception_lines]
 
@@ -167,12 +209,13 @@ class Headroom:
             "coverage": self.coverage and self.coverage.to_dict(),
             "pools": [pool.to_dict() for pool in self.pools],
             "exceptions": [asdict(pods) for pods in self.exceptions],
+            "exhaustions": [_convert_fields(item) for item in self.exhaustions],
             "unexplained": dict(self.unexplained),
             "maxima": self.maxima and self.maxima.to_dict(),
         }
 
 
-def _convert_fields(result: Headroom | PoolHeadroom) -> dict[str, Any]:
+def _convert_fields(result: Headroom | PoolHeadroom | Exhaustion) -> dict[str, Any]:
     data = dict(vars(result))
     for key, value in vars(result).items():
         if isinstance(value, Date):

@@ -21,7 +21,7 @@ from meshlab.model.scheduling.excepted_pods import (
     selects_by_hostname,
 )
 from meshlab.model.scheduling.pools import NodePool
-from meshlab.model.scheduling.redundancy import DOMAINS, first_few, list_worker_sites
+from meshlab.model.scheduling.redundancy import DOMAINS, find_only_zone, first_few, list_worker_sites
 from meshlab.model.scope import NODES, compute_scope
 from meshlab.planning.capacity.autoscaling import check_autoscaler_maxima
 from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
@@ -194,6 +194,7 @@ class _HeadroomBuilder:
         headroom = replace(
             headroom,
             missing_input=self._explain_unknown(),
+            only_zone=find_only_zone(self._topology),
             only_site=worker_sites[0] if len(worker_sites) == 1 else "",
             disconnected=self._disconnected,
             unmeasured_nodes=self._unmeasured_nodes,

@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Estimate, Machine, Topology
 from meshlab.model.components import Host
+from meshlab.model.internet import list_chain_sites
 from meshlab.planning.cost.aws import price_aws
 from meshlab.planning.cost.clouds import price_other_clouds
+from meshlab.planning.cost.hardware import OLD_PRICE_GAP
 from meshlab.planning.cost.line import (
     EBS_TYPES,
     GIB,
@@ -134,6 +136,9 @@ def _price_explicit_costs(topology: Topology, sampler: PriceSampler) -> Iterator
                 yield make_unpriced_line(
                     f"host {component.name}", 1, "piece", "set its `monthly-cost` in the spec", sampler
                 )
+    if count := sum(OLD_PRICE_GAP in machine.gaps for machine in topology.machines):
+        hint = "set their new `monthly-cost` in the spec"
+        yield make_unpriced_line("the new size of resized machines", count, "piece", hint, sampler)
     for (kind, price), members in names_by_price.items():
         member_names = join_names(members if len(members) < 5 else [*members[:3], f"{len(members) - 3} more"])
         label = f"{kind}{'s' if len(members) > 1 else ''} {member_names}"
@@ -171,11 +176,28 @@ def _price_persistent_volumes(topology: Topology, sampler: PriceSampler) -> Iter
             )
 
 
+def _list_unpriced_forwarding(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
+    """Yield the peer traffic that a cloud forwards to another site. That is egress too, but its volume is unknown."""
+    clouds = {site.name: site.place for site in topology.sites if site.place != "datacentre"}
+    for site in topology.sites:
+        if site.internet_via in clouds and site.name in list_chain_sites(topology):
+            direction = "from" if clouds[site.internet_via] == "aws-region" else "to and from"
+            name = f"traffic {direction} the peers of {site.name} through {site.internet_via}"
+            item = f"{site.name}-forwarding"
+            if sampler.has_price(item):
+                yield make_hourly_line(name, item, 1, sampler)
+            else:
+                yield make_unpriced_line(
+                    name, 1, "month", f"add {item} to {USER_PRICES_LABEL}, in USD/month", sampler
+                )
+
+
 def iter_bill_lines(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
     """Yield every line of the bill."""
     yield from _price_explicit_costs(topology, sampler)
     yield from _price_persistent_volumes(topology, sampler)
     yield from price_aws(topology, sampler)
+    yield from _list_unpriced_forwarding(topology, sampler)
     yield from price_other_clouds(topology, sampler)
     yield from price_on_premises(topology, sampler)
     if topology.orchestrator:

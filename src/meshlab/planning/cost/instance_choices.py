@@ -44,7 +44,8 @@ def is_burstable(name: str) -> bool:
 def list_priced_types(machine: Machine, topology: Topology, sampler: PriceSampler) -> list[InstanceType]:
     """Return the types with a bundled or user price that could run a machine's pods, smallest first.
 
-    A machine with devices or instance storage keeps its series, because the catalogue lists neither.
+    A machine with devices or instance storage keeps its series, because the catalogue lists neither. To keep
+    the search small, a type with a derived price must be of the same series, and half to twice the size.
     """
     current = instance_type(machine.instance_type)
     if current is None or machine.host:
@@ -62,10 +63,18 @@ def list_priced_types(machine: Machine, topology: Topology, sampler: PriceSample
             for candidate in candidates
             if candidate.provider == current.provider
             and sampler.has_price(candidate.name, region)
+            and (not sampler.is_derived_price(candidate.name, region) or _is_neighbour(candidate, current))
             and is_arm(candidate) == is_arm(current)
             and (not has_special_hardware or get_series(candidate.name) == get_series(current.name))
         ),
         key=lambda candidate: (candidate.cores, candidate.memory, candidate.name),
+    )
+
+
+def _is_neighbour(candidate: InstanceType, current: InstanceType) -> bool:
+    return (
+        get_series(candidate.name) == get_series(current.name)
+        and 0.5 <= candidate.memory / current.memory <= 2
     )
 
 

@@ -20,6 +20,12 @@ from meshlab.planning.cost.rack import find_colocated_machines
 from meshlab.planning.inputs import describe_unused_entries
 from meshlab.planning.tables import DEFAULT_PRICE_REGION, load_prices, make_price_key
 
+_SCHEDULE_ITEMS = (
+    *(f"lead-time-{kind}" for kind in ("cloud", "vm", "server", "uplink")),
+    *(f"server-{part}" for part in ("core", "disk", "memory", "life")),
+)
+"""The rows that the purchase schedule may use although today's bill does not."""
+
 
 def list_non_default_regions(topology: Topology) -> tuple[str, ...]:
     """Return the design's AWS regions other than the price table's default region, sorted.
@@ -36,7 +42,7 @@ def list_bill_notes(topology: Topology, live_price_keys: Iterable[str] = ()) -> 
     sampler = PriceSampler(2, 0, topology=topology)
     compute_monthly_total(topology, sampler)
     for item in sampler.list_items():
-        if item in ("lead-time-cloud", "lead-time-vm", "lead-time-server"):  # used by the purchase schedule
+        if item in _SCHEDULE_ITEMS:
             sampler.sample_price(item)
     notes = [
         *describe_unused_entries(topology, "prices", sampler.get_used_origins()),
@@ -83,16 +89,21 @@ def describe_price_fallbacks(topology: Topology, live_price_keys: Iterable[str] 
             continue
         billed_items = [machine.instance_type, *(d.medium for d in machine.disks if d.medium in EBS_TYPES)]
         for item in billed_items:
-            if (
-                item in price_keys
-                and make_price_key(item, region) not in price_keys
-                and not sampler.has_user_price(item)
-            ):
+            if sampler.is_fallback_price(item, region) and make_price_key(item, region) not in price_keys:
                 missing_by_region.setdefault(region, set()).add(item)
     notes = [
         f"no {region} prices for {', '.join(sorted(items))}; using {DEFAULT_PRICE_REGION} list prices"
         for region, items in sorted(missing_by_region.items())
     ]
+    if derived_types := {
+        machine.instance_type
+        for machine in find_list_priced_machines(topology, "aws", sampler)
+        if sampler.is_derived_price(machine.instance_type, region := get_price_region(machine, topology))
+        and make_price_key(machine.instance_type, region) not in price_keys
+    }:
+        notes.append(
+            f"derived from the price of another size of the family: {', '.join(sorted(derived_types))}"
+        )
     clouds = {site.provider or site.name for site in topology.sites if site.place == "cloud"}
     if "aws" in clouds:
         clouds.remove("aws")

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import re
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from meshlab.model import Topology
+from meshlab.model.instances import instance_type
 from meshlab.model.parsing.table import normalize_column_name
 from meshlab.planning.sampling import triangular_quantile
 from meshlab.planning.tables import (
@@ -19,6 +22,9 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
+_PROPORTIONAL_TYPE = re.compile(r"[cimrt]\d[a-z-]*\.[\w-]+")
+"""The EC2 types whose list price, within a family, is proportional to their memory."""
+
 
 class PriceSampler:
     """Samples rows of ``data/prices.csv`` and ``data/traffic.csv``, reproducibly for a given seed.
@@ -29,6 +35,8 @@ class PriceSampler:
         Price rows that replace those of the table (live prices).
     topology
         The design whose own prices apply; they take precedence over `overrides`.
+    traffic_days
+        The days of growth to apply to the traffic of blockchain nodes.
     """
 
     def __init__(
@@ -38,10 +46,14 @@ class PriceSampler:
         overrides: dict[str, RangeRow] | None = None,
         *,
         topology: Topology | None = None,
+        traffic_days: float = 0.0,
     ) -> None:
         self._tables = {"price": load_prices(topology, overrides), "traffic": load_traffic_table()}
         self.count = count
         self.seed = seed
+        self.traffic_days = traffic_days
+        self._listed_prices = dict(self._tables["price"])
+        self._derived_items: set[str] = set()
         self._row_samples: dict[tuple[str, str], NDArray[np.float64]] = {}
 
     def has_price(self, item: str, region: str = "") -> bool:
@@ -78,10 +90,45 @@ class PriceSampler:
 
     def list_items(self) -> set[str]:
         """Return the items that have a price in any region."""
-        return {key.split()[0] for key in self._tables["price"]}
+        return {key.split()[0] for key in self._listed_prices}
+
+    def get_median_price(self, item: str, region: str = "") -> float:
+        """Return the exact median of a price, which does not depend on the seed."""
+        import numpy as np
+
+        row = self._tables["price"][self._resolve_price_key(item, region)]
+        return float(triangular_quantile(np.array(0.5), row.low, row.mid, row.high))
+
+    def is_derived_price(self, item: str, region: str = "") -> bool:
+        """Return whether the price of an instance type is scaled from another size of its family."""
+        return (
+            self.has_price(item, region) and self._resolve_price_key(item, region) not in self._listed_prices
+        )
+
+    def _derive_prices(self, item: str) -> None:
+        """Price an EC2 type in each region that prices its family, at the highest listed rate per byte of memory."""
+        self._derived_items.add(item)
+        if not _PROPORTIONAL_TYPE.fullmatch(item) or (target := instance_type(item)) is None:
+            return
+        prices = self._tables["price"]
+        family = item.partition(".")[0] + "."
+        for key, row in self._listed_prices.items():
+            name, _, region = key.partition(" ")
+            new_key = make_price_key(item, region)
+            if (
+                name.startswith(family)
+                and new_key not in self._listed_prices
+                and (base := instance_type(name))
+            ):
+                low, mid, high = (usd * target.memory / base.memory for usd in (row.low, row.mid, row.high))
+                if new_key not in prices or mid > prices[new_key].mid:
+                    source = f"derived from {name} by size [D]; {row.source}"
+                    prices[new_key] = replace(row, low=low, mid=mid, high=high, source=source)
 
     def _resolve_price_key(self, item: str, region: str) -> str:
         item = normalize_column_name(item)
+        if item not in self._listed_prices and item not in self._derived_items:
+            self._derive_prices(item)
         regional_key = make_price_key(item, normalize_column_name(region))
         return regional_key if regional_key in self._tables["price"] else item
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.model import Machine, MachineGroup, Topology
+from meshlab.model.internet import get_internet_routes
 from meshlab.planning.cost.line import (
     GIB,
     USER_PRICES_LABEL,
@@ -24,28 +26,34 @@ if TYPE_CHECKING:
 
 INCLUDED_MEMORY_BYTES = {"16-cores": 128 * GIB, "32-cores": 512 * GIB}
 """Memory included in the ``server-16-cores`` and ``server-32-cores`` prices of ``prices.csv``."""
+INCLUDED_DISK_BYTES = 0.96e12
+"""The size of the data disk that those prices include."""
+
+
+def is_server_sized(machine: Machine) -> bool:
+    """Return whether the bundled server prices suit a machine. They would be far off for a smaller one."""
+    return (
+        machine.cores >= 16
+        and machine.memory >= 64e9
+        and is_specified(machine, "cores")
+        and not machine.instance_type
+    )
 
 
 def find_colocated_machines(topology: Topology, sampler: PriceSampler) -> list[Machine]:
     """Return the machines whose cost is estimated as that of a colocated server.
 
-    They have no price, at least 16 cores and 64 GiB, and a site with a stated uplink. The estimate would be far off
-    for anything smaller.
+    They have no price, at least 16 cores and 64 GiB, and a site with a stated uplink.
     """
-    uplinks = [
-        link
-        for link in topology.links
-        if link.a != link.b and link.bandwidth and is_specified(link, "bandwidth")
-    ]
-    sites = {end for link in uplinks for end in (link.a, link.b)}
+    sites = {
+        site
+        for site, uplinks in get_internet_routes(topology).uplinks.items()
+        if any(uplink.bandwidth and is_specified(uplink, "bandwidth") for uplink in uplinks)
+    }
     return [
         machine
         for machine in find_list_priced_machines(topology, "rack", sampler)
-        if machine.cores >= 16
-        and machine.memory >= 64e9
-        and is_specified(machine, "cores")
-        and machine.site in sites
-        and not machine.instance_type
+        if is_server_sized(machine) and machine.site in sites
     ]
 
 
@@ -121,7 +129,8 @@ def _price_servers(size: str, machines: Sequence[Machine], sampler: PriceSampler
     if not (sampler.has_price(purchase_item) and sampler.has_price(power_item)):
         hint = "set the machines' `monthly-cost` in the spec"
         yield make_unpriced_line(name, count, "piece", hint, sampler)
-        return
+        # A larger server costs at least as much as the largest with a price.
+        name, purchase_item, power_item = f"{name}, first 32", "server-32-cores", "server-power-32-cores"
     monthly_usd = count * sampler.sample_price(purchase_item) / sampler.sample_price("server-life")
     yield BillLine(
         f"{name}, depreciation",
@@ -144,20 +153,22 @@ def _price_servers(size: str, machines: Sequence[Machine], sampler: PriceSampler
         monthly_usd = extra_gib * sampler.sample_price("server-memory") / sampler.sample_price("server-life")
         sources = sampler.format_sources("price", "server-memory", "server-life")
         yield BillLine(f"more memory in {name}", extra_gib, "GiB", monthly_usd, sources)
+    disk_bytes = (sum(disk.size for disk in machine.disks if not disk.system) for machine in machines)
+    if extra_tb := sum(max(0.0, size - INCLUDED_DISK_BYTES) for size in disk_bytes) / 1e12:
+        monthly_usd = extra_tb * sampler.sample_price("server-disk") / sampler.sample_price("server-life")
+        sources = sampler.format_sources("price", "server-disk", "server-life")
+        yield BillLine(f"larger disks in {name}", extra_tb, "TB", monthly_usd, sources)
 
 
 def _price_uplinks(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[str, BillLine]]:
-    """Price the port of each data centre's fastest uplink."""
+    """Price a port for each stated uplink of a data centre, or one for its fastest link to another site."""
+    routes = get_internet_routes(topology)
     ports: Counter[str] = Counter()
     for site in topology.sites:
         if site.place == "datacentre":
-            bandwidths = [
-                link.bandwidth
-                for link in topology.links
-                if site.name in (link.a, link.b) and link.a != link.b
-            ]
-            if bandwidths:
-                ports["uplink-10g" if max(bandwidths) > 1e9 else "uplink-1g"] += 1
+            bandwidths = sorted(uplink.bandwidth for uplink in routes.uplinks[site.name])
+            for bandwidth in bandwidths if routes.stated_uplinks[site.name] else bandwidths[-1:]:
+                ports["uplink-10g" if bandwidth > 1e9 else "uplink-1g"] += max(math.ceil(bandwidth / 10e9), 1)
     for item, count in sorted(ports.items()):
         qualifier = "more than" if item == "uplink-10g" else "up to"
         yield (

@@ -114,10 +114,15 @@ def _estimate_idle_tunnels(topology: Topology, sampler: PriceSampler) -> Iterato
 
 
 def _estimate_blockchain_egress(topology: Topology, sampler: PriceSampler) -> Iterator[Flow]:
-    """Yield the traffic from blockchain nodes on AWS to their peers. Ingress is free."""
+    """Yield the traffic from blockchain nodes to their peers, if it starts in AWS or passes through it."""
+    aws_sites = list_aws_sites(topology)
+    via_aws = {site.name for site in topology.sites if site.internet_via in aws_sites}
     for workload in topology.workloads:
         machines = [topology.machine(name) for name in workload.machines[: workload.replicas]]
-        count = sum(get_billing_category(machine, topology) == "aws" for machine in machines)
+        count = sum(
+            get_billing_category(machine, topology) == "aws" or machine.site in via_aws
+            for machine in machines
+        )
         rate, sources = sample_blockchain_egress_rate(workload, topology, sampler)
         if count and sources and not workload.group:
             source = "; ".join(sources)
@@ -128,10 +133,17 @@ def sample_blockchain_egress_rate(
     workload: Workload, topology: Topology, sampler: PriceSampler
 ) -> tuple[NDArray[np.float64], tuple[str, ...]]:
     """Return the bytes per second that one blockchain node sends, and the sources (empty if the rate is unknown)."""
-    rows = build_row_selector(workload, topology).select_rows(load_growth_table(topology), "traffic")
+    selector, table = build_row_selector(workload, topology), load_growth_table(topology)
+    rows = selector.select_rows(table, "traffic")
     # The rows are in Mbps.
     part_rates = (sampler.sample_row(f"{key.workload}/traffic", row) * 1e6 / 8 for key, row in rows)
-    return sum(part_rates, start=sampler.zeros()), tuple(row.source for _, row in rows)
+    growth = sum(
+        sampler.sample_row(f"{key.workload}/traffic-growth", row).clip(min=0.0)
+        * UNIT_SCALE[row.unit]
+        * sampler.traffic_days
+        for key, row in (selector.select_rows(table, "traffic-growth") if sampler.traffic_days else ())
+    )
+    return sum(part_rates, start=sampler.zeros()) * (1 + growth), tuple(row.source for _, row in rows)
 
 
 def list_aws_sites(topology: Topology) -> frozenset[str]:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from meshlab.model.units import humanize_duration
-from meshlab.planning.explore.limits import CONFIDENCE
+from meshlab.planning.sampling import CONFIDENCE
 
 if TYPE_CHECKING:
     from meshlab.planning.explore.exploration import Exploration

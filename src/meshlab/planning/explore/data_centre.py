@@ -10,8 +10,12 @@ from dataclasses import replace
 from functools import lru_cache
 
 from meshlab.model import Distribution, InputError, MachineGroup, Reliability, Topology, Workload
+from meshlab.model.components import Link, Uplink
+from meshlab.model.internet import get_internet_routes
 from meshlab.model.units import parse_with_unit
 from meshlab.parameters import Parameters
+from meshlab.planning.cost.hardware import carry_cost
+from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore.workers import add_worker
 from meshlab.planning.tables import load_exploration_table
 
@@ -102,37 +106,43 @@ def _load_switch_reliability() -> Reliability:
     )
 
 
+def list_internet_links(topology: Topology, site: str) -> list[Uplink | Link]:
+    """Return the uplinks and links that carry a site's internet traffic."""
+    hops = get_internet_routes(topology).hops[site]
+    return [part for hop in hops for part in hop if isinstance(part, Uplink | Link)]
+
+
+def _list_data_centre_uplinks(topology: Topology) -> list[Uplink | Link]:
+    sites = (site.name for site in topology.sites if site.place == "datacentre")
+    return [link for site in sites for link in list_internet_links(topology, site)]
+
+
 def with_uplink_bandwidth(topology: Topology, value: str) -> Topology:
     """Set the bandwidth of every data centre uplink, keeping its latency and failure rate."""
-    data_centres = {site.name for site in topology.sites if site.place == "datacentre"}
-    variant = topology
-    for link in topology.links:
-        if link.a != link.b and {link.a, link.b} & data_centres:
-            variant = variant.with_component(replace(link, bandwidth=parse_with_unit(value, "rate")))
-    return variant
+    for link in _list_data_centre_uplinks(topology):
+        topology = topology.with_component(replace(link, bandwidth=parse_with_unit(value, "rate")))
+    return topology
 
 
 def get_uplink_bandwidth(topology: Topology) -> str | None:
-    """Return the bandwidth of the fastest data centre uplink in spec notation, such as ``10Gbps``."""
-    data_centres = {site.name for site in topology.sites if site.place == "datacentre"}
-    bandwidths = [
-        link.bandwidth
-        for link in topology.links
-        if link.a != link.b and {link.a, link.b} & data_centres and link.bandwidth
-    ]
-    return f"{max(bandwidths) / 1e9:g}Gbps" if bandwidths else None
+    """Return the internet bandwidth of the fastest data centre in spec notation, such as ``10Gbps``."""
+    sites = (site.name for site in topology.sites if site.place == "datacentre")
+    bandwidth = max(map(get_internet_routes(topology).compute_bandwidth, sites), default=0.0)
+    return f"{bandwidth / 1e9:g}Gbps" if bandwidth else None
 
 
 def with_worker_memory(topology: Topology, value: str) -> Topology:
     """Multiply the memory of workers that run blockchain nodes by a factor such as ``1.5x``."""
     variant = topology
     factor = float(value.removesuffix("x"))
+    sampler = PriceSampler(1, 0, topology=topology)
     blockchain_machines = {
         name for workload in list_blockchain_workloads(topology) for name in workload.machines
     }
     for machine in topology.workers:
         if machine.name in blockchain_machines:
-            variant = variant.with_component(replace(machine, memory=factor * machine.memory))
+            larger = replace(machine, memory=factor * machine.memory)
+            variant = variant.with_component(carry_cost(machine, larger, topology, sampler))
     return variant
 
 

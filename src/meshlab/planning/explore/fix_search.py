@@ -25,10 +25,10 @@ from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore import workers
 from meshlab.planning.explore.fix_bounds import Bound, Columns, Totals
 from meshlab.planning.explore.fix_solver import MIN_SAVING, improve, solve, trim
-from meshlab.planning.explore.limits import CONFIDENCE
 from meshlab.planning.explore.moves import Move, MoveCatalogue
 from meshlab.planning.explore.worker_change import WorkerChange, price_changes, rank_changes
 from meshlab.planning.progress import Progress, StepCounter
+from meshlab.planning.sampling import CONFIDENCE
 
 _MAX_ROUNDS = 24
 _MAX_REPEATS = 4

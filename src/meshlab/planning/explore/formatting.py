@@ -47,7 +47,8 @@ def format_rejections(exploration: Exploration) -> list[str]:
         if candidate.rejected:
             by_constraint.setdefault(candidate.rejected.constraint, []).append(candidate)
     return [
-        f"{len(group)} rejected by {constraint}; {group[0].design.name}: {group[0].rejected.reason}"
+        f"{len(group)} rejected by {constraint.replace('fits', 'capacity')}; "
+        f"{group[0].design.name}: {group[0].rejected.reason}"
         for constraint, group in by_constraint.items()
         if group[0].rejected
     ]
@@ -76,7 +77,7 @@ def format_design_row(candidate: EvaluatedDesign, exploration: Exploration) -> l
     kinds = exploration.today.measures.latency
     verdict = "Pareto-optimal" if candidate.front else f"dominated by {candidate.dominated_by}"
     if candidate.rejected:
-        verdict = f"rejected: {candidate.rejected.constraint}"
+        verdict = f"rejected: {candidate.rejected.label}"
     if candidate.design.name == exploration.recommendation.design:
         verdict = "recommended"
     return [
@@ -155,7 +156,7 @@ def format_price_notes(exploration: Exploration) -> list[str]:
     missing = dict.fromkeys(item for candidate in exploration.designs for item in candidate.measures.unpriced)
     lines = [f"costs exclude {item}" for item in missing]
     if missing and exploration.limits.budget < float("inf"):
-        lines.append("unpriced items may push a design over the budget")
+        lines.append("whether a design is within the budget is unknown: unpriced items may exceed it")
     return [
         *lines,
         *dict.fromkeys(

@@ -13,11 +13,11 @@ from meshlab.model.units import UnitError, humanize_duration, parse_with_unit
 from meshlab.planning.capacity import fits
 from meshlab.planning.explore.dimensions import DIMENSIONS
 from meshlab.planning.explore.measures import COMPARED_REQUEST_TYPES, DesignMetrics
+from meshlab.planning.sampling import CONFIDENCE
 
 MINUTES_PER_YEAR = 525_960.0
-CONFIDENCE = 0.9
-"""The required probability that no resource runs out within the horizon."""
 VARY_HINT = "; try --vary "
+_VIOLATION_LABELS = {"fits": "does not fit", "price": "price unknown"}
 
 
 @dataclass(frozen=True)
@@ -41,6 +41,11 @@ class ConstraintViolation:
     limit: float
     reason: str
     by: float = 0.0
+
+    @property
+    def label(self) -> str:
+        """The violation in a few words, for a table."""
+        return _VIOLATION_LABELS.get(self.constraint, self.constraint.replace("serves ", "fails "))
 
     def to_dict(self) -> dict[str, Any]:
         """Return JSON-compatible data; an infinite excess becomes None."""

@@ -12,12 +12,14 @@ from meshlab.model.instances import instance_type
 from meshlab.model.scheduling.nodes import node_labels
 from meshlab.model.scheduling.pools import list_selected_labels
 from meshlab.planning.capacity.checks import ClusterDemand
+from meshlab.planning.cost.hardware import OLD_PRICE_GAP, carry_cost
 from meshlab.planning.cost.instance_choices import (
     estimate_instance_price,
     get_series,
     is_burstable,
     list_priced_types,
 )
+from meshlab.planning.cost.line import get_price_region
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore import workers
 from meshlab.planning.explore.worker_change import WorkerChange, price_changes
@@ -85,7 +87,7 @@ class MoveCatalogue:
                 [] if is_autoscaled and priced else self._list_types(group, allows_burstable=not lacks_cpu)
             )
             if not priced or not (group[0].instance_type or is_autoscaled):
-                sizes += [size for size in workers.list_larger_sizes(group) if size not in sizes]
+                sizes += [size for size in self._list_larger_sizes(group) if size not in sizes]
             subsets: list[tuple[Machine, ...]] = [
                 (machine,) for machine in group if machine.name in tied_nodes
             ]
@@ -120,12 +122,21 @@ class MoveCatalogue:
             ]
             yield from (move for move in self._iter_resizes(group, sizes) if move.usd and move.usd < 0)
 
+    def _list_larger_sizes(self, group: Sequence[Machine]) -> Sequence[str]:
+        """Return the next larger sizes; of instance types, only those with a price, unless none has one."""
+        sizes = workers.list_larger_sizes(group)
+        region = get_price_region(group[0], self._topology)
+        return [size for size in sizes if self._sampler.has_price(size, region)] or sizes
+
+    def _resize(self, machine: Machine, size: str) -> Machine:
+        return carry_cost(machine, workers.resize_machine(machine, size), self._topology, self._sampler)
+
     def _list_types(self, group: Sequence[Machine], *, allows_burstable: bool) -> list[str]:
         """Return the other priced types, except those for which a type is at least as large and no dearer."""
         machine = group[0]
         min_share = 0.45 if len(group) > _MAX_NODES_FOR_SMALLER_TYPES else 0.0
         candidates = [
-            workers.resize_machine(machine, candidate.name)
+            self._resize(machine, candidate.name)
             for candidate in list_priced_types(machine, self._topology, self._sampler)
             if (allows_burstable or is_burstable(candidate.name) <= is_burstable(machine.instance_type))
             and min(candidate.cores / machine.cores, candidate.memory / machine.memory) >= min_share
@@ -147,10 +158,12 @@ class MoveCatalogue:
     def _iter_resizes(self, machines: tuple[Machine, ...], sizes: Sequence[str]) -> Iterator[Move]:
         for size in sizes:
             with suppress(InputError):  # the size does not exist, or a host is too small
-                resized = tuple(workers.resize_machine(machine, size) for machine in machines)
+                resized = tuple(self._resize(machine, size) for machine in machines)
                 change = WorkerChange(size, tuple(machine.name for machine in machines))
                 old_usd, new_usd = map(self._get_instance_usd, (machines[0], resized[0]))
-                if old_usd is None or new_usd is None:
+                if _has_guessed_price(resized[0]):
+                    yield Move(change, machines, resized, None)
+                elif old_usd is None or new_usd is None:
                     yield Move(change, machines, resized, self._price_by_bill(change))
                 else:
                     yield Move(change, machines, resized, len(machines) * (new_usd - old_usd))
@@ -160,10 +173,11 @@ class MoveCatalogue:
         hosts = {host.name: host for host in self._topology.hosts if host.memory}
         for template in self._list_templates(group):
             for size in ("1x", *sizes):
-                machine = template if size == "1x" else workers.resize_machine(template, size)
+                machine = template if size == "1x" else self._resize(template, size)
                 move = Move(WorkerChange(added=(machine,)), (), (machine,), None, limit, size == "1x")
+                is_guess = size != "1x" and _has_guessed_price(machine)
                 if (host := hosts.get(machine.host)) is None:
-                    yield replace(move, usd=self._price_worker(machine, group))
+                    yield move if is_guess else replace(move, usd=self._price_worker(machine, group))
                     continue
                 free_memory = host.memory - sum(
                     guest.memory for guest in self._topology.machines_in(host.name)
@@ -208,6 +222,11 @@ class MoveCatalogue:
             self._accessories_usd[key] = None if usd is None else usd - (instance_usd or 0.0)
         accessories_usd = self._accessories_usd[key]
         return None if accessories_usd is None else (instance_usd or 0.0) + accessories_usd
+
+
+def _has_guessed_price(resized: Machine) -> bool:
+    """Return whether a stated cost has no list price to adjust it by. Such a size must not undercut a stated price."""
+    return OLD_PRICE_GAP in resized.gaps or (resized.monthly_cost is not None and not resized.instance_type)
 
 
 def _is_larger(size: str, machine: Machine) -> bool:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
 from itertools import accumulate
@@ -20,7 +20,7 @@ from meshlab.model.scheduling import Loss, allocatable
 from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
 from meshlab.planning.capacity.dated_demand import count_days_until
 from meshlab.planning.capacity.demand import RESOURCES
-from meshlab.planning.capacity.headroom import PoolHeadroom
+from meshlab.planning.capacity.headroom import GROWTH, PoolHeadroom
 from meshlab.planning.explore.sizing import Sizing, WorkerChange
 
 if TYPE_CHECKING:
@@ -51,13 +51,20 @@ class PoolTotals:
     history: NDArray[np.float64]
     capacity_steps: tuple[float, ...] = ()
     """The capacity after each order of the purchase schedule."""
+    machine: str = ""
+    """If set, the totals are those of this node and of the pods that cannot leave it."""
 
 
 def compute_pool_totals(sizing: Sizing, orders: Sequence[WorkerChange] = ()) -> PoolTotals | None:
     """Return the totals of the pool and resource that run out first; None if sizes or requests are unknown."""
     if not sizing.pools or sizing.headroom.status == "unknown":
         return None
-    pool = sizing.pools[0]
+    pool = min(
+        sizing.pools,
+        key=lambda p: (not p.headroom.date or p.headroom.limited_by == GROWTH, not p.fix or p.is_optional),
+    )
+    if pool.headroom.limited_by == GROWTH:
+        pool = replace(pool, headroom=replace(pool.headroom, date=None))
     demand = sizing.demand
     if sizing.stages and pool.headroom.name in (
         names := sizing.stages[0][0].pools
@@ -84,6 +91,12 @@ def compute_pool_totals(sizing: Sizing, orders: Sequence[WorkerChange] = ()) -> 
     if not compute_load(resource, loss):
         return None
     pods = _count_pods(demand, pool.headroom, loss)
+    machine = ""
+    pinned = max(_iter_pinned_loads(demand, members, resources, last_day), default=None)
+    if pinned and pinned[0] >= compute_load(resource, loss):
+        _, machine, resource, pods = pinned
+        members, loss = {machine}, None
+        orders = [replace(change, added=()) for change in orders]
     dates = [*(step.at for step in demand.design.demand), *(w.starts for w in demand.design.all_workloads)]
     jumps = [count_days_until(text, sizing.day) - offset for text in dates if text for offset in (0, 1)]
     days = np.union1d(np.linspace(0, last_day, _POINTS), np.clip(jumps, 0, last_day))
@@ -112,7 +125,30 @@ def compute_pool_totals(sizing: Sizing, orders: Sequence[WorkerChange] = ()) -> 
             _sum_changed_capacity(demand, change, members, loss, resource)
             for change in accumulate(orders, WorkerChange.followed_by)
         ),
+        machine,
     )
+
+
+def _iter_pinned_loads(
+    demand: ClusterDemand, members: set[str], resources: Sequence[str], last_day: int
+) -> Iterator[tuple[float, str, str, Counter[str]]]:
+    """Yield the share of each node's resource that its immobile pods need at the horizon, with those pods."""
+    topology = demand.topology
+    index = demand.placement.cluster.workload_index
+    sizes = [
+        demand.get_check().get_sizes(basis, MEDIAN, last_day) for basis in demand.get_growth(MEDIAN).bases
+    ]
+    pinned = {w.name for w in topology.all_workloads if w.mobility == "none" and not w.is_expendable}
+    for name in members:
+        pods = Counter({w: count for w, count in demand.placement.pods_on(name).items() if w in pinned})
+        if all(topology.workload(w).controller in ("daemonset", "static") for w in pods):
+            continue
+        for resource in resources:
+            needed = max(
+                sum(getattr(s, resource)[index[w]] * count for w, count in pods.items()) for s in sizes
+            )
+            if capacity := allocatable(topology.machine(name))[resource]:
+                yield needed / capacity, name, resource, pods
 
 
 def _sum_capacity(machines: Iterable[Machine], members: set[str], loss: Loss | None, resource: str) -> float:
@@ -128,7 +164,9 @@ def _sum_capacity(machines: Iterable[Machine], members: set[str], loss: Loss | N
 def _sum_changed_capacity(
     demand: ClusterDemand, change: WorkerChange, members: set[str], loss: Loss | None, resource: str
 ) -> float:
-    change = replace(change, added=tuple(m for m in change.added if m.name in members), dedicated=())
+    change = replace(
+        change, added=tuple(m for m in change.added if m.name in members), dedicated=(), upgrades=()
+    )
     machines = change.apply_to_machines(demand.topology).machines
     added_names = {machine.name for machine in machines if machine.name not in demand.topology}
     return _sum_capacity(machines, members | added_names, loss, resource)

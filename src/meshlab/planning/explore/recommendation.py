@@ -403,7 +403,11 @@ def _list_alternatives(
         rejection = rejections[index]
         if rejection is not None:
             alternatives.append(
-                Alternative(design.name, differing_choices[0], f"rejected by {rejection.constraint}")
+                Alternative(
+                    design.name,
+                    differing_choices[0],
+                    f"rejected by {rejection.constraint.replace('fits', 'capacity')}",
+                )
             )
             continue
         minutes = comparisons[index].total_saved.mid - comparisons[chosen_index].total_saved.mid

@@ -18,15 +18,18 @@ from meshlab.planning.capacity.chain_machines import list_unplaced_chains, size_
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.dated_demand import count_days_until, without_workloads
 from meshlab.planning.capacity.end_dates import describe_shortfall
-from meshlab.planning.capacity.headroom import Headroom, PoolHeadroom
-from meshlab.planning.capacity.projection import NETWORK, SINGLE_NODE, count_horizon_days, find_headroom
+from meshlab.planning.capacity.exhaustion import find_first_limit, list_exhaustions
+from meshlab.planning.capacity.headroom import GROWTH, Headroom, PoolHeadroom
+from meshlab.planning.capacity.projection import NETWORK, SINGLE_NODE, count_horizon_days
 from meshlab.planning.capacity.shortfalls import Shortfall
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore.fix_search import FixSearch, Goal, find_future_shortfall
-from meshlab.planning.explore.limits import CONFIDENCE, ConstraintViolation
+from meshlab.planning.explore.limits import ConstraintViolation
+from meshlab.planning.explore.upgrades import plan_upgrades
 from meshlab.planning.explore.worker_change import WorkerChange, count_unbilled_capacity, price_changes
 from meshlab.planning.progress import Progress
 from meshlab.planning.reference_date import today
+from meshlab.planning.sampling import CONFIDENCE
 
 __all__ = ["PoolSizing", "Sizing", "WorkerChange", "count_unbilled_capacity", "size_pools", "size_workers"]
 
@@ -87,7 +90,7 @@ class Sizing:
     pools: tuple[PoolSizing, ...] = ()
     demand: ClusterDemand = field(kw_only=True, repr=False, compare=False)
     stages: tuple[tuple[Goal, WorkerChange], ...] = field(default=(), kw_only=True, repr=False)
-    """The parts of the fix, other than dedicated workers, each with the goal that it meets."""
+    """The parts of the fix, other than dedicated workers and upgrades, each with the goal that it meets."""
 
     @property
     def losses(self) -> tuple[Loss, ...]:
@@ -114,6 +117,11 @@ class Sizing:
             loss += f" outside pool {first_few(names)}"
         if self.headroom.coverage and self.headroom.coverage.missing:
             loss += ", for the imported workloads only,"
+        if self.fix and self.fix.upgrades:
+            room = f"enough storage and bandwidth through {self.end}"
+            if not self.domains or self.headroom.missing_input:
+                return room
+            loss = f"{'enough storage and bandwidth' if self.headroom.basis else room}, and {loss}"
         if not self.headroom.basis:
             demand = "requests and use" if self.demand.has_measurements else "requests"
             return f"{loss} at today's {demand} (no growth data)"
@@ -149,8 +157,10 @@ class Sizing:
                 lines.append(
                     "Workers do not protect etcd: it also needs three voters in separate failure domains"
                 )
-        elif self.headroom.date and (not self.uncovered or not self.domains) and self.pools[0].advice:
-            lines.append(f"Fix: {self.pools[0].advice}")
+        is_unfixed = not (self.stages or (fix and fix.dedicated)) and not (self.uncovered and self.domains)
+        first = next((pool for pool in self.pools if pool.headroom.limited_by != GROWTH), None)
+        if is_unfixed and first and first.headroom.date and first.advice:
+            lines.append(f"Fix: {first.advice}")
         if self.uncovered and self.domains:
             kinds = " or ".join(self.uncovered)
             lines.append(
@@ -212,7 +222,7 @@ class Sizing:
 def is_left_to_autoscalers(demand: ClusterDemand, change: WorkerChange) -> bool:
     """Return whether a change only adds nodes to autoscaled pools, within their limits."""
     counts = Counter(demand.pool_by_machine[template.name] for template in change.added)
-    return not (change.resizes or change.uncordoned or change.dedicated) and all(
+    return not (change.resizes or change.uncordoned or change.dedicated or change.upgrades) and all(
         pool in demand.autoscalers and count <= len(demand.autoscalers[pool].standby)
         for pool, count in counts.items()
     )
@@ -237,7 +247,7 @@ def size_workers(
 ) -> Sizing:
     """Find the cheapest change that keeps N+1 capacity for `horizon` seconds. See `fix_search` for the method."""
     demand = ClusterDemand(topology, day or today(), growth)
-    headroom = find_headroom(demand, horizon, progress=progress)
+    headroom = find_first_limit(demand, horizon, progress=progress)
     return size_pools(demand, headroom, horizon, seed=seed, progress=progress)
 
 
@@ -254,10 +264,11 @@ def size_pools(
     last_day = count_horizon_days(horizon, demand.day)
     end = demand.day + timedelta(last_day)
     all_domains = tuple(dict.fromkeys(domain for domain, _ in group_by_domain(topology, DOMAINS)))
+    sampler = PriceSampler(PRICE_SAMPLES, seed, topology=topology)
     if compute_scope(topology).reasons(NODES):  # unread nodes may have room
         unsized_pools = tuple(PoolSizing(pool, all_domains) for pool in headroom.pools)
-        return Sizing(headroom, demand.day, end, all_domains, pools=unsized_pools, demand=demand)
-    sampler = PriceSampler(PRICE_SAMPLES, seed, topology=topology)
+        upgrades = _add_upgrades((), demand, headroom, last_day, sampler)
+        return Sizing(headroom, demand.day, end, all_domains, upgrades, pools=unsized_pools, demand=demand)
     search = FixSearch(get_shared_demand(demand), last_day, sampler, progress)
     pools: dict[str, PoolSizing] = {}
     stages: list[tuple[Goal, WorkerChange]] = []
@@ -297,12 +308,30 @@ def size_pools(
         demand.day,
         end,
         domains,
-        options,
+        _add_upgrades(options, demand, headroom, last_day, sampler),
         uncovered,
         ordered_pools,
         demand=demand,
         stages=tuple(stages),
     )
+
+
+def _add_upgrades(
+    options: tuple[WorkerChange, ...],
+    demand: ClusterDemand,
+    headroom: Headroom,
+    last_day: int,
+    sampler: PriceSampler,
+) -> tuple[WorkerChange, ...]:
+    """Return the options, each with the disks, volumes, links and quotas that have to grow."""
+    design, exhaustions = demand.design, headroom.exhaustions
+    if options and options[0].dedicated:  # new blockchain nodes share their site's uplink
+        design = options[0].apply_to_machines(design)
+        exhaustions = list_exhaustions(design, demand.day, last_day, demand.growth_factor)
+    if not (upgrades := plan_upgrades(design, exhaustions, demand.day)):
+        return options
+    changes = [replace(option, upgrades=upgrades) for option in options or (WorkerChange(),)]
+    return tuple(price_changes(demand.topology, changes, sampler))
 
 
 def _search_pool(
@@ -345,7 +374,7 @@ def _advise(
 ) -> str:
     if options:
         return f"{options[0].description} ({options[0].price})"
-    if not pool.date:
+    if not pool.date or (pool.limited_by == GROWTH and not uncovered):
         return ""
     if pool.limited_by == NETWORK:
         return "connect the workers to the control plane; `meshlab review` shows what blocks them"

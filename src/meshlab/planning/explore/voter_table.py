@@ -77,7 +77,7 @@ def _format_row(candidate: EvaluatedDesign, recommended: str | None) -> list[str
     assert voters is not None
     verdict = "Pareto-optimal" if candidate.front else "dominated"
     if candidate.rejected:
-        verdict = f"rejected: {candidate.rejected.constraint}"
+        verdict = f"rejected: {candidate.rejected.label}"
     return [
         candidate.design.name.replace("voters=", ""),
         formatting.format_minutes(candidate.downtime_minutes),

@@ -12,11 +12,14 @@ from meshlab.model import Machine, MachineGroup, Topology, Workload
 from meshlab.model.scheduling.redundancy import first_few, list_worker_sites
 from meshlab.planning.capacity.node_autoscalers import describe_limits
 from meshlab.planning.cost.bill import sample_monthly_total
+from meshlab.planning.cost.hardware import estimate_purchase, is_bare_metal
 from meshlab.planning.cost.instance_choices import is_burstable
 from meshlab.planning.cost.line import get_price_region, is_spot
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore import workers
+from meshlab.planning.explore.upgrades import Upgrade, apply_upgrades
 
+_MAX_NAMED_UPGRADES = 4
 _ON_UNSIZED_HOST = "capacity on hosts of unknown size: set the hosts' `memory` in the spec"
 _ACCESSORY_ITEMS = ("EBS ",)
 """The beginnings of bill items without which a machine's price is still a useful lower bound."""
@@ -26,7 +29,7 @@ _SITE_ITEMS = ("uplink ", "IP transit ", "top-of-rack ")
 
 @dataclass(frozen=True)
 class WorkerChange:
-    """Uncordon and resize some machines, then add and remove workers.
+    """Uncordon and resize some machines, add and remove workers, and enlarge disks, volumes, links and quotas.
 
     `added` holds the machine that each new worker copies, at the new worker's size and location. `monthly` is the
     median extra cost in USD, or None if a machine has no price. It is a lower bound if `unpriced` names parts that it
@@ -48,6 +51,9 @@ class WorkerChange:
     removed: tuple[str, ...] = ()
     dedicated: tuple[tuple[Workload, Machine], ...] = ()
     """Further new workers, each with the workload of which it runs one pod and nothing else."""
+    upgrades: tuple[Upgrade, ...] = ()
+    purchase: float = 0.0
+    """The estimated USD to pay once for hardware. `monthly` includes its depreciation."""
 
     @property
     def resizes(self) -> tuple[tuple[str, tuple[str, ...]], ...]:
@@ -70,6 +76,7 @@ class WorkerChange:
                 topology, [m for w, m in self.dedicated if w == workload]
             )
             topology = topology.with_component(replace(workload, machines=tuple(new_names)))
+        topology = apply_upgrades(topology, self.upgrades)
         return workers.remove_workers(topology, self.removed) if self.removed else topology
 
     def followed_by(self, *others: WorkerChange) -> WorkerChange:
@@ -86,6 +93,7 @@ class WorkerChange:
             uncordoned=tuple(name for change in changes for name in change.uncordoned),
             removed=tuple(name for change in changes for name in change.removed),
             dedicated=tuple(pair for change in changes for pair in change.dedicated),
+            upgrades=tuple(upgrade for change in changes for upgrade in change.upgrades),
         )
 
     @property
@@ -96,6 +104,15 @@ class WorkerChange:
     @property
     def price(self) -> str:
         """The extra cost as text."""
+        if not self.purchase:
+            return self._monthly_price
+        purchase = f"{self.purchase:,.0f} USD to buy"
+        if self.monthly is None:
+            return f"at least {purchase}, monthly price unknown"
+        return f"about {purchase}, {self._monthly_price} on the bill" if self.monthly else f"about {purchase}"
+
+    @property
+    def _monthly_price(self) -> str:
         if self.monthly is None:
             return "price unknown"
         if self.unpriced and any(map(is_spot, self.added)):
@@ -120,9 +137,11 @@ class WorkerChange:
             ],
             "uncordoned": list(self.uncordoned),
             "removed": list(self.removed),
+            "upgrades": [vars(upgrade) | {"needed_by": str(upgrade.needed_by)} for upgrade in self.upgrades],
             "added_cores": self.cores,
             "added_memory": self.memory,
             "costs_more_per_month": self.monthly,
+            "purchase_usd": self.purchase,
             "cost_is_at_least": bool(self.unpriced),
             "not_in_cost": list(self.unpriced),
         }
@@ -160,7 +179,8 @@ def price_changes(
     for change in changes:
         variant = change.apply_to_machines(topology)
         new_cost, new_unpriced = sample_monthly_total(variant, sampler)
-        unbilled_capacity = count_unbilled_capacity(topology, variant, sampler)
+        resized = replace(change, upgrades=()).apply_to_machines(topology) if change.upgrades else variant
+        unbilled_capacity = count_unbilled_capacity(topology, resized, sampler)
         differences = {
             item: new_unpriced.get(item, 0) - unpriced.get(item, 0) for item in new_unpriced | unpriced
         }
@@ -170,6 +190,7 @@ def price_changes(
             if difference and not (difference < 0 and item.startswith(_SITE_ITEMS))
         ]
         is_priced = not unbilled_capacity and all(item.startswith(_ACCESSORY_ITEMS) for item in left_out)
+        is_priced = is_priced and _are_upgrades_priced(resized, change.upgrades, sampler)
         description = _describe_change(change, topology, variant)
         if _ON_UNSIZED_HOST in unbilled_capacity:
             description += ", if the hosts have the memory for it"
@@ -181,9 +202,24 @@ def price_changes(
                 cores=_sum_machines(variant, "cores") - _sum_machines(topology, "cores"),
                 memory=_sum_machines(variant, "memory") - _sum_machines(topology, "memory"),
                 description=description,
+                purchase=estimate_purchase(topology, variant, sampler),
             )
         )
     return priced_changes
+
+
+def _are_upgrades_priced(topology: Topology, upgrades: Sequence[Upgrade], sampler: PriceSampler) -> bool:
+    """Return whether each kind of upgrade is free, is a part with a purchase price, or raises the bill."""
+    by_kind: dict[str, list[Upgrade]] = {}
+    for upgrade in upgrades:
+        is_part = upgrade.kind == "disk" and is_bare_metal(topology.machine(upgrade.subject), topology)
+        if not (is_part or upgrade.is_free(topology)):
+            by_kind.setdefault(upgrade.kind, []).append(upgrade)
+    return all(
+        sample_monthly_total(apply_upgrades(topology, group), sampler)[0].sum()
+        > sample_monthly_total(topology, sampler)[0].sum()
+        for group in by_kind.values()
+    )
 
 
 def _sum_machines(topology: Topology, resource: str) -> float:
@@ -279,4 +315,7 @@ def _describe_change(change: WorkerChange, before: Topology, after: Topology) ->
     ]
     if hosts := [host.name for host in after.hosts if host.name not in before]:
         phrases.append(f"add the host{'s' if len(hosts) > 1 else ''} {first_few(hosts)}")
+    phrases += [upgrade.describe(after) for upgrade in change.upgrades[:_MAX_NAMED_UPGRADES]]
+    if others := change.upgrades[_MAX_NAMED_UPGRADES:]:
+        phrases.append(f"make {len(others)} more such upgrades, for {first_few([u.subject for u in others])}")
     return "; ".join(phrases)

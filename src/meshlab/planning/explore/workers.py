@@ -19,7 +19,9 @@ from meshlab.model.instances import InstanceType, instance_type, instance_types
 from meshlab.model.scheduling import place
 from meshlab.model.scheduling.nodes import copy_as_worker
 from meshlab.model.scheduling.placement import place_on_ready_nodes
+from meshlab.planning.cost.hardware import carry_cost
 from meshlab.planning.cost.instance_choices import get_series
+from meshlab.planning.cost.price_sampling import PriceSampler
 
 MAX_WORKERS = 1_000
 _FACTOR_PATTERN = re.compile(r"(?P<factor>\d{1,2}(\.\d{1,3})?)x(-(?P<only>cpu|memory))?")
@@ -274,13 +276,14 @@ def has_known_size(machine: Machine) -> bool:
 def with_worker_size(topology: Topology, value: str, only: Collection[str] = ()) -> Topology:
     """Resize the workers, or `only` these machines, by a factor or to an instance type.
 
-    A resized machine loses its own `monthly_cost`, which was the price of the old size.
+    A resized machine keeps its own `monthly_cost`, plus the difference.
     """
     if value == "1x":
         return topology
     names = set(only) or {m.name for m in topology.workers or list_schedulable_machines(topology)}
+    sampler = PriceSampler(1, 0, topology=topology)
     components = (
-        resize_machine(component, value)
+        carry_cost(component, resize_machine(component, value), topology, sampler)
         if isinstance(component, Machine) and component.name in names
         else component
         for component in topology
@@ -318,7 +321,7 @@ def resize_machine(machine: Machine, value: str) -> Machine:
         if new_type == current_type:
             return machine
         fields = _derive_type_fields(machine, current_type, new_type)
-    return replace(machine, monthly_cost=None, **fields)
+    return replace(machine, **fields)
 
 
 def _derive_type_fields(

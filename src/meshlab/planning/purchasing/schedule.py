@@ -1,9 +1,10 @@
-"""Split the N+1 fix into orders, each placed as late as its lead time allows."""
+"""Split the fix into orders, each placed as late as its lead time allows."""
 
 from __future__ import annotations
 
+import math
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date, timedelta
 from typing import Any
@@ -11,19 +12,21 @@ from typing import Any
 import numpy as np
 
 from meshlab.model import Machine, Topology
+from meshlab.model.scheduling.redundancy import first_few
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.dated_demand import count_days_until, without_planned
 from meshlab.planning.capacity.end_dates import EndDateSearch
 from meshlab.planning.cost.bill import compute_monthly_total
-from meshlab.planning.cost.line import get_billing_category
+from meshlab.planning.cost.line import HOURS_PER_MONTH, get_billing_category
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore.fix_search import Goal, check_change
-from meshlab.planning.explore.limits import CONFIDENCE
 from meshlab.planning.explore.sizing import Sizing, get_shared_demand, is_left_to_autoscalers
 from meshlab.planning.explore.worker_change import WorkerChange, price_changes
 from meshlab.planning.progress import Progress, StepCounter
-from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
+from meshlab.planning.sampling import CONFIDENCE, DEFAULT_SAMPLE_COUNT
 
+_DAYS_PER_MONTH = HOURS_PER_MONTH / 24
+_LEAD_TIME_KINDS = {"uplink": "uplink", "volume": "cloud", "quota": "cloud", "measured": "server"}
 _MIN_DAYS_BETWEEN_ORDERS = 14
 _MIN_ORDERS, _MAX_ORDERS = 4, 24
 _DATED_PODS = 5_000
@@ -49,15 +52,23 @@ class Order:
         """The change, and whether an autoscaler makes it."""
         return self.change.description + (" (by the autoscaler)" if self.is_automatic else "")
 
+    def __str__(self) -> str:
+        return f"By {self.order_by}: {self.description} ({self.change.price})"
+
     def to_dict(self) -> dict[str, Any]:
         """Return JSON data."""
         dates = {"order_by": str(self.order_by), "needed_by": str(self.needed_by)}
-        return vars(self) | dates | {"change": self.description}
+        return vars(self) | dates | {"change": self.description, "purchase_usd": self.change.purchase}
 
 
 @dataclass(frozen=True)
 class Schedule:
-    """The orders from `day` to `end`, in the order in which they are needed. Amounts are USD per month."""
+    """The orders from `day` to `end`, in the order in which they are needed. Amounts are in USD.
+
+    `bills` has the priced part of the monthly bill from each day on which it changes: at today's traffic, and its
+    daily increase by the growth of traffic. `usd_prepaid` is the part of the purchases that those bills do not
+    depreciate by `end`.
+    """
 
     day: date
     end: date
@@ -65,17 +76,56 @@ class Schedule:
     usd_today: float
     has_unpriced_items: bool
     budget: float | None = None
+    bills: tuple[tuple[date, float, float], ...] = ()
+    usd_prepaid: float = 0.0
+    unpriced: tuple[str, ...] = ()
+
+    def iter_periods(self) -> Iterator[tuple[date, date, float, float]]:
+        """Yield the first and the last day of each period between changes, and the monthly bill on both."""
+        ends = [*(day for day, _, _ in self.bills[1:]), self.end]
+        for (start, usd, increase), end in zip(self.bills, ends, strict=False):
+            yield start, end, usd + increase * (start - self.day).days, usd + increase * (end - self.day).days
+
+    @property
+    def usd_total(self) -> float:
+        """All bills until `end`, with purchases counted in full. It is a lower bound if `has_unpriced_items`."""
+        usd_days = sum(
+            (end - start).days * (first + last) / 2 for start, end, first, last in self.iter_periods()
+        )
+        return usd_days / _DAYS_PER_MONTH + self.usd_prepaid
 
     @property
     def budget_date(self) -> date | None:
         """The first day on which the priced part of the bill exceeds the budget."""
+        for start, end, first, last in self.iter_periods():
+            if self.budget is not None and max(first, last) > self.budget:
+                share = 0.0 if first > self.budget else (self.budget - first) / (last - first)
+                return start + timedelta(math.ceil(share * (end - start).days))
+        return None
+
+    @property
+    def budget_status(self) -> str | None:
+        """``exceeded``, ``within``, or ``unknown`` if an item has no price. None without a budget."""
         if self.budget is None:
             return None
-        bills = [
-            (self.day, self.usd_today),
-            *((order.needed_by, order.usd_per_month) for order in self.orders),
+        if self.budget_date:
+            return "exceeded"
+        return "unknown" if self.has_unpriced_items else "within"
+
+    @property
+    def money_lines(self) -> list[str]:
+        """The total over the horizon, and how long the budget lasts."""
+        total = f"{'at least ' if self.has_unpriced_items else ''}{self.usd_total:,.0f} USD"
+        if purchases := sum(order.change.purchase for order in self.orders):
+            total += f", including an estimated {purchases:,.0f} for new hardware"
+        if self.has_unpriced_items and not self.usd_total:
+            total = "unknown"
+        if self.unpriced:
+            total += f"; no price for {first_few(self.unpriced)}"
+        return [
+            f"Total through {self.end}: {total}",
+            *([] if self.budget is None else [self._describe_budget()]),
         ]
-        return next((day for day, usd in bills if usd is not None and usd > self.budget), None)
 
     @property
     def next_order(self) -> str:
@@ -88,8 +138,8 @@ class Schedule:
 
     @property
     def notes(self) -> list[str]:
-        """How long the budget lasts, and the orders that arrive too late."""
-        notes = [] if self.budget is None else [self._describe_budget()]
+        """The total, how long the budget lasts, and the orders that arrive too late."""
+        notes = self.money_lines
         if late := [order for order in self.orders if order.is_late and order.needed_by > self.day]:
             notes.append(f"The lead time is too long for the change that is needed by {late[0].needed_by}")
         return notes
@@ -101,13 +151,9 @@ class Schedule:
             return (
                 f"{budget} is not enough today" if day == self.day else f"{budget} runs out on {day}{bound}"
             )
-        if self.has_unpriced_items and not self.usd_today:
-            return f"{budget} cannot be checked, because nothing in the spec has a price"
-        if unpriced := next((order for order in self.orders if order.usd_per_month is None), None):
-            return (
-                f"{budget} cannot be checked from {unpriced.needed_by} on, because that change has no price"
-            )
-        return f"{budget} covers {'the priced items' if self.has_unpriced_items else 'the bill'} through {self.end}"
+        if self.has_unpriced_items:
+            return f"{budget} cannot be checked: the whole bill is unknown until every item has a price"
+        return f"{budget} covers the bill through {self.end}"
 
     def to_dict(self) -> dict[str, Any]:
         """Return JSON data."""
@@ -116,7 +162,10 @@ class Schedule:
             "next_order": self.next_order,
             "usd_per_month_today": self.usd_today,
             "has_unpriced_items": self.has_unpriced_items,
+            "unpriced": list(self.unpriced),
+            "usd_total": self.usd_total,
             "budget": self.budget,
+            "budget_status": self.budget_status,
             "budget_date": self.budget_date and str(self.budget_date),
             "notes": self.notes,
         }
@@ -125,11 +174,11 @@ class Schedule:
 def build_schedule(
     sizing: Sizing, budget: float | None = None, *, seed: int = 0, progress: Progress | None = None
 ) -> Schedule:
-    """Date each part of the fix by the day on which the cluster would lack N+1 capacity without it, at fast growth."""
+    """Date each part of the fix by the day on which the cluster would lack capacity without it, at fast growth."""
     day = sizing.day
     topology = sizing.demand.design
     sampler = PriceSampler(DEFAULT_SAMPLE_COUNT, seed, topology=topology)
-    bill_today = compute_monthly_total(without_planned(topology, day), sampler)
+    designs = {day: topology}
     orders: list[Order] = []
     ordered = WorkerChange()
     is_priced = True
@@ -139,6 +188,7 @@ def build_schedule(
         needed_by = day + timedelta(days)
         [change] = price_changes(topology, [change], sampler)
         before, topology = topology, change.apply_to_machines(topology)
+        designs[needed_by] = topology
         ordered = ordered.followed_by(change)
         pools = {sizing.demand.pool_by_machine[template.name] for template in change.added}
         added_so_far = tuple(m for m in ordered.added if sizing.demand.pool_by_machine[m.name] in pools)
@@ -157,7 +207,51 @@ def build_schedule(
                 is_automatic,
             )
         )
-    return Schedule(day, sizing.end, tuple(orders), bill_today.monthly.mid, bool(bill_today.missing), budget)
+    bills, missing = _list_bills(designs, sizing, sampler)
+    missing += [item for order in orders for item in order.change.unpriced]
+    missing += [f"order {number}" for number, order in enumerate(orders, 1) if order.change.monthly is None]
+    return Schedule(
+        day,
+        sizing.end,
+        tuple(orders),
+        compute_monthly_total(without_planned(sizing.demand.design, day), sampler).monthly.mid,
+        bool(missing),
+        budget,
+        tuple(bills),
+        sum(_compute_prepaid(order, sizing.end, sampler) for order in orders),
+        tuple(dict.fromkeys(item.partition(":")[0] for item in missing)),
+    )
+
+
+def _list_bills(
+    designs: Mapping[date, Topology], sizing: Sizing, sampler: PriceSampler
+) -> tuple[list[tuple[date, float, float]], list[str]]:
+    """Return `Schedule.bills` and the unpriced items. A bill changes with the design, and when a workload starts."""
+    design = sizing.demand.design
+    last_day = max((sizing.end - sizing.day).days, 1)
+    grown = PriceSampler(
+        sampler.count, sampler.seed, topology=design, traffic_days=last_day * sizing.demand.growth_factor
+    )
+    starts = {sizing.day + timedelta(count_days_until(w.starts, sizing.day)) for w in design.all_workloads}
+    bills = []
+    missing: list[str] = []
+    for day in sorted({*designs, *(start for start in starts if start <= sizing.end)}):
+        design = designs.get(day, design)
+        running = without_planned(design, day)
+        bill = compute_monthly_total(running, sampler)
+        last_bill = (
+            compute_monthly_total(running, grown) if any(w.is_blockchain for w in running.workloads) else bill
+        )
+        bills.append((day, bill.monthly.mid, (last_bill.monthly.mid - bill.monthly.mid) / last_day))
+        missing += bill.missing
+    return bills, missing
+
+
+def _compute_prepaid(order: Order, end: date, sampler: PriceSampler) -> float:
+    """Return the part of a purchase that the bills until `end` do not contain as depreciation."""
+    purchase = order.change.purchase
+    monthly = min(max(order.change.monthly or 0.0, 0.0), purchase / sampler.get_median_price("server-life"))
+    return max(purchase - monthly * (end - order.needed_by).days / _DAYS_PER_MONTH, 0.0)
 
 
 def summarize_purchases(sizing: Sizing, schedule: Schedule) -> tuple[list[str], list[str]]:
@@ -188,6 +282,13 @@ def _iter_dated_changes(sizing: Sizing, steps: StepCounter) -> Iterator[tuple[in
         yield (
             count_days_until(workload.starts, sizing.day),
             WorkerChange(dedicated=((workload, machine),) * count),
+        )
+    upgrades = sizing.fix.upgrades
+    batch_size = max(math.ceil(len(upgrades) / _MAX_ORDERS), 1)
+    for first in range(0, len(upgrades), batch_size):
+        yield (
+            (upgrades[first].needed_by - sizing.day).days,
+            WorkerChange(upgrades=upgrades[first : first + batch_size]),
         )
 
 
@@ -239,10 +340,12 @@ def _interleave_locations(machines: Sequence[Machine]) -> list[Machine]:
 def _get_lead_days(change: WorkerChange, before: Topology, after: Topology, sampler: PriceSampler) -> int:
     """Return the longest lead time of what a change needs, from the ``lead-time-*`` rows of the price table."""
     machines = (*change.new_workers, *(before.machine(name) for _, names in change.resizes for name in names))
+    machines += tuple(after.machine(u.subject) for u in change.upgrades if u.kind in ("disk", "network"))
     kinds = {
         "vm" if m.host else "server" if get_billing_category(m, before) == "rack" else "cloud"
         for m in machines
     }
+    kinds |= {_LEAD_TIME_KINDS[u.kind] for u in change.upgrades if u.kind in _LEAD_TIME_KINDS}
     if len(after.hosts) > len(before.hosts):
         kinds.add("server")
     return max(

@@ -52,7 +52,7 @@ def capacity_plan(
     risks = rank_risks(results, sources)
     opening = summary.summarise(results, sources, exploration, risks)
     candidates = (
-        summary.build_section(opening, summary.build_schedule_tables(results, sources)),
+        *summary.build_sections(opening, results, sources),
         actions.build_section(results, sources, exploration, risks),
         redundancy.build_section(results, sources),
         capacity.build_section(results, sources),

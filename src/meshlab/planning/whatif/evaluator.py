@@ -42,7 +42,7 @@ class WhatIfResult:
     total: CostItem
     """The total monthly cost."""
     headroom: Headroom | None = None
-    """When N+1 capacity ends."""
+    """When N+1 capacity ends, or something else runs out first."""
 
     @property
     def first(self) -> Resource | None:
@@ -110,10 +110,11 @@ class WhatIfEvaluator:
         return WhatIfResult(change, horizon, services, requests, resources, fit, total, headroom)
 
     def _find_headroom(self, workers: int, growth: float, horizon: float) -> Headroom:
-        from meshlab.planning.capacity.projection import n_plus_one_date
+        from meshlab.planning.capacity.checks import ClusterDemand
+        from meshlab.planning.capacity.exhaustion import find_first_limit
 
         design = self.design(Change(workers=workers))
-        return n_plus_one_date(design, horizon=horizon, day=self._growth_sampler.day, growth=growth)
+        return find_first_limit(ClusterDemand(design, self._growth_sampler.day, growth), horizon)
 
     def _build_design(self, change: Change) -> Topology:
         return apply_change(self.topology, change)

@@ -69,6 +69,7 @@ def get_figure_factories(answers: Answers) -> dict[str, Callable[[], Figure]]:
     if not answers.has_figures:
         return {}
     candidates: dict[str, tuple[bool, Callable[[], Figure]]] = {
+        "purchases": (bool(answers.schedule), lambda: _draw_purchases(answers)),
         "design": (True, lambda: plot_topology(answers.topology)),
         "availability": (bool(answers.services), lambda: availability_figure(answers)),
         "latency": (bool(answers.requests), lambda: latency_figure(answers)),
@@ -76,6 +77,15 @@ def get_figure_factories(answers: Answers) -> dict[str, Callable[[], Figure]]:
         "cost": (True, lambda: cost_figure(answers)),
     }
     return {name: draw for name, (has_data, draw) in candidates.items() if has_data}
+
+
+def _draw_purchases(answers: Answers) -> Figure:
+    from meshlab.planning.explore.pool_totals import compute_pool_totals
+    from meshlab.views.plots.pool_capacity import plot_purchases
+
+    assert answers.sizing is not None and answers.schedule is not None
+    totals = compute_pool_totals(answers.sizing, [order.change for order in answers.schedule.orders])
+    return plot_purchases(answers.sizing, answers.schedule, totals)
 
 
 def availability_figure(answers: Answers) -> Figure:

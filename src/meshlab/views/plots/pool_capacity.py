@@ -1,9 +1,11 @@
-"""Plot a node pool's demand against the capacity that its worst single loss leaves, and the bill over time."""
+"""Plot the use of a node pool, node, disk, volume, link or quota against its limit, and the bill over time."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, cast
 
+from meshlab.planning.capacity.headroom import GROWTH, Exhaustion
+from meshlab.planning.usage.sample import SAMPLE_USAGE_NOTE
 from meshlab.views import style
 
 if TYPE_CHECKING:
@@ -11,12 +13,74 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from meshlab.planning.explore.pool_totals import PoolTotals
+    from meshlab.planning.explore.sizing import Sizing
     from meshlab.planning.purchasing.schedule import Schedule
 
 _REQUESTS_COLOUR = "#0072b2"
 _LIMIT_COLOUR = "#b3261e"
 _FIX_COLOUR = "#007a58"
 _CAPTION = "Totals. The date comes from scheduling each pod, so it can precede the crossing."
+_MAX_EXHAUSTIONS = 4
+
+
+def plot_purchases(
+    sizing: Sizing, schedule: Schedule, totals: PoolTotals | None, ax: Axes | None = None
+) -> Figure:
+    """Draw a panel for each of the first limits and one for the bill; on `ax`, only the first limit."""
+    from matplotlib.figure import Figure
+
+    is_sample = SAMPLE_USAGE_NOTE in sizing.demand.topology.inputs.notes
+    exhaustions = sizing.headroom.exhaustions[:_MAX_EXHAUSTIONS]
+    if ax is not None and sizing.headroom.limited_by == GROWTH:
+        _draw_exhaustion(ax, exhaustions[0], schedule)
+        return cast("Figure", ax.figure)
+    if ax is not None or not exhaustions:
+        return plot_pool_capacity(totals, ax, is_sample=is_sample, schedule=schedule)
+    count = len(exhaustions) + bool(totals) + bool(schedule.usd_today)
+    rows = (count + 1) // 2
+    figure = Figure(figsize=(10, 2.4 * rows), layout="constrained")
+    panels = [figure.add_subplot(rows, min(count, 2), number + 1) for number in range(count)]
+    for panel, item in zip(panels, exhaustions, strict=False):
+        _draw_exhaustion(panel, item, schedule)
+    if totals:
+        plot_pool_capacity(totals, panels[len(exhaustions)], is_sample=is_sample, schedule=schedule)
+    if schedule.usd_today:
+        _draw_bill(panels[-1], schedule)
+        panels[-1].set_title("Monthly bill", loc="left", fontsize=11)
+    for panel in panels:
+        panel.set_xlabel("")
+        panel.legend(fontsize=8, frameon=False, loc="best", ncols=2)
+    return figure
+
+
+def _draw_exhaustion(ax: Axes, item: Exhaustion, schedule: Schedule) -> None:
+    unit, scale = ("TB", 1e12) if item.limit >= 5e11 else ("GiB", 2**30)
+    if item.unit == "bps":
+        unit, scale = "Gbps", 1e9
+    days: Any = [schedule.day, schedule.end]
+    low, mid, high = ([a / scale, b / scale] for a, b in zip(item.used, item.used_at_end, strict=True))
+    ax.fill_between(days, low, high, color=_REQUESTS_COLOUR, alpha=0.18, lw=0)
+    ax.plot(days, mid, color=_REQUESTS_COLOUR, lw=1.8, label="use, 90 % interval")
+    ax.axhline(item.limit / scale, color=_LIMIT_COLOUR, lw=1.6, label="limit")
+    limits = [item.limit / scale]
+    for order in schedule.orders:
+        new_limits = (
+            (upgrade.endurance if item.resource.startswith("endurance") else upgrade.size) / scale
+            for upgrade in order.change.upgrades
+            if upgrade.subject == item.subject and item.resource in upgrade.resources
+        )
+        limits.append(next(new_limits, limits[-1]))
+    if limits[-1] != limits[0]:
+        _draw_steps(ax, schedule, limits, "limit with the orders")
+    if item.date:
+        ax.axvline(
+            cast("Any", item.date), color=style.TEXT_COLOUR, lw=1.2, ls=":", label=f"runs out: {item.date}"
+        )
+    users = "" if item.users == (item.subject,) else f" ({', '.join(item.users[:3])})"
+    ax.set_title(
+        f"{item.name[0].upper()}{item.name[1:]}{users}"[:60], loc="left", fontsize=11, parse_math=False
+    )
+    _finish_axes(ax, unit)
 
 
 def plot_pool_capacity(
@@ -30,7 +94,6 @@ def plot_pool_capacity(
 
     On a new figure, the bill of the `schedule` is drawn below them.
     """
-    from matplotlib import dates
     from matplotlib.figure import Figure
 
     if ax is None and totals and schedule and schedule.usd_today:
@@ -53,10 +116,18 @@ def plot_pool_capacity(
     if end := totals.pool.date:
         ax.axvline(cast("Any", end), color=style.TEXT_COLOUR, lw=1.2, ls=":", label=f"N+1 ends: {end}")
     condition = f"if {totals.loss} is lost" if totals.loss else "with every node up"
-    ax.set_title(
-        f"{noun} of pool {totals.pool.name} {condition}"[:110], loc="left", fontsize=11, parse_math=False
+    subject = (
+        f"{totals.machine}, for its pinned pods" if totals.machine else f"pool {totals.pool.name} {condition}"
     )
+    ax.set_title(f"{noun} of {subject}"[:110], loc="left", fontsize=11, parse_math=False)
     ax.set_xlabel(_CAPTION, loc="left", fontsize=8, color=style.MUTED_COLOUR)
+    _finish_axes(ax, unit)
+    return cast("Figure", ax.figure)
+
+
+def _finish_axes(ax: Axes, unit: str) -> None:
+    from matplotlib import dates
+
     ax.set_ylabel(unit)
     ax.set_ylim(0, 1.05 * ax.get_ylim()[1])
     ax.margins(x=0)
@@ -65,7 +136,6 @@ def plot_pool_capacity(
     ax.xaxis.set_major_formatter(dates.ConciseDateFormatter(locator))  # type: ignore[no-untyped-call]
     ax.spines[["top", "right"]].set_visible(False)
     ax.legend(fontsize=9, frameon=False, loc="upper left", bbox_to_anchor=(1, 1))
-    return cast("Figure", ax.figure)
 
 
 def _draw_steps(ax: Axes, schedule: Schedule, values: list[float], label: str) -> None:
@@ -75,15 +145,20 @@ def _draw_steps(ax: Axes, schedule: Schedule, values: list[float], label: str) -
 
 
 def _draw_bill(ax: Axes, schedule: Schedule) -> None:
-    bills = [schedule.usd_today, *(order.usd_per_month or float("nan") for order in schedule.orders)]
-    _draw_steps(ax, schedule, bills, "bill, priced items" if schedule.has_unpriced_items else "bill")
+    periods = list(schedule.iter_periods())
+    days: Any = [day for period in periods for day in period[:2]]
+    label = "bill, priced items" if schedule.has_unpriced_items else "bill"
+    ax.plot(
+        days,
+        [usd for period in periods for usd in period[2:]],
+        color=_FIX_COLOUR,
+        lw=1.6,
+        ls="-.",
+        label=label,
+    )
     if schedule.budget is not None:
         ax.axhline(schedule.budget, color=_LIMIT_COLOUR, lw=1.6, label="budget")
-    ax.set_ylabel("USD per month")
-    ax.set_ylim(0, 1.1 * ax.get_ylim()[1])
-    ax.margins(x=0)
-    ax.spines[["top", "right"]].set_visible(False)
-    ax.legend(fontsize=9, frameon=False, loc="upper left", bbox_to_anchor=(1, 1))
+    _finish_axes(ax, "USD per month")
 
 
 def _draw_demand(ax: Axes, totals: PoolTotals, scale: float, usage_label: str) -> None:

@@ -41,9 +41,10 @@ METHODS = {
         "Each node, host, zone and site is lost in turn, and its pods are rescheduled by kube-scheduler's rules. "
         "Requests and use grow linearly. A node pool's date is the first day on which either no longer fits. "
         "Pinned, already Pending and expendable pods are exceptions. The fix is the cheapest combination of more or "
-        "larger workers that the search finds; each option is checked against every loss at the horizon. Disk space "
-        "is forecast separately. Each order is due one lead time before the cluster would lack N+1 capacity without "
-        "it. Savings come from requests that match the use, and from the workers that N+1 then no longer needs.",
+        "larger workers that the search finds; each option is checked against every loss at the horizon. A disk, "
+        "volume, link or quota ends capacity when its forecast reaches its limit. Each order is due one lead time "
+        "before it is needed at fast growth. The total sums the monthly bills, and counts new hardware in full. "
+        "Savings come from requests that match the use, and from the workers that N+1 then no longer needs.",
     ),
     "forecast": Method(
         "Growth forecast",

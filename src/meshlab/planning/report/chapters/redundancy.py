@@ -5,11 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from meshlab.planning.capacity.headroom import GROWTH
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
+from meshlab.planning.report.chapters import capacity
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.chapters.tables import build_limited_table, build_row
 from meshlab.planning.report.document import Basis, Section, Table, numbered
+from meshlab.planning.tables import load_prices
 
 if TYPE_CHECKING:
     from meshlab.model.scheduling.redundancy import Loss
@@ -37,11 +40,30 @@ def get_basis(results: Answers, sources: Sources) -> Basis:
         sources.cite_spec("requests and node sizes", f"{workloads} on {nodes}"),
         sources.cite_setting("growth data", growth),
         sources.cite_setting("horizon", formatting.span(results.horizon)),
+        *_cite_purchases(results, sources),
     )
+
+
+def _cite_purchases(results: Answers, sources: Sources) -> Iterator[str]:
+    """Cite the growth of whatever else runs out, and the prices of hardware."""
+    exhausted = (
+        {(item.subject, item.resource) for item in results.sizing.headroom.exhaustions}
+        if results.sizing
+        else ()
+    )
+    for runout in results.runouts:
+        if (runout.resource.subject, runout.resource.resource) in exhausted:
+            yield from capacity.get_resource_basis(runout.resource, sources).sources
+    if results.sizing and results.sizing.fix and results.sizing.fix.purchase:
+        prices = load_prices(results.topology)
+        for item in ("server-core", "server-memory", "server-disk", "server-life"):
+            yield from sources.cite_matching_rows("prices.csv", prices[item].source, item)
 
 
 def describe_status(headroom: Headroom | PoolHeadroom) -> str:
     """Return the N+1 status in a few words, after a symbol."""
+    if headroom.limited_by == GROWTH:
+        return f"✖ {headroom.resource}: {'too small today' if headroom.status == 'lost' else headroom.date}"
     return f"✖ ends on {headroom.date}" if headroom.status == "ends" else _STATUS_LABELS[headroom.status]
 
 
@@ -107,4 +129,6 @@ def _format_pool(pool: PoolSizing) -> tuple[str, ...]:
     headroom = pool.headroom
     limit = f"{headroom.resource}, by {headroom.limited_by}" if headroom.resource else ""
     fix = f"{pool.fix.description} ({pool.fix.price})" if pool.fix else pool.advice
+    if headroom.limited_by == GROWTH:
+        fix = "see the purchase schedule"
     return headroom.name, str(len(headroom.machines)), describe_status(headroom), limit, fix

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from meshlab.availability.exact.services import MINUTES_PER_YEAR
 from meshlab.planning.capacity import Fit, Resource
+from meshlab.planning.capacity.headroom import GROWTH
 from meshlab.planning.capacity.summary import find_shortfalls
 from meshlab.planning.explore.formatting import format_failure_share
 from meshlab.planning.report import formatting
@@ -45,7 +46,11 @@ def _count_others(count: int) -> str:
 def _list_review_risks(results: Answers, sources: Sources, severity: str) -> Iterator[Risk]:
     """Yield one risk per rule, except for rules that repeat the N+1 answer, its coverage or a shortfall."""
     repeated_rules = {"import-incomplete"}
-    if results.sizing and results.sizing.headroom.status == "lost":
+    if (
+        results.sizing
+        and results.sizing.headroom.status == "lost"
+        and results.sizing.headroom.limited_by != GROWTH
+    ):
         repeated_rules.add("pods-pending-after-loss")
     if _list_machine_shortfalls(results):
         repeated_rules.add("machine-overcommitted")
@@ -178,7 +183,7 @@ def _list_site_and_link_risks(results: Answers, sources: Sources) -> Iterator[Ri
 
 def _list_exhaustion_risks(results: Answers, sources: Sources) -> Iterator[Risk]:
     """Yield one risk per kind of resource that may run out within the horizon, unless the N+1 fix adds more of it."""
-    fixed_resources = ("cores", "memory") if results.sizing and results.sizing.fix else ()
+    fixed_resources = ("cores", "memory") if results.sizing and results.sizing.stages else ()
     by_resource: dict[str, list[Runout]] = {}
     for runout in results.runouts:
         is_at_risk = runout.resource.within_horizon > NOTABLE_RISK and runout.resource.fits

@@ -1,18 +1,22 @@
-"""The opening of a plan: the N+1 date, the limiting resource, the fix and its price, then the main risks."""
+"""The opening of a plan: one page with the orders, the total and the main risks, and then the key results."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import accumulate
 from typing import TYPE_CHECKING
 
+from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.explore import Exploration
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
-from meshlab.planning.report.chapters import capacity, redundancy, verdict
+from meshlab.planning.report.chapters import capacity, cost, redundancy, verdict
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.chapters.tables import build_row
 from meshlab.planning.report.document import (
+    Basis,
     Block,
+    Figure,
     Heading,
     ItemList,
     Line,
@@ -23,14 +27,21 @@ from meshlab.planning.report.document import (
     Table,
     Verdict,
     numbered,
+    to_plain_text,
 )
 from meshlab.planning.usage.sample import SAMPLE_USAGE_NOTE
 
 if TYPE_CHECKING:
     from meshlab.planning.explore.sizing import Sizing
+    from meshlab.planning.purchasing.schedule import Order
 
-MAX_MAIN_RISKS = 4
+MAX_MAIN_RISKS = 3
+_MAX_PAGE_WORDS = 340
+"""With its title and headings, the first page then has fewer than 400 words."""
+_MAX_LINE_WORDS = 35
+_WORDS_PER_ROW = 7
 _MAX_POOLS = 4
+_MAX_LISTED_ORDERS = 4
 
 
 def summarise(
@@ -47,6 +58,8 @@ def summarise(
         fix_mark, fix_text = _describe_fix(sizing)
         fix = numbered(formatting.to_sentence(fix_text), basis)
         headline = [answer, fix] if fix_mark == verdict.NEEDED else [answer]
+        if results.schedule and results.schedule.next_order and len(results.schedule.orders) > 1:
+            headline = [answer, numbered(formatting.to_sentence(results.schedule.next_order), basis)]
         details = [
             numbered(formatting.to_sentence(line), basis)
             for line in (*_list_purchase_lines(results), *_list_details(sizing))
@@ -66,10 +79,14 @@ def summarise(
 
 
 def _list_purchase_lines(results: Answers) -> Iterator[str]:
-    """Yield the first deadline, how long the budget lasts, and the savings."""
+    """Yield the deadlines, the total, how long the budget lasts, and the savings."""
     if schedule := results.schedule:
-        if deadlines := [order.order_by for order in schedule.orders if not order.is_automatic]:
-            yield schedule.next_order if len(schedule.orders) > 1 else f"Order by {deadlines[0]}"
+        if len(schedule.orders) > 1:
+            yield from map(str, schedule.orders[:_MAX_LISTED_ORDERS])
+            if more := len(schedule.orders[_MAX_LISTED_ORDERS:]):
+                yield f"The purchase schedule has {formatting.counted(more, 'more order')}"
+        elif schedule.next_order:
+            yield f"Order by {schedule.orders[0].order_by}"
         yield from schedule.notes
     if savings := results.savings:
         yield savings.summary + (
@@ -81,33 +98,60 @@ def _list_purchase_lines(results: Answers) -> Iterator[str]:
         yield SAMPLE_USAGE_NOTE
 
 
-def build_schedule_tables(results: Answers, sources: Sources) -> list[Table]:
-    """Return the table of orders, if there are any."""
-    if not results.schedule or not results.schedule.orders:
-        return []
-    basis = redundancy.get_basis(results, sources)
+def _build_order_table(caption: str, orders: Sequence[Order], basis: Basis) -> Table:
     rows = []
-    for order in results.schedule.orders:
+    for order in orders:
         bill = "unknown" if order.usd_per_month is None else f"{order.usd_per_month:,.0f}"
-        rows.append(build_row((str(order.order_by), str(order.needed_by), order.description, bill), basis))
+        change = order.description + (
+            f" (about {order.change.purchase:,.0f} USD)" if order.change.purchase else ""
+        )
+        rows.append(build_row((str(order.order_by), str(order.needed_by), change, bill), basis))
     headings = ("order by", "needed by", "change", "bill afterwards (USD per month)")
-    return [Table(("Purchase schedule, dated for fast growth",), headings, tuple(rows))]
+    return Table(numbered(caption, basis), headings, tuple(rows))
 
 
-def build_section(summary: Summary, schedule: Sequence[Table] = ()) -> Section:
-    """Return the first section of a plan."""
-    blocks: list[Block] = [Sentence(line, lead=True) for line in summary.headline]
-    blocks += schedule
-    if summary.details:
-        blocks.append(ItemList(summary.details))
-    if summary.risks:
-        blocks += [
-            Heading("Main risks"),
-            ItemList(tuple(risk.line for risk in summary.risks), is_ordered=True),
-        ]
+def _shorten(line: Line, max_words: int) -> Line:
+    """Cut a line after some words. The appendix has all of it."""
+    for index, part in enumerate(line):
+        room = max(max_words - len(to_plain_text(line[:index]).split()), 1)
+        if isinstance(part, str) and len(part.split()) > room:
+            return (*line[:index], " ".join(part.split(" ")[:room]).replace("`", "") + " …")
+    return line
+
+
+def build_sections(summary: Summary, results: Answers, sources: Sources) -> tuple[Section, Section]:
+    """Return the page for whoever signs the order, and the first section of the appendix."""
+    basis = redundancy.get_basis(results, sources)
+    page: list[Block] = [
+        Sentence(_shorten(line, _MAX_LINE_WORDS + 10), lead=True) for line in summary.headline
+    ]
+    appendix: list[Block] = [ItemList(summary.details)] if summary.details else []
+    closing: list[Block] = []
+    lines = results.schedule.money_lines if results.schedule else []
+    if SAMPLE_USAGE_NOTE in results.topology.inputs.notes:
+        lines.append(SAMPLE_USAGE_NOTE)
+    total_basis = sources.basis(basis.method, *basis.sources, *cost.get_total_basis(results, sources).sources)
+    money = [numbered(formatting.to_sentence(line), total_basis) for line in lines]
+    closing += [Sentence(line, lead=not number) for number, line in enumerate(money)]
+    closing.append(Figure("purchases", ("Use against each limit, and the monthly bill",)))
+    risks = tuple(_shorten(risk.line, _MAX_LINE_WORDS) for risk in summary.risks)
+    if risks:
+        closing += [Heading("Main risks"), ItemList(risks, is_ordered=True)]
+    if orders := results.schedule and results.schedule.orders:
+        used = sum(len(to_plain_text(line).split()) for line in (*summary.headline, *money, *risks))
+        totals = accumulate(len(order.description.split()) + _WORDS_PER_ROW for order in orders)
+        count = sum(used + words <= _MAX_PAGE_WORDS for words in totals)
+        table = _build_order_table("Purchase schedule, dated for fast growth", orders, basis)
+        if count < len(orders):
+            appendix.append(table)
+            table = _build_order_table(
+                f"The first {count} of {len(orders)} orders; the appendix has all", orders[:count], basis
+            )
+        page += [table] if count else []
     rows = tuple(((item.topic,), item.mark, item.answer) for item in summary.verdicts if item.topic)
     caption = ("Key results; each number links to its method and its sources",)
-    return Section("Summary", (*blocks, Table(caption, ("question", "verdict", "answer"), rows)))
+    key_results = Table(caption, ("question", "verdict", "answer"), rows)
+    return Section("Summary", (*page, *closing)), Section("Appendix", (key_results, *appendix))
 
 
 def _describe_fix(sizing: Sizing) -> tuple[str, str]:
@@ -144,11 +188,11 @@ def _list_details(sizing: Sizing) -> Iterator[str]:
 
 
 def _describe_earlier_limit(results: Answers, sources: Sources) -> Iterator[Line]:
-    """Yield a resource, such as a disk, that probably runs out before N+1 capacity ends."""
+    """Yield the CPU or memory of one node, if it probably runs out before the date of the answer."""
     n_plus_one_days = results.sizing.headroom.days if results.sizing else float("inf")
     for runout in results.runouts:
         resource = runout.resource
-        if resource.within_horizon > 0.5 and runout.p50 < n_plus_one_days and not resource.generic:
+        if resource.within_horizon > 0.5 and runout.p50 < n_plus_one_days and resource.resource in RESOURCES:
             when = (
                 f"runs out in {formatting.years(runout.p50)}" if resource.fits else "is already insufficient"
             )

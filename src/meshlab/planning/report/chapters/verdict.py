@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from meshlab.model.scope import NODE_STATES, NODES, compute_scope
+from meshlab.planning.capacity.headroom import GROWTH
 from meshlab.planning.capacity.summary import find_shortfalls
 from meshlab.planning.explore import Exploration
 from meshlab.planning.explore.formatting import count_rejections, format_failure_share
@@ -125,6 +126,8 @@ def _assess_capacity(results: Answers, sources: Sources) -> Assessment:
 def _assess_horizon(results: Answers, sources: Sources) -> Assessment:
     mark, answer = _assess_runouts(results, sources)
     headroom = results.sizing.headroom if results.sizing else None
+    if headroom and headroom.limited_by == GROWTH:
+        return BAD, numbered(headroom.answer, redundancy.get_basis(results, sources))
     if headroom and headroom.date:
         end = (
             "There is no N+1 capacity today"

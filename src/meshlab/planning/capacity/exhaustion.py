@@ -1,0 +1,213 @@
+"""Find the first day on which anything runs out: N+1 capacity, or a disk, volume, link or quota."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import date, timedelta
+
+import numpy as np
+
+from meshlab.model import Topology
+from meshlab.model.components import is_specified
+from meshlab.model.scheduling.redundancy import first_few
+from meshlab.model.units import humanize_bandwidth, humanize_bytes
+from meshlab.planning.capacity.chain_machines import list_unplaced_chains
+from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
+from meshlab.planning.capacity.consumption import ResourceConsumption, sample_consumption
+from meshlab.planning.capacity.dated_demand import (
+    count_days_until,
+    scales_by_replicas,
+    without_planned,
+    without_workloads,
+)
+from meshlab.planning.capacity.fits import find_data_disk, fits
+from meshlab.planning.capacity.forecast import compute_days_left, pick_quantiles
+from meshlab.planning.capacity.headroom import GROWTH, Exhaustion, Headroom, PoolHeadroom
+from meshlab.planning.capacity.projection import count_horizon_days, find_headroom
+from meshlab.planning.progress import Progress
+from meshlab.planning.sampling import CONFIDENCE, DEFAULT_SAMPLE_COUNT, GrowthSampler
+from meshlab.planning.tables import load_growth_table
+
+_HOLDING = ("holds", "no-growth-data")
+_INTERVAL = (0.05, MEDIAN, 0.95)
+
+
+def find_first_limit(demand: ClusterDemand, horizon: float, progress: Progress | None = None) -> Headroom:
+    """Return the N+1 result, with the status and the dates of a disk, volume, link or quota that runs out earlier."""
+    headroom = find_headroom(demand, horizon, progress=progress)
+    last_day = count_horizon_days(horizon, demand.day)
+    exhaustions = list_exhaustions(demand.design, demand.day, last_day, demand.growth_factor)
+    pools = (_limit_pool(pool, exhaustions, demand.day) for pool in headroom.pools)
+    headroom = replace(
+        headroom,
+        exhaustions=exhaustions,
+        omissions=tuple(_iter_omissions(demand.design, exhaustions)),
+        pools=tuple(sorted(pools, key=lambda pool: pool.date or date.max)),
+        earliest=min(
+            filter(None, (headroom.earliest, *(item.earliest for item in exhaustions))), default=None
+        ),
+        latest=min(filter(None, (headroom.latest, *(item.latest for item in exhaustions))), default=None),
+    )
+    if not exhaustions:
+        return headroom
+    first = exhaustions[0]
+    answer = _describe(first, demand.day)
+    if first.date is None or (headroom.date and headroom.date <= first.date):
+        return replace(headroom, summary=f"{headroom.summary}. {answer}")
+    others = headroom.summary
+    if headroom.status in _HOLDING:
+        others = others.replace(f"{headroom.answer}. ", "").removesuffix(headroom.answer).removesuffix(". ")
+    return replace(
+        headroom,
+        status="lost" if first.date == demand.day else "ends",
+        answer=answer,
+        summary=". ".join(filter(None, (answer, others))),
+        date=first.date,
+        days=float((first.date - demand.day).days),
+        resource=first.resource,
+        limited_by=GROWTH,
+        pool=demand.pool_by_machine.get(first.subject, ""),
+        domain="",
+        pending=(),
+    )
+
+
+def _limit_pool(pool: PoolHeadroom, exhaustions: Sequence[Exhaustion], day: date) -> PoolHeadroom:
+    """End a pool that has enough CPU and memory on the day on which something else runs out on one of its nodes."""
+    first = next((item for item in exhaustions if item.date and item.subject in pool.machines), None)
+    if first is None or pool.status not in _HOLDING:
+        return pool
+    return replace(
+        pool,
+        status="lost" if first.date == day else "ends",
+        summary=_describe(first, day),
+        date=first.date,
+        earliest=min(first.earliest, pool.earliest or date.max),
+        latest=first.latest,
+        resource=first.resource,
+        limited_by=GROWTH,
+    )
+
+
+def _describe(item: Exhaustion, day: date) -> str:
+    limit = humanize_bytes(item.limit) if item.unit == "B" else humanize_bandwidth(item.limit)
+    if item.unit == "B" and item.limit >= 1e12 and item.limit % 1e10 == 0:  # disks are sold in decimal units
+        limit = f"{item.limit / 1e12:g} TB"
+    users = "" if item.users == (item.subject,) else f" for {first_few(item.users)}"
+    subject = f"The {item.name} ({limit}{users})"
+    if item.date is None:
+        return f"{subject} runs out on {item.earliest} if growth is at the top of its range"
+    if item.date == day:
+        return f"{subject} is too small today"
+    spread = (
+        "" if item.earliest == item.latest else f" ({item.earliest} to {item.latest or 'beyond the horizon'})"
+    )
+    return f"{subject} runs out on {item.date}{spread}"
+
+
+def list_exhaustions(design: Topology, day: date, last_day: int, growth: float) -> tuple[Exhaustion, ...]:
+    """Return what may run out within `last_day` days other than CPU and memory, earliest first.
+
+    The samples are always the same, so that every analysis gives the same dates. A workload counts from its start.
+    """
+    design = without_workloads(design, [workload.name for workload in list_unplaced_chains(design)])
+    sampler = GrowthSampler(load_growth_table(design), DEFAULT_SAMPLE_COUNT, 0, day)
+    starts = {0, *(count_days_until(workload.starts, day) for workload in design.all_workloads)}
+    found: dict[tuple[str, str], Exhaustion] = {}
+    for start in sorted(start for start in starts if start <= last_day):
+        topology = without_planned(design, day + timedelta(start))
+        minimums = _find_unmet_minimums(topology, day)
+        for consumption in sample_consumption(topology, sampler, None):
+            key = (consumption.subject, consumption.resource)
+            scaled = replace(consumption, daily=growth * consumption.daily)
+            item = _find_exhaustion(scaled, minimums.get(key, 0.0), day, start, last_day)
+            if item and not _is_generic(consumption):
+                found[key] = _merge(found.get(key, item), item)
+    return tuple(sorted(found.values(), key=lambda item: (item.date or date.max, item.earliest, item.name)))
+
+
+def _find_unmet_minimums(topology: Topology, day: date) -> dict[tuple[str, str], float]:
+    """Return the claims and the vendors' minimums that a cluster of blockchain nodes does not meet."""
+    if not any(workload.is_blockchain for workload in topology.workloads):
+        return {}
+    return {
+        (fit.machine, fit.resource.replace("storage", "disk space")): fit.used
+        for fit in fits(topology, day)
+        if not fit.fits and fit.used > fit.available
+    }
+
+
+def _is_generic(consumption: ResourceConsumption) -> bool:
+    """Return whether both the size and the growth of etcd or Vault are bundled estimates, which justify no order."""
+    sources = (consumption.source, *consumption.growth_sources)
+    return consumption.resource in ("database quota", "volume") and all("[E]" in text for text in sources)
+
+
+def _find_exhaustion(
+    consumption: ResourceConsumption, minimum: float, day: date, start: int, last_day: int
+) -> Exhaustion | None:
+    used_at_end = consumption.used + consumption.daily.clip(min=0.0) * last_day
+    if max(used_at_end.max(), minimum) < consumption.limit:
+        return None
+    days_left = np.zeros(1) if minimum > consumption.limit else compute_days_left(consumption)
+    earliest, median, latest, needed_by = (
+        day + timedelta(max(math.floor(days), start)) if days <= last_day else None
+        for days in pick_quantiles(days_left, (*_INTERVAL, 1 - CONFIDENCE))
+    )
+    if earliest is None:
+        return None
+    *interval, needed = pick_quantiles(used_at_end, (*_INTERVAL, CONFIDENCE))
+    return Exhaustion(
+        consumption.subject,
+        consumption.resource,
+        consumption.unit,
+        consumption.users,
+        consumption.limit,
+        max(needed, minimum),
+        earliest,
+        needed_by,
+        median,
+        latest,
+        pick_quantiles(consumption.used, _INTERVAL),
+        tuple(interval),
+        consumption.measured,
+    )
+
+
+def _merge(first: Exhaustion, second: Exhaustion) -> Exhaustion:
+    """Return the earlier dates and the larger need of two forecasts of one resource."""
+    return replace(
+        max(first, second, key=lambda item: item.needed),
+        earliest=min(first.earliest, second.earliest),
+        needed_by=min(filter(None, (first.needed_by, second.needed_by)), default=None),
+        date=min(filter(None, (first.date, second.date)), default=None),
+        latest=min(filter(None, (first.latest, second.latest)), default=None),
+    )
+
+
+def _iter_omissions(design: Topology, exhaustions: Sequence[Exhaustion]) -> Iterator[str]:
+    """Name the workloads that a demand step leaves alone, and the limits whose use or size is not known."""
+    chains = [workload for workload in design.workloads if workload.is_blockchain]
+    for step in design.demand:
+        subject = f"The demand step of {step.at} does not apply to"
+        unscaled = [w.name for w in (*chains, *design.all_workloads) if not scales_by_replicas(w)]
+        if unscaled and not step.workloads:
+            yield (
+                f"{subject} {first_few(list(dict.fromkeys(unscaled)), 6)}, which cannot add replicas; "
+                "list a workload in the step's `workloads` to scale its CPU and memory"
+            )
+        if names := [workload.name for workload in chains if workload.name in step.workloads]:
+            yield f"{subject} the data and the traffic of {first_few(names)}, which follow the chain"
+    if names := [item.name for item in exhaustions if not item.is_measured]:
+        yield f"Forecast from the growth table, not from measurements: {first_few(names)}"
+    unknown: dict[str, list[str]] = {}
+    for name in dict.fromkeys(name for w in chains if w.volume == "local" for name in w.machines if name):
+        disk = find_data_disk(design.machine(name))
+        if not (disk and disk.size and is_specified(design.machine(name), "disks")):
+            unknown.setdefault("size", []).append(name)
+        elif disk.medium in ("nvme", "ssd") and not disk.endurance:
+            unknown.setdefault("endurance", []).append(name)
+    for field, names in unknown.items():
+        yield f"The disk {field} of {first_few(names)} is unknown and not planned for; set `{field}` on the data disk"

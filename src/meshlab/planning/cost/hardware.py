@@ -1,0 +1,81 @@
+"""What a change of a machine's size costs: per month, and once for the parts that are bought."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from meshlab.model import Machine, Topology
+from meshlab.planning.cost.line import EBS_TYPES, GIB, HOURS_PER_MONTH, get_billing_category, get_price_region
+from meshlab.planning.cost.price_sampling import PriceSampler
+from meshlab.planning.cost.rack import (
+    INCLUDED_DISK_BYTES,
+    INCLUDED_MEMORY_BYTES,
+    find_colocated_machines,
+    is_server_sized,
+)
+
+OLD_PRICE_GAP = "monthly-cost: that of the previous size"
+
+
+def is_bare_metal(machine: Machine, topology: Topology) -> bool:
+    """Return whether a machine is a physical server, for which parts are bought."""
+    return not (machine.host or machine.instance_type) and get_billing_category(machine, topology) == "rack"
+
+
+def carry_cost(old: Machine, new: Machine, topology: Topology, sampler: PriceSampler) -> Machine:
+    """Return the changed machine with its stated cost plus the difference. An unknown difference becomes a gap."""
+    has_price_row = sampler.has_user_price(old.name)
+    if new == old or (old.monthly_cost is None and not has_price_row):
+        return new
+    difference = None if has_price_row else _estimate_monthly_difference(old, new, topology, sampler)
+    if difference is None or old.monthly_cost is None:
+        return replace(new, gaps=tuple(dict.fromkeys((*new.gaps, OLD_PRICE_GAP))))
+    # A discounted machine that shrinks cannot save the whole difference of the list prices.
+    share = min(new.memory / old.memory, new.cores / old.cores) if difference < 0 else 1.0
+    return replace(new, monthly_cost=round(max(old.monthly_cost + difference, old.monthly_cost * share), 2))
+
+
+def _estimate_monthly_difference(
+    old: Machine, new: Machine, topology: Topology, sampler: PriceSampler
+) -> float | None:
+    price = sampler.get_median_price
+    region = get_price_region(old, topology)
+    is_resized = (old.cores, old.memory) != (new.cores, new.memory)
+    added_bytes = [(b.medium, b.size - a.size) for a, b in zip(old.disks, new.disks, strict=True) if a != b]
+    if old.network_rate != new.network_rate:
+        return None
+    if is_bare_metal(old, topology) and (is_server_sized(old) or not is_resized):
+        disk_bytes = sum(size for _, size in added_bytes)
+        return _price_parts(new.cores - old.cores, new.memory - old.memory, disk_bytes, sampler) / price(
+            "server-life"
+        )
+    if any(medium not in EBS_TYPES for medium, _ in added_bytes):
+        return None
+    usd = sum(size / GIB * price(medium, region) for medium, size in added_bytes)
+    if old.instance_type == new.instance_type:
+        return None if is_resized else usd
+    if not all(sampler.has_price(machine.instance_type, region) for machine in (old, new)):
+        return None
+    return usd + HOURS_PER_MONTH * (price(new.instance_type, region) - price(old.instance_type, region))
+
+
+def _price_parts(cores: float, memory: float, disk_bytes: float, sampler: PriceSampler) -> float:
+    amounts = {"server-core": cores, "server-memory": memory / GIB, "server-disk": disk_bytes / 1e12}
+    return sum(max(amount, 0.0) * sampler.get_median_price(item) for item, amount in amounts.items())
+
+
+def estimate_purchase(before: Topology, after: Topology, sampler: PriceSampler) -> float:
+    """Return the USD to pay once for new parts, and for new servers that have no stated monthly cost."""
+    usd = 0.0
+    for new in after.machines:
+        if new.name in before and (old := before.machine(new.name)) is not new and is_bare_metal(old, before):
+            usd += _price_parts(0, 0, sum(disk.size for disk in new.disks if disk not in old.disks), sampler)
+            if is_server_sized(old):
+                usd += _price_parts(new.cores - old.cores, new.memory - old.memory, 0, sampler)
+    for new in find_colocated_machines(after, sampler):
+        if new.name not in before:
+            size = "16-cores" if new.cores <= 16 else "32-cores"
+            disk_bytes = sum(disk.size for disk in new.disks if not disk.system) - INCLUDED_DISK_BYTES
+            usd += sampler.get_median_price(f"server-{size}")
+            usd += _price_parts(new.cores - 32, new.memory - INCLUDED_MEMORY_BYTES[size], disk_bytes, sampler)
+    return usd

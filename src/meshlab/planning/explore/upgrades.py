@@ -1,0 +1,238 @@
+"""Choose a larger disk, volume, link or quota for each one that runs out, and apply it to a design."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import date
+from typing import Literal
+
+from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
+from meshlab.model.components import is_specified
+from meshlab.model.inputs import Measurement
+from meshlab.model.scheduling import place
+from meshlab.model.units import humanize_bandwidth, humanize_bytes
+from meshlab.parameters import Parameters
+from meshlab.parameters.resync import estimate_resync
+from meshlab.planning.capacity.fits import find_data_disk, fits
+from meshlab.planning.capacity.headroom import Exhaustion
+from meshlab.planning.cost.hardware import carry_cost, is_bare_metal
+from meshlab.planning.cost.line import GIB
+from meshlab.planning.cost.price_sampling import PriceSampler
+from meshlab.planning.explore.data_centre import list_internet_links
+from meshlab.planning.usage.limits import find_component, format_resource_name, get_spec_limit
+from meshlab.planning.usage.summary import NEARLY_FULL_FRACTION
+
+Kind = Literal["disk", "volume", "quota", "uplink", "network", "measured"]
+_SMALLEST_DISK_BYTES = 0.48e12
+"""Data-centre disks come in doublings of this size."""
+_DRIVE_WRITES = 1_825
+"""The endurance of a read-intensive disk, in multiples of its size: one drive write per day for five years."""
+_PORT_RATES_BPS = (1e9, 10e9, 25e9, 100e9)
+_SUGGESTED_MAX_QUOTA_BYTES = 8 * GIB
+
+
+@dataclass(frozen=True)
+class Upgrade:
+    """A new `size`, in bytes or bits per second, for a `part` of the component `subject`.
+
+    The kind ``measured`` is a file system that only a measurement describes. `endurance` is that of a new disk.
+    """
+
+    kind: Kind
+    subject: str
+    part: str
+    size: float
+    needed_by: date
+    endurance: float = 0.0
+    resources: tuple[str, ...] = ()
+    """The resources of the subject that would otherwise run out."""
+
+    def apply(self, topology: Topology, sampler: PriceSampler) -> Topology:
+        """Return the topology with the new size."""
+        if self.kind == "measured":
+            measurements = tuple(
+                replace(m, limit=self.size)
+                if (m.subject, format_resource_name(topology, m)) == (self.subject, self.part)
+                else m
+                for m in topology.inputs.measurements
+            )
+            return replace(topology, inputs=replace(topology.inputs, measurements=measurements))
+        component = topology[self.subject]
+        if isinstance(component, RaftGroup):
+            return topology.with_component(replace(component, quota=self.size))
+        if isinstance(component, Workload):
+            return topology.with_component(_resize_claim(component, self.part, self.size))
+        if isinstance(component, Machine):
+            return topology.with_component(
+                carry_cost(component, self._change_machine(component), topology, sampler)
+            )
+        for link in list_internet_links(topology, self.subject):
+            if 0 < link.bandwidth < self.size:
+                topology = topology.with_component(replace(link, bandwidth=self.size))
+        return topology
+
+    def _change_machine(self, machine: Machine) -> Machine:
+        if self.kind == "network":
+            return replace(machine, network_rate=self.size)
+        disks = (
+            replace(d, size=self.size, endurance=self.endurance) if d.name == self.part else d
+            for d in machine.disks
+        )
+        return replace(machine, disks=tuple(disks))
+
+    def is_free(self, topology: Topology) -> bool:
+        """Return whether this only changes a setting: a quota, or a claim on the cluster's own disks."""
+        if self.kind != "volume":
+            return self.kind == "quota"
+        claim = next(claim for claim in topology.workload(self.subject).claims if claim.name == self.part)
+        return claim.type == "local" or topology.platform.find_storage(claim) is not None
+
+    def describe(self, topology: Topology) -> str:
+        """Return the order. That for a new disk says how long its blockchain nodes resync."""
+        if self.kind in ("uplink", "network"):
+            noun = "uplink" if self.kind == "uplink" else "network interface"
+            return f"upgrade the {noun} of {self.subject} to {humanize_bandwidth(self.size)}"
+        size = humanize_bytes(self.size)
+        if self.kind == "quota":
+            warning = (
+                ", which is above etcd's suggested maximum" if self.size > _SUGGESTED_MAX_QUOTA_BYTES else ""
+            )
+            return f"raise the database quota of {self.subject} to {size}{warning}"
+        if self.kind != "disk":
+            return f"expand the {self.part}{' volume' if self.kind == 'volume' else ''} of {self.subject} to {size}"
+        machine = topology.machine(self.subject)
+        disk = next(disk for disk in machine.disks if disk.name == self.part)
+        if not _is_physical(disk, machine, topology):
+            return f"expand the disk {self.part} of {self.subject} to {size}"
+        rating = f" rated for {self.endurance / 1e15:.3g} PB written" if self.endurance else ""
+        phrases = [f"replace the disk {self.part} of {self.subject} with {self.size / 1e12:g} TB{rating}"]
+        phrases += ["on an instance type that has it"] if machine.instance_type else []
+        phrases += [
+            f"then {workload.name} resyncs for {estimate_resync(workload.role, Parameters.for_topology(topology))}"
+            for workload in topology.workloads
+            if workload.is_blockchain
+            and self.subject in workload.machines
+            and disk is find_data_disk(machine)
+        ]
+        return ", ".join(phrases)
+
+
+def _resize_claim(workload: Workload, name: str, size: float) -> Workload:
+    if any(volume.name == name for volume in workload.extra_volumes):
+        volumes = (
+            replace(volume, size=size) if volume.name == name else volume for volume in workload.extra_volumes
+        )
+        return replace(workload, extra_volumes=tuple(volumes))
+    if name == "data":
+        return replace(workload, storage=size)
+    return (
+        replace(workload, audit_storage=size) if name == "audit" else replace(workload, snapshot_storage=size)
+    )
+
+
+def _is_physical(disk: Disk, machine: Machine, topology: Topology) -> bool:
+    """Return whether a disk cannot grow in place: it is in a server, or it is an instance store."""
+    return is_bare_metal(machine, topology) or (
+        not machine.host and disk.medium == "nvme" and not disk.system
+    )
+
+
+def apply_upgrades(topology: Topology, upgrades: Sequence[Upgrade]) -> Topology:
+    """Return the topology with all the new sizes."""
+    if upgrades:
+        sampler = PriceSampler(1, 0, topology=topology)
+        for upgrade in upgrades:
+            topology = upgrade.apply(topology, sampler)
+    return topology
+
+
+def plan_upgrades(topology: Topology, exhaustions: Sequence[Exhaustion], day: date) -> tuple[Upgrade, ...]:
+    """Return one upgrade for each part that runs out at fast growth, earliest first. Each lasts until the horizon."""
+    measurements = {(m.subject, format_resource_name(topology, m)): m for m in topology.inputs.measurements}
+    needs = [
+        _state_need(topology, item, item.needed_by, measurements.get((item.subject, item.resource)))
+        for item in exhaustions
+        if item.needed_by
+    ]
+    volumes = [upgrade for upgrade in _choose_sizes(topology, needs) if upgrade.kind == "volume"]
+    return _choose_sizes(topology, [*needs, *_iter_needs_of_claims(topology, volumes, day)])
+
+
+def _state_need(
+    topology: Topology, item: Exhaustion, needed_by: date, measurement: Measurement | None
+) -> Upgrade:
+    """Return an upgrade to exactly the amount that is needed."""
+    component = find_component(topology, item.subject)
+    need = Upgrade(
+        "measured", item.subject, item.resource, item.needed, needed_by, resources=(item.resource,)
+    )
+    stated_size = measurement and get_spec_limit(topology, item.subject, "storage", measurement.part)
+    if stated_size == 0:
+        return need
+    if isinstance(component, RaftGroup):
+        return replace(need, kind="quota")
+    if isinstance(component, Workload):
+        return replace(
+            need, kind="volume", part=measurement.part if measurement else component.claims[0].name
+        )
+    if not isinstance(component, Machine):
+        return replace(need, kind="uplink")
+    if item.resource == "network":
+        return replace(need, kind="network")
+    disk = find_data_disk(component)
+    assert disk is not None
+    if measurement and measurement.part in ("/", "/var"):
+        disk = next((other for other in component.disks if other.system), disk)
+    need = replace(need, kind="disk", part=disk.name)
+    return replace(need, size=0.0, endurance=item.needed) if item.resource.startswith("endurance") else need
+
+
+def _iter_needs_of_claims(topology: Topology, volumes: Sequence[Upgrade], day: date) -> Iterator[Upgrade]:
+    """Yield the disks that are too small for the expanded local volumes."""
+    for fit in fits(apply_upgrades(topology, volumes), day) if volumes else ():
+        if fit.resource != "storage" or fit.used <= fit.available or fit.machine not in topology:
+            continue
+        pods = place(topology).pods_on(fit.machine)
+        dates = [volume.needed_by for volume in volumes if volume.subject in pods]
+        machine = topology.machine(fit.machine)
+        if dates and is_specified(machine, "disks") and (disk := find_data_disk(machine)):
+            yield Upgrade("disk", machine.name, disk.name, fit.used * NEARLY_FULL_FRACTION, min(dates))
+
+
+def _choose_sizes(topology: Topology, needs: Sequence[Upgrade]) -> tuple[Upgrade, ...]:
+    """Merge the needs of each part, and round them up to a size that is sold."""
+    merged: dict[tuple[str, str], Upgrade] = {}
+    for need in sorted(needs, key=lambda need: need.needed_by):
+        first = merged.get((need.subject, need.part), need)
+        merged[need.subject, need.part] = replace(
+            first,
+            size=max(first.size, need.size),
+            endurance=max(first.endurance, need.endurance),
+            resources=tuple(dict.fromkeys((*first.resources, *need.resources))),
+        )
+    return tuple(_round_up(topology, need) for need in merged.values())
+
+
+def _round_up(topology: Topology, need: Upgrade) -> Upgrade:
+    size = need.size / NEARLY_FULL_FRACTION
+    if need.kind in ("uplink", "network"):
+        bonded_rate = _double_until(_PORT_RATES_BPS[-1], size)
+        return replace(need, size=next((rate for rate in _PORT_RATES_BPS if rate >= size), bonded_rate))
+    if need.kind != "disk":
+        return replace(need, size=math.ceil(size / GIB) * GIB)
+    machine = topology.machine(need.subject)
+    disk = next(disk for disk in machine.disks if disk.name == need.part)
+    drive_writes = max(disk.endurance / (disk.size or math.inf), _DRIVE_WRITES)
+    size = max(size, disk.size, need.endurance / NEARLY_FULL_FRACTION / drive_writes)
+    size = (
+        _double_until(_SMALLEST_DISK_BYTES, size)
+        if _is_physical(disk, machine, topology)
+        else math.ceil(size / GIB) * GIB
+    )
+    return replace(need, size=size, endurance=size * drive_writes if disk.endurance else 0.0)
+
+
+def _double_until(size: float, minimum: float) -> float:
+    return size * 2.0 ** max(math.ceil(math.log2(minimum / size)), 0)
