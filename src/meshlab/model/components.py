@@ -12,6 +12,7 @@ from meshlab.model.constraints import (
     DisruptionBudget,
     Labels,
     PodAffinity,
+    RequestRule,
     TopologySpread,
     Volume,
     VolumeType,
@@ -346,7 +347,7 @@ class Workload(Component):
     unscheduled: int = 0
     """How many of the `replicas` are not placed on `machines`."""
     max_replicas: int = 0
-    """The autoscaler's upper limit; 0 without an autoscaler."""
+    """The autoscaler's upper limit, or the pods of one run of a CronJob; otherwise 0."""
     namespace: str = "default"
     labels: Labels = ()
     node_selector: str = ""
@@ -384,6 +385,7 @@ class Workload(Component):
     object: str = ""
     """The kind and name of its controller, such as ``Deployment/web``."""
     containers: tuple[Container, ...] = ()
+    request_rules: tuple[RequestRule, ...] = ()
     storage_class: str = ""
     storage_path: str = ""
 

@@ -43,7 +43,7 @@ DESCRIPTIVE_FIELDS = {
     "raft-group": "engine database_size",
     "service": "role members needs",
     "workload": "group unscheduled max_replicas needs min_ready startup software leader part_of"
-    " optional_needs inferred_from not_ready not_started object containers",
+    " optional_needs inferred_from not_ready not_started object containers request_rules",
     "group": "technology machines autoscaler max_nodes max_cores max_memory",
     "firewall": "machines rules",
     "networks": "operators pod_mtu",

@@ -21,6 +21,7 @@ from meshlab.model.spec.provisioning_values import (
     SubnetId,
     VpcId,
 )
+from meshlab.model.spec.resource_schema import ContainerSpec, RequestRuleSpec
 from meshlab.model.spec.scheduling_values import (
     Cores,
     Date,
@@ -291,19 +292,13 @@ class VolumeSpec(SpecModel):
     medium: str = Field("", description="EBS volume type, such as gp3.")
 
 
-class ContainerSpec(SpecModel):
-    name: str = Field(description="Container name.")
-    cores: Cores = Field(0.0, description="CPU request.")
-    memory: Size = Field(0.0, description="Memory request.")
-
-
 class ApplicationSpec(ComponentSpec):
     machines: tuple[Name, ...] = Field(
         (), description="Where the pods run now, in turn; if omitted, they are scheduled."
     )
     replicas: int = Field(1, ge=0, le=MAX_PODS, description="Number of pods.")
     unscheduled: int = Field(0, ge=0, description="Replicas that are not on `machines` yet.")
-    max_replicas: int = Field(0, ge=0, description="The autoscaler's maximum; 0: no autoscaler.")
+    max_replicas: int = Field(0, ge=0, description="The most pods of its autoscaler or CronJob; 0: neither.")
     controller: Controller = Field("deployment", description="What creates the pods.")
     image: str = Field("", description="Container image.")
     cores: Cores = Field(0.0, description="CPU request per pod, such as 2 or 500m.")
@@ -361,6 +356,7 @@ class ApplicationSpec(ComponentSpec):
     containers: tuple[ContainerSpec, ...] = Field(
         (), description="Requests by container, for right-sizing patches."
     )
+    request_rules: tuple[RequestRuleSpec, ...] = Field((), description="What right-sizing must respect.")
 
     @field_validator("affinity", "anti_affinity", "spread", mode="before")
     @classmethod

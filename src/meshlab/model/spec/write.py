@@ -283,6 +283,7 @@ def dump_value(name: str, value: Any) -> Any:
     if name in (
         "memory",
         "max_memory",
+        "memory_limit",
         "reserved_memory",
         "size",
         "database_size",
