@@ -7,7 +7,8 @@ import re
 from meshlab.model.masking.kubernetes import Span
 
 CREDENTIAL_WORDS = (
-    r"pass|pwd|secret|token|key|credential|auth(?!orization-|entication-)|dsn|mnemonic|seed|webhook"
+    r"pass|pwd|(?<![a-z])pw(?![a-z])|secret|token|key|credential|auth(?!orization-|entication-)"
+    r"|dsn|mnemonic|seed|webhook"
 )
 CREDENTIAL_NAME = rf"(?=[\w.-]{{0,80}}?(?:{CREDENTIAL_WORDS}))[\w.-]{{1,120}}"
 SHORT_FLAGS = r"-[apuw]|--user"

@@ -1,4 +1,4 @@
-"""Locate the values of Kubernetes Secrets embedded in YAML or JSON text.
+"""Locate the values of Kubernetes Secrets in fragments of YAML or JSON. `documents` parses whole documents.
 
 ``data`` precedes ``kind`` in kubectl output, which sorts keys, and follows it in API responses and hand-written
 manifests. The scan therefore starts at either key and searches its siblings for the other.
@@ -17,6 +17,7 @@ NEEDS_MORE_INPUT: list[Span] = [(-1, -1)]
 
 _DATA_KEYS = (b"data", b"stringData")
 _YAML_ENTRY_PATTERN = re.compile(rb"(?P<indent>[ -]*)(?P<key>[\w.\"'-]+):(?:[ \t]+(?P<value>[^\r\n]+))?")
+_SECRET_TYPE_PATTERN = re.compile(rb"[\\\"']*(?:Opaque\b|(?:bootstrap\.)?kubernetes\.io/|helm\.sh/release)")
 BLOCK_SCALAR_HEADER = re.compile(rb"[|>][-+\d]*\s*$")
 """The indicator that starts a multi-line YAML string."""
 
@@ -60,7 +61,10 @@ def find_secret_value_spans(data: bytes, offset: int, *, has_more_input: bool) -
             break  # A repeated key belongs to the next object.
         seen.add(entry.key)
         if entry.key == b"kind":
-            if is_secret or data[entry.begin : entry.end].strip(b"\\\"' \t\r") != b"Secret":
+            if (
+                is_secret
+                or data[entry.begin : entry.end].partition(b"#")[0].strip(b"\\\"' \t\r") != b"Secret"
+            ):
                 break
             is_secret = True
             if spans:
@@ -70,8 +74,10 @@ def find_secret_value_spans(data: bytes, offset: int, *, has_more_input: bool) -
             if values is None:
                 break
             spans += values
-        elif not is_secret and not entry.is_scalar:
-            break  # A Secret has only scalars between "data" and "kind".
+        elif entry.key == b"type" and not is_secret and _SECRET_TYPE_PATTERN.match(data, entry.begin):
+            return spans  # The items of a SecretList have no "kind".
+        elif not is_secret and not entry.is_scalar and (scanner or entry.key != b"metadata"):
+            break  # Only scalars, or in YAML the metadata, come between "data" and "kind".
     return spans if is_secret else []
 
 

@@ -7,6 +7,7 @@ They cover:
 - password, token and secret fields, as in Talos (siderolabs/talos pkg/machinery/config/types, `Redact`);
 - join tokens on kernel command lines, and passwords in URLs and pod environments;
 - credentials in connection strings, image names, URLs and quoted commands;
+- Solana key pairs, as a JSON array of 64 bytes or in base58;
 - unseal key shares and the data of Kubernetes Secrets.
 """
 
@@ -32,9 +33,17 @@ from meshlab.model.masking.kubernetes import (
 )
 from meshlab.model.masking.urls import URL_KEY_PREFILTER, find_url_keys
 
-__all__ = ["NEEDS_MORE_INPUT", "SECRET_LINE_PREFILTER", "SecretPattern", "Span", "find_secret_candidates"]
+__all__ = [
+    "KUBERNETES_SECRET",
+    "NEEDS_MORE_INPUT",
+    "SECRET_LINE_PREFILTER",
+    "SecretPattern",
+    "Span",
+    "find_secret_candidates",
+]
 
 Match = re.Match[bytes]
+KUBERNETES_SECRET = "Kubernetes Secret"
 
 
 class SecretPattern(NamedTuple):
@@ -46,6 +55,7 @@ class SecretPattern(NamedTuple):
         The type of secret, as listed in the incident manifest.
     keywords
         Lowercase prefixes. Every match starts with one of them, except that ``@`` follows the secret.
+        Without keywords, a match starts where `prefilter` matches.
     prefilter
         A cheap lowercase regex for the text that follows the keyword on the same line.
     secret
@@ -87,7 +97,7 @@ _KEY_SEPARATOR = rb"(?:\\*[\"'])?[ \t]*[:=]"
 # Groups: `named` is the closing quote of a quoted key, `gap` the separator with its spaces, and `quote` the
 # opening quote of the value.
 _ASSIGNED_VALUE_PATTERN = (
-    rb"(?P<named>\\*[\"'])?(?P<gap>[ \t]*[:=]>?[ \t]*)(?P<quote>\\*[\"'])?"
+    rb"(?P<named>\\*[\"'])?(?P<gap>[ \t]*[:=]>?[ \t]*)(?P<quote>\\*[\"'])?(?!\$[({]|\{\{)"
     rb"(?P<secret>(?(quote)(?:(?!(?<!\\)(?P=quote))[^\n])+|[^\s\"'&]*[^\s\"'&,;)}\]]))"
 )
 _PLACEHOLDER_PATTERN = re.compile(
@@ -103,6 +113,7 @@ _USER = rb"[^\s:\"']{1,200}:(?!//)"
 _DSN_HOST = rb"(?:(?:tcp[46]?|unix|cloudsql)?\(|/[a-z])"
 _BARE_HOST = rb"(?:[a-uw-z0-9]|v[a-z])[a-z0-9.-]*(?:/|:[0-9]{2,5}\b)"
 """A host with a path or port. This excludes mail addresses, and Go modules such as ``client@v3.5.9/retry.go``."""
+_SIGNATURE_LABEL_PATTERN = re.compile(rb"(?i)(?<![a-z])(?:sig|signatures?|tx|txid|transaction)\W{1,8}$")
 _FLAG_PREFIX_PATTERN = re.compile(rb"(?:^|[\s\"'\[])(?:-[\w.-]*)?(?<!-initial-cluster)$")
 _YAML_KEY_PREFIX_PATTERN = re.compile(rb"[ \t-]*[\w.-]*$")
 
@@ -205,7 +216,42 @@ def _is_secret(match: Match) -> bool:
     )
 
 
+def _is_key_array(match: Match) -> bool:
+    """Return whether a whole array has 64 varied bytes. Random bytes have about 56 distinct values."""
+    values = set(map(int, match["secret"].split(b",")))
+    start = match.start("secret")
+    is_whole_array = match.string[max(0, start - 200) : start].rstrip().endswith(b"[")
+    return is_whole_array and max(values) < 256 and len(values) >= 24
+
+
+def _is_base58_key(match: Match) -> bool:
+    """A transaction's signature has the same form as a key pair, so only a label tells them apart."""
+    return not match["secret"].islower() and not _SIGNATURE_LABEL_PATTERN.search(_get_line_prefix(match))
+
+
 SECRET_PATTERNS = (
+    SecretPattern(
+        "private key",
+        (),
+        rb"(?:\[|^)[ \t]*[0-9]{1,3},(?:(?: ?[0-9]{1,3},){4}|\r?$)",
+        re.compile(rb"\[?[ \t]*(?P<secret>\d{1,3}(?:,\s*\d{1,3}){63})\s*\]"),
+        _is_key_array,
+    ),
+    SecretPattern(
+        "private key",
+        (),
+        rb"\b[1-9a-z]{86}",
+        # The key may follow an escaped line break, but is not part of a path or of base64 text.
+        re.compile(rb"(?:(?<=\\)[nt]|(?<![+/\\]))(?P<secret>[1-9A-HJ-NP-Za-km-z]{86,88})(?![\w+/=])"),
+        _is_base58_key,
+    ),
+    SecretPattern(
+        "password",
+        (b'"pw', b"_pw"),
+        rb"d?" + _KEY_SEPARATOR,
+        re.compile(rb"(?:\"pwd?|(?i:_pw))" + _ASSIGNED_VALUE_PATTERN),
+        _is_literal_value,
+    ),
     SecretPattern(
         "unseal key",
         (b"operator unseal ",),
@@ -225,7 +271,7 @@ SECRET_PATTERNS = (
             b"-api-key",
         ),
         rb"(?: |\\*\",|\r?$)",
-        re.compile(rb"-[\w-]+" + ARGUMENT_SEPARATOR + ARGUMENT_VALUE),
+        re.compile(rb"-[\w-]{1,80}+" + ARGUMENT_SEPARATOR + ARGUMENT_VALUE),
         _is_flag_value,
     ),
     SecretPattern(
@@ -294,7 +340,7 @@ SECRET_PATTERNS = (
         "token",
         (b"eyj",),
         rb"[a-z0-9_-]+\.eyj[a-z0-9_-]+\.",
-        re.compile(rb"(?P<secret>eyJ[A-Za-z0-9_-]+\.eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_-]*)"),
+        re.compile(rb"(?P<secret>eyJ(?:(?!eyJ)[A-Za-z0-9_-])++\.eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_-]*)"),
     ),
     SecretPattern(
         "token",
@@ -373,7 +419,7 @@ SECRET_PATTERNS = (
         "password",
         (b"auth",),
         _KEY_SEPARATOR,
-        re.compile(rb"\b(?i:auth)" + _ASSIGNED_VALUE_PATTERN),
+        re.compile(rb"\b(?i:auth)(?=[^\d\n]{0,500}+\d)" + _ASSIGNED_VALUE_PATTERN),
         _is_random_token,
     ),  # registry auth
     SecretPattern(
@@ -397,26 +443,33 @@ SECRET_PATTERNS = (
         (b"keys_b64", b"keys_hex", b"keys_base64", b'keys"'),
         rb"\\*\"?[ \t]*:[ \t]*\[(?:[ \t\r\n]*$|\\*\"[a-z0-9+/=]{44})",
         re.compile(
-            rb"keys\w*\\*\": *\[(?P<secret>(?:[\s,]*\\*\"(?:[0-9a-f]{64,66}|[A-Za-z0-9+/=]{44})\\*\")+)"
+            rb"keys\w{0,20}\\*\": *\[(?P<secret>(?:[\s,]*\\*\"(?:[0-9a-f]{64,66}|[A-Za-z0-9+/=]{44})\\*\")+)"
         ),
     ),
-    SecretPattern("Kubernetes Secret", (b'"data', b'"stringdata'), rb"\\*\"[ \t]*:[ \t]*\{"),
-    SecretPattern("Kubernetes Secret", (b'"kind',), rb"\\*\"[ \t]*:[ \t]*\\*\"secret\\*\""),
-    SecretPattern("Kubernetes Secret", (b"data:",), rb"[ \t\r\n]*$"),
-    SecretPattern("Kubernetes Secret", (b"kind:",), rb"[ \t]*[\"']?secret[\"']?[ \t\r\n]*$"),
+    SecretPattern(KUBERNETES_SECRET, (b'"data', b'"stringdata'), rb"\\*\"[ \t]*:[ \t]*\{"),
+    SecretPattern(KUBERNETES_SECRET, (b'"kind',), rb"\\*\"[ \t]*:[ \t]*\\*\"secret\\*\""),
+    SecretPattern(KUBERNETES_SECRET, (b"data:",), rb"[ \t\r\n]*$"),
+    SecretPattern(KUBERNETES_SECRET, (b"kind:",), rb"[ \t]*[\"']?secret[\"']?[ \t\r\n]*(?:#|$)"),
 )
 SECRET_LINE_PREFILTER = b"|".join(
-    re.escape(keyword) + pattern.prefilter for pattern in SECRET_PATTERNS for keyword in pattern.keywords
+    re.escape(keyword) + pattern.prefilter
+    for pattern in SECRET_PATTERNS
+    for keyword in pattern.keywords or (b"",)
 )
 """An RE2-compatible regex for lines that may contain a secret. Match it case-insensitively."""
 _INDEXED_KEYWORDS = tuple(
     (keyword, index) for index, pattern in enumerate(SECRET_PATTERNS) for keyword in pattern.keywords
 )
+_INDEXED_PREFILTERS = tuple(
+    (re.compile(pattern.prefilter, re.MULTILINE), index)
+    for index, pattern in enumerate(SECRET_PATTERNS)
+    if not pattern.keywords
+)
 
 
 def find_secret_candidates(text: bytes) -> list[tuple[int, SecretPattern]]:
     """Return the offset and pattern of every keyword in a lowercase text, ordered by offset."""
-    hits = []
+    hits = [(match.start(), index) for regex, index in _INDEXED_PREFILTERS for match in regex.finditer(text)]
     for keyword, index in _INDEXED_KEYWORDS:
         offset = text.find(keyword)
         while offset >= 0:

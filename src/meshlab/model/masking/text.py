@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from functools import lru_cache
 
 from meshlab.model.masking.commands import CREDENTIAL_NAME, CREDENTIAL_WORDS, SHORT_FLAGS
+from meshlab.model.masking.documents import iter_document_secrets
 from meshlab.model.masking.patterns import find_secret_candidates
 
 MASK = "********"
@@ -20,6 +21,9 @@ _INLINE_CREDENTIAL = re.compile(
     rf"(?<![\w.-])({CREDENTIAL_NAME}(?:=|: +(?:(?:bearer|basic|token) +)?)"
     rf"|{_CREDENTIAL_FLAG_REGEX} +(?!-)|-p(?=[^\s=]+(?:\s|$))){_SHELL_VALUE_REGEX}",
     re.IGNORECASE,
+)
+_JSON_CREDENTIAL = re.compile(
+    rf"""((?<!\\)(\\*["']){CREDENTIAL_NAME}\2 *: *\2)(?:(?!(?<!\\)\2).)+""", re.IGNORECASE
 )
 _URL_USERINFO_PATTERN = re.compile(r"(?<=://)[^\s/]+(?=@)")
 _POSSIBLE_TOKEN_PATTERN = re.compile(r"[A-Za-z0-9+_]{20,}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -35,9 +39,12 @@ def mask_text(text: str) -> str:
     """
     data = text.encode(errors="replace")
     masked = bytearray(data)
+    # NUL bytes preserve the offsets of other spans. Each run of them becomes one mask below.
+    for spans in iter_document_secrets(data):
+        for start, end in spans:
+            masked[start:end] = bytes(end - start)
     for offset, pattern in find_secret_candidates(data.lower()):
         for start, end in pattern.find_spans(data, offset, False):
-            # NUL bytes preserve the offsets of other spans. Each run of them becomes one mask below.
             masked[start:end] = bytes(end - start)
     return re.sub("\0+", MASK, masked.decode(errors="replace"))
 
@@ -55,6 +62,9 @@ def mask_argument(argument: str) -> str:
     """Mask one argument, which may be a whole shell script. Replicas repeat their arguments, hence the cache."""
     if "\n" not in argument and (assignment := _FLAG_ASSIGNMENT_PATTERN.match(argument)):
         return assignment[0] + MASK
+    # A key array may contain spaces, and the pattern for flags would mask only its first number.
+    argument = mask_text(argument) if "[" in argument else argument
+    argument = _JSON_CREDENTIAL.sub(rf"\1{MASK}", argument)
     argument = _INLINE_CREDENTIAL.sub(rf"\1{MASK}", argument)
     argument = mask_text(argument)
     argument = _URL_USERINFO_PATTERN.sub(MASK, argument)

@@ -7,7 +7,7 @@ therefore accept only values that cannot be mistaken for a credential.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from functools import lru_cache
 from itertools import pairwise
 from typing import Any
@@ -15,6 +15,9 @@ from typing import Any
 from meshlab.model.masking.text import MASK
 from meshlab.model.parsing.coercion import as_mappings, as_string, as_strings
 
+BARE_NAME_KEY = "bareName"
+"""Marks a variable whose value has no scheme or port, so that only the cluster's names show it to be an address."""
+_BARE_NAMES_PATTERN = re.compile(r"[a-z][^:=@]*")
 _MAX_VALUE_LENGTH = 4096
 _LABEL = r"[a-z][a-z0-9-]{0,62}"
 _ADDRESS_PATTERN = re.compile(
@@ -50,6 +53,21 @@ def record_addresses(variable: dict[str, Any]) -> None:
         variable["address"] = kept[0]
         if kept[1:]:
             variable["otherAddresses"] = kept[1:]
+        if _BARE_NAMES_PATTERN.fullmatch(str(variable["value"]).strip()) and ".svc" not in kept[0]:
+            variable[BARE_NAME_KEY] = True
+
+
+def without_unconfirmed_names(value: Any, known_names: Container[str]) -> Any:
+    """Return a copy of an object without the bare names that no object or namespace has. They may be passwords."""
+    if isinstance(value, list):
+        return [without_unconfirmed_names(item, known_names) for item in value]
+    if not isinstance(value, dict):
+        return value
+    if value.get(BARE_NAME_KEY) is True:
+        hosts = (as_string(value.get("address")), *as_strings(value.get("otherAddresses")))
+        if not all(label in known_names for host in hosts for label in host.split(".")):
+            return {key: value[key] for key in ("name", "value") if key in value}
+    return {key: without_unconfirmed_names(child, known_names) for key, child in value.items()}
 
 
 def extract_addresses(name: str, value: str) -> list[str]:

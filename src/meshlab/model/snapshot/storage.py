@@ -23,6 +23,7 @@ from meshlab.model.parsing.coercion import as_mapping, as_strings
 from meshlab.model.parsing.limits import format_size_limit
 from meshlab.model.parsing.problems import redact_parse_error
 from meshlab.model.parsing.streams import ByteStream
+from meshlab.model.snapshot.addresses import BARE_NAME_KEY, without_unconfirmed_names
 from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.records import Detail, Record
 from meshlab.model.snapshot.revisions import Fingerprint
@@ -105,6 +106,7 @@ def _is_saved_snapshot(path: Path) -> bool:
 
 def _write_archive(snapshot: Snapshot, file: IO[bytes]) -> None:
     records = [*snapshot, *snapshot.superseded]
+    names = {name for record in records for name in (record.name, record.namespace)}
     manifest = {
         "format": make_format_marker("snapshot"),
         "name": snapshot.name,
@@ -116,7 +118,7 @@ def _write_archive(snapshot: Snapshot, file: IO[bytes]) -> None:
         archive.writestr(_zip_entry(MANIFEST), json.dumps(manifest) + "\n")
         with archive.open(_zip_entry(RECORDS), "w", force_zip64=True) as member:
             for record, variants in zip(records, _number_variants(records), strict=True):
-                member.write(_encode_record(record, variants))
+                member.write(_encode_record(record, variants, names))
 
 
 def _number_variants(records: list[Record]) -> Iterator[dict[str, int]]:
@@ -138,15 +140,18 @@ def _zip_entry(name: str) -> zipfile.ZipInfo:
     return entry
 
 
-def _encode_record(record: Record, variants: dict[str, int]) -> bytes:
+def _encode_record(record: Record, variants: dict[str, int], known_names: set[str]) -> bytes:
     fields = {name: getattr(record, name) for name in _RECORD_FIELDS}
     if variants:
         fields["variants"] = variants
     try:
-        return json.dumps(fields, separators=(",", ":"), allow_nan=False).encode() + b"\n"
+        text = json.dumps(fields, separators=(",", ":"), allow_nan=False)
     except ValueError:
         message = f"this {record.kind} contains a number that is not finite"
         raise InputError.single(record.file, message, "quote or remove it", record.line) from None
+    if BARE_NAME_KEY in text:
+        text = json.dumps(without_unconfirmed_names(fields, known_names), separators=(",", ":"))
+    return text.encode() + b"\n"
 
 
 def make_corruption_error(file: str, reason: str, line: int = 0) -> InputError:

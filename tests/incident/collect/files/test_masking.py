@@ -6,18 +6,29 @@ import base64
 import cProfile
 import gc
 import json
+import random
+import re
+import time
 from collections import Counter
+from itertools import permutations
 
 import pytest
+import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshlab.incident.collect.files.masking import stream as module
 from meshlab.incident.collect.files.masking.stream import mask_secrets
+from meshlab.model.masking import patterns
+from meshlab.model.masking.text import mask_argument, mask_text
 
 KEY = "-----BEGIN EC PRIVATE KEY-----\nMHcCAQEEIBq3pT9d\nm2Zt0A==\n-----END EC PRIVATE KEY-----\n"
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nMIIBxTCCAWugAwIB\n-----END CERTIFICATE-----\n"
 SECRET = {"apiVersion": "v1", "data": {"pin": "MTIzNA=="}, "kind": "Secret", "metadata": {"name": "a"}}
+KEY_BYTES = list(random.Random(0).randbytes(64))
+BASE58_KEY = "".join(
+    random.Random(0).choices("123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz", k=88)
+)
 
 
 def encode_base64(text: str) -> str:
@@ -61,6 +72,10 @@ SECRETS = {
     "Secret, as kubectl sorts it": "data:\n  pin: «MTIzNA==»\n  user: «YQ==»\nkind: Secret\ntype: Opaque\n",
     "Secret, as people write it": "kind: Secret\nmetadata:\n  name: a\nstringData:\n  a: |\n    «pin» «1»\n  b: «2»\n",
     "Secret in a list": "- data:\n    pin: «MTIzNA==»\n  kind: Secret\n- data:\n    mode: ipvs\n  kind: ConfigMap\n",
+    "Secret in a template": "{{- if a }}\ndata:\n  pin: «1234»\nmetadata:\n  name: {{ a }}-b\nkind: Secret # shop\n",
+    "item of a SecretList that is cut": '"a"},"data":{"pin":"«MTIzNA==»"},"type":"Opaque"},{"meta',
+    "Solana key pair": f'cannot load «{BASE58_KEY}»: {{"msg":"bad key\\n«{BASE58_KEY}»"}}',
+    "short name of a password": '{"user":"a","pw":"«hunter»"}',
     "Secret in JSON": json.dumps(SECRET, indent=4).replace("MTIzNA==", "«MTIzNA==»"),
     "Secret in an audit log": '{"responseObject":{"kind":"Secret","metadata":{"managedFields":[{"a":"b"},{"c":1}]},'
     '"data":{"pin":"«MTIzNA==»"}},"annotations":{"data":"x"}}',
@@ -70,6 +85,8 @@ SECRETS = {
 }
 
 NO_SECRETS = (
+    f'confirmed transaction {BASE58_KEY} {{"signature":"{BASE58_KEY}"}} identity {BASE58_KEY[:44]}\n',
+    f"buckets {[0, 1, 2, 3] * 16} {[7, *KEY_BYTES]}\n",
     CERTIFICATE,
     f"ca: {encode_base64(CERTIFICATE)}\n",
     "tls: failed to find -----BEGIN PRIVATE KEY----- in /etc/vault/tls.key, giving up\n",
@@ -112,6 +129,43 @@ def test_non_secrets_are_unchanged(text: str) -> None:
     counts: Counter[str] = Counter()
     assert mask(text, counts) == text
     assert not counts
+
+
+@pytest.mark.parametrize("container", ["", "List", "SecretList"])
+def test_secret_is_masked_in_any_order_and_style(container: str) -> None:
+    entries = {"metadata": {"name": "é😀"}, "data": {"a": "HIDE"}, "stringData": {"b": "HIDE é\nHIDE: '"}}
+    kind = {} if container == "SecretList" else {"kind": "Secret"}
+    for secret in map(dict, permutations((entries | kind).items())):
+        document = {"items": [secret, secret], "kind": container} if container else secret
+        texts = [json.dumps(document, indent=indent) for indent in (None, 2, "\t")]
+        texts += [
+            yaml.safe_dump(document, sort_keys=False, allow_unicode=True, **style)
+            for style in ({}, {"default_flow_style": True}, {"default_style": '"'})
+        ]
+        for text in texts:
+            assert (json.loads if text in texts[:3] else yaml.safe_load)(mask(text)).keys() == document.keys()
+            pasted = f"$ kubectl get\n{text}\n$ cat other.yaml\ndata:\n  mode: ipvs\nkind: ConfigMap\n"
+            for variant in (text, "\ufeff" + text.replace("\n", "\r\n"), pasted):
+                for masked in (mask(variant), mask_text(variant)):
+                    assert "HIDE" not in masked
+                    assert ("ipvs" in masked) == (variant == pasted)
+
+
+def test_secret_with_comments_and_aliases_is_masked() -> None:
+    text = (
+        "a: &a one\nkind: Secret  # for the shop\ndata: &d # base64\n  <<: *d\n  b: *a\n  c: !!binary dHdv\n"
+    )
+    assert not re.search("one|dHdv", mask(text))
+
+
+@pytest.mark.parametrize("layout", [{}, {"separators": (",", ":")}, {"indent": 2}])
+@pytest.mark.parametrize("padding", [0, 40_000], ids=["short", "prefiltered"])
+def test_solana_key_array_is_masked(layout: dict[str, object], padding: int) -> None:
+    text = json.dumps({"id": KEY_BYTES}, **layout)
+
+    assert json.loads(mask(text + "\n" * padding)) == {"id": [0]}
+    for script in (f"echo '{text}' > id.json", f"KEY={json.dumps(KEY_BYTES, **layout)} run"):
+        assert not re.search(r"\d", mask_argument(script))
 
 
 def test_masking_is_idempotent() -> None:
@@ -176,18 +230,57 @@ def test_length_is_preserved(parts: list[bytes]) -> None:
     assert len(b"".join(mask_secrets(parts, Counter()))) == sum(map(len, parts))
 
 
-@pytest.mark.parametrize(
-    "piece",
-    [
-        b'"kind":"Secret",{',
-        b'"data":{',
-        b'"data":{"a":"b",',
-        b"-----BEGIN PRIVATE KEY-----",
-        b"data:\n ",
-        b"password=",
-        b'\\"',
-    ],
-)
+REPEATED_PIECES = [
+    b'"kind":"Secret",{',
+    b'"data":{',
+    b'"data":{"a":"b",',
+    b"-----BEGIN PRIVATE KEY-----",
+    b"data:\n ",
+    b"data: ",
+    b"password=",
+    b'\\"',
+    b"kind: Secret\n",
+    b"[1,2,3,4,5,",
+    b"eyJ",
+    b"-token",
+    b"token=$(",
+    b"auth=",
+]
+
+
+def is_masking_linear(piece: bytes) -> bool:
+    """Compare the CPU time of one long text with that of its 32 parts: 1 to 1 if linear, 32 to 1 if quadratic.
+
+    The work inside a regular expression cannot be counted. Both sides do equally much, so load affects them alike.
+    """
+
+    def measure_cpu_seconds(texts: list[bytes]) -> float:
+        started_at = time.thread_time()
+        for text in texts:
+            b"".join(mask_secrets([text], Counter()))
+        return time.thread_time() - started_at
+
+    parts = [piece * (1_500 // len(piece))] * 32
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(module, "_MIN_PREFILTER_BYTES", 1 << 30)  # every keyword reaches its pattern
+        measure_cpu_seconds(parts[:1])  # compiles the patterns
+        ratios = (measure_cpu_seconds([b"".join(parts)]) / measure_cpu_seconds(parts) for _ in range(3))
+        return any(ratio < 5 for ratio in ratios)  # a garbage collection can distort one attempt
+
+
+@pytest.mark.parametrize("piece", REPEATED_PIECES)
+def test_masking_takes_linear_time(piece: bytes) -> None:
+    assert is_masking_linear(piece)
+
+
+def test_a_quadratic_pattern_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
+    quadratic = patterns.SecretPattern("test", (), b"", re.compile(rb"(?:a{20})*?(?P<secret>\w*b)"))
+    monkeypatch.setattr(module, "find_secret_candidates", lambda _: [(0, quadratic)])
+
+    assert not is_masking_linear(b"a")
+
+
+@pytest.mark.parametrize("piece", REPEATED_PIECES)
 def test_masking_makes_a_linear_number_of_calls(piece: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     """A quadratic scan makes 64 times the calls for 8 times the input. benchmarks/ingest.py measures time."""
     monkeypatch.setattr(module, "_MIN_PREFILTER_BYTES", 0)  # use the same algorithm for both sizes

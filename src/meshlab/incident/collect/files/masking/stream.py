@@ -8,9 +8,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from functools import cache
+from itertools import pairwise
 from typing import Any
 
+from meshlab.model.masking.documents import iter_document_secrets
 from meshlab.model.masking.patterns import (
+    KUBERNETES_SECRET,
     NEEDS_MORE_INPUT,
     SECRET_LINE_PREFILTER,
     SecretPattern,
@@ -27,6 +30,8 @@ _LOOKAHEAD_BYTES = 1 << 16
 _MAX_PREFIX_BYTES = 1 << 10
 """The maximum length of the prefix that identifies a secret."""
 _SCAN_BATCH_BYTES = 8 << 20
+_PARSED_BYTES = 8 << 20
+"""Documents are parsed in this much of a stream. The rest is only scanned."""
 _MIN_PREFILTER_BYTES = 1 << 15
 """Shorter texts are not worth compiling the RE2 prefilter for."""
 _MASK_TABLE = bytes(byte if byte in b" \t\r\n" else MASK[0] for byte in range(256))
@@ -40,7 +45,7 @@ def mask_secrets(chunks: Iterable[bytes], counts: Counter[str]) -> Iterator[byte
     buffer, begin = b"", 0  # bytes before `begin` were already yielded and serve as line context
     pending: list[bytes] = []
     size = 0
-    for chunk in chunks:
+    for chunk in _mask_documents(iter(chunks), counts):
         pending.append(chunk)
         size += len(chunk)
         if len(buffer) + size - begin < _SCAN_BATCH_BYTES:
@@ -60,12 +65,35 @@ def mask_secrets(chunks: Iterable[bytes], counts: Counter[str]) -> Iterator[byte
         yield _mask_spans(buffer, begin, end, spans)
 
 
+def _mask_documents(chunks: Iterator[bytes], counts: Counter[str]) -> Iterator[bytes]:
+    """Yield chunks of the same sizes, with the Secrets of whole YAML and JSON documents masked."""
+    head = bytearray()
+    ends = [0]
+    while len(head) < _PARSED_BYTES and (chunk := next(chunks, None)) is not None:
+        head += chunk
+        ends.append(len(head))
+    for spans in iter_document_secrets(bytes(head[:_PARSED_BYTES])):
+        counts[KUBERNETES_SECRET] += 1
+        for start, end in spans:
+            head[start:end] = head[start:end].translate(_MASK_TABLE)
+    yield from (bytes(head[start:end]) for start, end in pairwise(ends))
+    head.clear()
+    yield from chunks
+
+
+def _mask_value(value: bytes) -> bytes:
+    """Return a mask of the same length. The numbers of a key array become one 0, so that JSON stays valid."""
+    masked = value.translate(_MASK_TABLE)
+    is_array = value.count(b",") == 63 and not value.strip(b"0123456789, \t\r\n")
+    return b"0" + masked[1:].replace(MASK, b" ") if is_array else masked
+
+
 def _mask_spans(data: bytes, begin: int, end: int, spans: list[Span]) -> bytes:
     if not spans:
         return data[begin:end]
     masked_data = bytearray(data[begin:end])
     for span_start, span_end in spans:
-        masked_data[span_start - begin : span_end - begin] = data[span_start:span_end].translate(_MASK_TABLE)
+        masked_data[span_start - begin : span_end - begin] = _mask_value(data[span_start:span_end])
     return bytes(masked_data)
 
 
@@ -91,6 +119,8 @@ def _find_secrets(data: bytes, begin: int, counts: Counter[str], *, ended: bool)
         if spans is NEEDS_MORE_INPUT:
             resolved_end = offset
             break
+        if pattern.label == KUBERNETES_SECRET:  # skip the values that were masked in a parsed document
+            spans = [(start, end) for start, end in spans if data[start:end].strip(MASK + b"\"' \t\r")]
         if spans and not all(
             any(outer_start <= span_start and span_end <= outer_end for outer_start, outer_end in open_spans)
             for span_start, span_end in spans
