@@ -80,12 +80,12 @@ class ControlPlane:
                 raise RuntimeError(f"WATCH {path}: {event}")
             yield event["type"], event["object"]
 
-    def call(self, method: str, path: str, body: Object | None = None) -> Any:
+    def call(self, method: str, path: str, body: Object | None = None, *, patch_type: str = "merge") -> Any:
         """Send one request and return the decoded response. A relative path is below /api/v1."""
         if time.monotonic() > self._last_used_at + _MAX_IDLE_S:
             self.connection.close()
         self._last_used_at = time.monotonic()
-        content = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        content = f"application/{patch_type}-patch+json" if method == "PATCH" else "application/json"
         headers = {"Authorization": f"Bearer {self._token}", "Content-Type": content}
         self.connection.request(
             method, urljoin("/api/v1/", path), json.dumps(body).encode() if body else None, headers

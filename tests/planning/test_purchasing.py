@@ -61,7 +61,13 @@ def test_rightsizing_keeps_the_peak_and_prices_the_removed_nodes(tmp_path):
     memory = np.full(241, 4.0)
     memory[3] = 8 * 1000 / 1024  # one spike, more than a week ago
     result = cluster.add_workload("other", memory="1GiB").rightsize(
-        usage=make_usage({"shop memory (GiB)": memory}), on=DAY
+        usage=make_usage(
+            {
+                f'shop memory {{container="{name}"}} (GiB)': share * memory
+                for name, share in (("app", 0.75), ("proxy", 0.25))
+            }
+        ),
+        on=DAY,
     )
     frame = result.to_frame()
     assert frame.loc["shop", "recommended_memory_gib"] * 1024 == pytest.approx(1150, abs=1)

@@ -13,9 +13,9 @@ if TYPE_CHECKING:
 class Trend:
     """The peaks of a series: their `level` at the Unix time `end`, and their `slope` per day.
 
-    The margins are half-widths of 90 % intervals. `pattern` is ``steady``, ``weekly``, ``sawtooth``, ``too-short``
-    or ``current`` (a single sample); the last two have no slope. There is one peak per `window_days`, and `steps`
-    one-off jumps were not counted as growth.
+    The margins are half-widths of 90 % intervals. `pattern` is ``steady``, ``weekly``, ``sawtooth``, ``irregular``
+    (no plausible fit), ``too-short`` or ``current`` (a single sample); the last three have no slope. There is one peak
+    per `window_days`, and `steps` one-off jumps were not counted as growth.
     """
 
     end: float
@@ -30,14 +30,24 @@ class Trend:
 
     @property
     def fitted(self) -> bool:
-        """Whether the history was long enough to estimate growth."""
-        return self.pattern not in ("too-short", "current")
+        """Whether growth could be estimated from the history."""
+        return self.pattern not in ("irregular", "too-short", "current")
 
     def interval(self, days: float) -> tuple[float, float, float]:
         """Return the 5th, 50th and 95th percentile of the peak, `days` after `end`."""
         mid = self.level + self.slope * days
         margin = self.level_margin + self.slope_margin * days
         return max(mid - margin, 0.0), max(mid, 0.0), max(mid + margin, 0.0)
+
+
+@dataclass(frozen=True)
+class ContainerUse:
+    """The highest value and the highest 95th percentile of one container in any pod, over `history_days`."""
+
+    name: str
+    maximum: float
+    p95: float
+    history_days: float
 
 
 @dataclass(frozen=True)
@@ -71,6 +81,14 @@ class Measurement:
     is_pod_mean: bool = False
     """Whether the series was a workload's total, so that the figures per pod are means."""
     is_synthetic: bool = False
+    containers: tuple[ContainerUse, ...] = ()
+    """Empty if the series name no containers."""
+    pod_count: int = 0
+    """The most pods that ran at once, apart from rollouts; 0 if the series name no pods."""
+    pod_trend: Trend | None = None
+    """The trend of the mean pod, if the number of pods changed."""
+    shows_bursts: bool = False
+    """Whether the percentiles come from samples of five minutes or less."""
 
 
 @dataclass(frozen=True)

@@ -97,6 +97,21 @@ def test_a_cluster_label_of_any_name_is_found_on_a_server(tmp_path):
             analyse_capacity(prometheus=url)
 
 
+@pytest.mark.long
+def test_cpu_requests_cover_bursts_that_hourly_averages_hide(tmp_path):
+    seconds = np.arange(-6 * 3_600, 1, 30)
+    cores = np.where(seconds % 3_600 < 360, 0.9, 0.05)
+    labels = {
+        "__name__": "container_cpu_usage_seconds_total",
+        "pod": "web-5d8f7c9b6-x7k2b",
+        "container": "app",
+    }
+    with real_prometheus(tmp_path) as url:
+        remote_write(url, [(labels, 30 * cores.cumsum())], TIMES[-1] + seconds)
+        result = shop().rightsize(prometheus=url, on=DAY)
+    assert result.fixed.workload("web").cores == pytest.approx(np.quantile(cores, 0.95))
+
+
 def partial_response(request):
     wanted = "etcd_mvcc_db" in request.form["query"][0]
     series = [({"__name__": "etcd_mvcc_db_total_size_in_bytes"}, [1e9])] if wanted else []

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import asdict, replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from meshlab.api import arguments
-from meshlab.api.result import Result, build_frame, finish_plot
+from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, Topology
 from meshlab.model.errors import LiveError
 from meshlab.model.scope import compute_scope
@@ -48,18 +48,44 @@ def _fetch_live_prices(
         aws.close()
 
 
-def _divide_bill(topology: Topology, by: str, sampler: PriceSampler) -> dict[str, tuple[float, float]]:
-    """Return the total and its part for volumes, in USD per month: largest first, then idle and shared."""
+class _Share(NamedTuple):
+    """A part of the bill. If some of it has no price, it is a lower bound; None if nothing of it has one."""
+
+    usd_per_month: float | None
+    volumes_usd_per_month: float | None = 0.0
+    is_at_least: bool = False
+
+
+def _divide_bill(topology: Topology, by: str, sampler: PriceSampler) -> dict[str, _Share]:
+    """Return the shares: largest first, then idle and shared."""
     allocation = allocate_bill(topology, sampler)
-    rest = {"idle": (allocation.idle, 0.0), "shared": (allocation.shared, 0.0)}
-    shares: dict[str, tuple[float, float]] = {}
+
+    def unless_unknown(usd: float, is_incomplete: bool) -> float | None:
+        return None if is_incomplete and not usd else usd
+
+    rest = {
+        name: _Share(unless_unknown(usd, is_incomplete), 0.0, is_incomplete)
+        for name, usd, is_incomplete in (
+            ("idle", allocation.idle, allocation.is_idle_incomplete),
+            ("shared", allocation.shared, allocation.is_shared_incomplete),
+        )
+    }
+    members: dict[str, list[str]] = {}
     for workload in topology.all_workloads:
         name = workload.namespace if by == "namespace" else workload.part_of or workload.name
-        name += f" ({by})" if name in rest else ""
-        total_usd, volumes_usd = shares.get(name, (0.0, 0.0))
-        volumes = allocation.volumes[workload.name]
-        shares[name] = (total_usd + allocation.nodes[workload.name] + volumes, volumes_usd + volumes)
-    return dict(sorted(shares.items(), key=lambda item: -item[1][0])) | rest
+        members.setdefault(f"{name} ({by})" if name in rest else name, []).append(workload.name)
+    shares = {}
+    for name, workloads in members.items():
+        volumes_usd = sum(allocation.volumes[member] for member in workloads)
+        is_incomplete = not allocation.incomplete.isdisjoint(workloads)
+        shares[name] = _Share(
+            unless_unknown(
+                volumes_usd + sum(allocation.nodes[member] for member in workloads), is_incomplete
+            ),
+            unless_unknown(volumes_usd, not allocation.unpriced_volumes.isdisjoint(workloads)),
+            is_incomplete,
+        )
+    return dict(sorted(shares.items(), key=lambda item: -(item[1].usd_per_month or 0.0))) | rest
 
 
 class Cost(Result):
@@ -91,11 +117,15 @@ class Cost(Result):
         )
         self._notes = (*notes, *list_bill_notes(topology, live_prices))
         self._by = by
-        self._shares: dict[str, tuple[float, float]] = {}
+        self._shares: dict[str, _Share] = {}
         if by != "item":
             self._shares = _divide_bill(
                 topology, by, PriceSampler(samples, seed, live_prices, topology=topology)
             )
+            if names := [name for name, share in self._shares.items() if share.is_at_least]:
+                self._notes += (
+                    f"unknown or too low, for lack of a price or size: {format_name_list(names)}",
+                )
             self._notes += (_ALLOCATION_NOTE, *compute_scope(topology).notes)
         self._samples = samples
         self._seed = seed
@@ -105,10 +135,7 @@ class Cost(Result):
         return {
             "answer": self.title,
             "by": self._by,
-            "shares": [
-                {"name": name, "usd_per_month": usd, "volumes_usd_per_month": volumes_usd}
-                for name, (usd, volumes_usd) in self._shares.items()
-            ],
+            "shares": [{"name": name, **share._asdict()} for name, share in self._shares.items()],
             "currency": "USD",
             "worlds": self._samples,
             "seed": self._seed,
@@ -135,9 +162,12 @@ class Cost(Result):
         if count := len(self._total.missing):
             title += f", plus {formatting.counted(count, 'item')} without a price"
         if len(self._shares) > 2:
-            name, (usd, _) = next(iter(self._shares.items()))
-            idle_usd, _ = self._shares["idle"]
-            return f"{title}. Of that, {idle_usd:,.0f} USD is idle; the largest {self._by} is {name} at {usd:,.0f} USD"
+            name, share = next(iter(self._shares.items()))
+            idle_usd = self._shares["idle"].usd_per_month
+            if not share.usd_per_month or idle_usd is None:
+                return title
+            title += f". Of that, {idle_usd:,.0f} USD is idle"
+            return f"{title}; the largest {self._by} is {name} at {share.usd_per_month:,.0f} USD"
         largest = max(self._items, key=lambda item: item.monthly.mid)
         return f"{title}. The largest item is {formatting.cost_item(largest.item)} at {largest.monthly.mid:,.0f} USD"
 
@@ -151,7 +181,7 @@ class Cost(Result):
         By namespace or workload, return the cost of each and its part for volumes. These rows add up to the total.
         """
         if self._shares:
-            shares = ((name, *amounts) for name, amounts in self._shares.items())
+            shares = ((name, *share[:2]) for name, share in self._shares.items())
             return build_frame(
                 shares, {self._by: str, "usd_per_month": float, "volumes_usd_per_month": float}
             )
@@ -183,6 +213,7 @@ class Cost(Result):
 
         shares = [
             CostItem(name, 1, "", replace(self._total.monthly, low=usd, mid=usd, high=usd), "")
-            for name, (usd, _) in self._shares.items()
+            for name, (usd, *_) in self._shares.items()
+            if usd is not None
         ]
         return finish_plot(plot_cost(shares or self._items, self._total, ax), ax)

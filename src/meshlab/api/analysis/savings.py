@@ -16,12 +16,13 @@ from meshlab.model.sanitize import format_count
 from meshlab.model.scope import compute_scope
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.dated_demand import scales_by_replicas
-from meshlab.planning.capacity.spare_replicas import count_spare_replicas
+from meshlab.planning.capacity.spare_replicas import count_spare_replicas, has_single_node_claim
 from meshlab.planning.cost.line import GIB
 from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.progress import Progress
+from meshlab.planning.purchasing.patches import explain_missing_patch
 from meshlab.planning.purchasing.requests import MEMORY_MARGIN, RequestAdvice, build_patch
-from meshlab.planning.purchasing.savings import find_savings
+from meshlab.planning.purchasing.savings import find_savings, list_scalable
 from meshlab.planning.usage.trend import MIN_DAYS
 from meshlab.views.progress_bar import NotebookProgressBar
 
@@ -43,6 +44,8 @@ class Rightsizing(Table):
         The cluster with the new requests, and with fewer or smaller workers if N+1 capacity allows it.
     saving_usd_per_month
         The saving on nodes; None if they have no price.
+    withheld
+        By workload, the reasons why all or part of its change is not advised.
     """
 
     def __init__(
@@ -52,6 +55,7 @@ class Rightsizing(Table):
             self._savings = savings = find_savings(cluster, day, horizon, progress=progress or bar.update)
         self.fixed = savings.fixed
         self.saving_usd_per_month = savings.usd_per_month
+        self.withheld = {a.current.name: list(a.withheld) for a in savings.advice if a.withheld}
         self._changed = [advice for advice in savings.advice if advice.changed_resources]
         self._changed.sort(key=lambda a: -abs(a.current.memory - a.recommended.memory) * a.current.replicas)
         columns = {"workload": str, **dict.fromkeys(_ADVICE_COLUMNS, float), "unchanged_because": str}
@@ -62,15 +66,21 @@ class Rightsizing(Table):
         savings = self._savings
         if savings.change:
             yield f"The changed pools keep N+1 capacity through {savings.end}; later growth may need the nodes again."
-        if self._changed:
-            yield f"CPU is the 95th percentile of the busiest pod, and memory its peak plus {MEMORY_MARGIN:.0%}."
-        if any("cores" in advice.changed_resources for advice in self._changed):
-            yield "CPU samples are averages (hourly from Prometheus), so a pod with shorter bursts needs more."
+        if savings.change and (scalable := list_scalable(self.fixed)):
+            names = format_name_list([f"{w.name} ({w.max_replicas})" for w in scalable], 4)
+            yield f"They keep room for the maximum replicas of all autoscalers and CronJobs at once: {names}."
         names_by_note: dict[str, list[str]] = {}
+        for name, reasons in self.withheld.items():
+            for reason in reasons:
+                names_by_note.setdefault(f"Withheld ({reason})", []).append(name)
         for advice in savings.advice:
             for note in _iter_caveats(advice):
                 names_by_note.setdefault(note, []).append(advice.current.name)
         yield from (f"{note}: {format_name_list(names, 4)}." for note, names in names_by_note.items())
+        if self._changed:
+            yield f"CPU is each container's highest 95th percentile, and memory its peak plus {MEMORY_MARGIN:.0%}."
+        if self.patches() and (unchecked := _list_unchecked(self.fixed)):
+            yield f"The spec has no {', '.join(unchecked)}. If the cluster has some, import them before you patch."
 
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame().loc[[advice.current.name for advice in self._changed]]
@@ -107,6 +117,7 @@ class Rightsizing(Table):
             "saving_usd_per_month": self.saving_usd_per_month,
             "change": self._savings.change and self._savings.change.to_dict(),
             "patches": self.patches(),
+            "withheld": self.withheld,
         }
 
 
@@ -119,8 +130,23 @@ def _build_row(advice: RequestAdvice) -> list[object]:
     return [*row, "; ".join(advice.reasons)]
 
 
+def _list_unchecked(topology: Topology) -> list[str]:
+    """Return what no workload has. An export does not show whether a kind is absent or was not asked for."""
+    workloads = topology.all_workloads
+    types = {rule.type for workload in workloads for rule in workload.request_rules}
+    is_known = {
+        "limits": any(c.cpu_limit or c.memory_limit for workload in workloads for c in workload.containers),
+        "LimitRanges": bool(types & {"container-range", "pod-range"}),
+        "quotas": "quota" in types,
+        "autoscalers": "autoscaler" in types
+        or any(w.max_replicas and w.controller != "job" for w in workloads),
+    }
+    return [name for name in is_known if not is_known[name]]
+
+
 def _iter_caveats(advice: RequestAdvice) -> Iterator[str]:
-    yield from (f"Left alone ({reason})" for reason in advice.reasons)
+    yield from (f"Left alone ({reason})" for reason in advice.reasons if reason not in advice.withheld)
+    yield from advice.caveats
     if not (advice.measurements or advice.current.cores or advice.current.memory):
         yield "Counted as using nothing, for lack of both requests and usage"
     measurements = [advice.measurements[resource] for resource in advice.changed_resources]
@@ -130,12 +156,15 @@ def _iter_caveats(advice: RequestAdvice) -> Iterator[str]:
         yield f"Under {MIN_DAYS} days of history, so a weekly peak may be missing"
     if any(measurement.is_pod_mean for measurement in measurements):
         yield "Only the total over all pods is known, so a busier pod may need more"
-    if any(getattr(advice.recommended, r) > getattr(advice.current, r) for r in advice.changed_resources):
-        yield "A request rises, so check that the limit allows it"
-    if build_patch(advice) is None:
-        yield "No patch; set the requests where the workload is defined"
+    if any(m.resource == "cores" and not m.shows_bursts for m in measurements):
+        yield "CPU samples are over 5 minutes apart, so a pod with shorter bursts needs more"
+    if reason := explain_missing_patch(advice.current):
+        yield f"No patch ({reason})" + (
+            ", so no saving relies on the change" if advice.current.object else ""
+        )
     elif not advice.current.containers:
-        yield "The patch assumes one container with the workload's name"
+        is_named = any(measurement.containers for measurement in advice.measurements.values())
+        yield "The patch assumes one container" + ("" if is_named else " with the workload's name")
 
 
 def _to_document(result: Table) -> dict[str, Any]:
@@ -167,17 +196,23 @@ class ReplicaHeadroom(Table):
         title = "The headroom is unknown: the spec lacks the sizes of the nodes"
         if not names:
             title = "No workload in the spec scales by replicas. Name a workload, or add `applications` to the spec"
-        if known := [(pair[1], pair[0], name) for name, pair in counts.items() if pair]:
-            with_n_plus_one, total, name = min(known)
+        tied = [name for name in names if has_single_node_claim(topology.workload(name))]
+        if known := [(name in tied, pair[1], pair[0], name) for name, pair in counts.items() if pair]:
+            _, with_n_plus_one, total, name = min(known)
             replicas = f"{'at most ' if scope.missing else ''}{format_count(total, 'more replica')}"
             title = f"{name} has room for {replicas}, or for {with_n_plus_one} if the cluster must keep N+1 capacity"
             if len(known) > 1:
-                title += ". No workload has less room"
+                title += f". No workload{' that can scale' if tied else ''} has less room"
         notes = [
             "N+1 capacity means that the pods still fit after the loss of any one node, host or zone.",
             "Each count assumes that no other workload grows. Disk space and quotas are not checked.",
             *scope.notes,
         ]
+        if tied:
+            notes.insert(
+                0,
+                f"Cannot scale, because only one node can mount the shared claim: {format_name_list(tied)}.",
+            )
         if demand.autoscalers:
             notes.append(
                 f"Nodes that an autoscaler would add to {format_name_list(demand.autoscalers)} are not counted."

@@ -72,9 +72,16 @@ def cost(
     ]
     if bill["shares"]:
         columns = [by, "USD per month", "of which volumes"]
-        shares = sorted(bill["shares"], key=lambda share: -share["usd_per_month"])
+        shares = sorted(bill["shares"], key=lambda share: -(share["usd_per_month"] or 0.0))
         rows = [
-            [s["name"], f"{s['usd_per_month']:,.2f}", f"{s['volumes_usd_per_month']:,.2f}"] for s in shares
+            [
+                s["name"],
+                *(
+                    "unknown" if s[key] is None else f"{s[key]:,.2f}"
+                    for key in ("usd_per_month", "volumes_usd_per_month")
+                ),
+            ]
+            for s in shares
         ]
     notes = [*(f"No price for {text}" for text in bill["not_in_it"]), *bill["notes"]]
     if any("your prices" in text for text in notes):

@@ -33,7 +33,7 @@ _RENDER_HINTS_BY_KIND = {
     "Application": _ARGO_HINT,
     "ApplicationSet": _ARGO_HINT,
 }
-_IMPORTED_KINDS = {*WORKLOAD_KINDS, *CONTROLLERS, "ScaledObject", "NodePool"}
+_IMPORTED_KINDS = {*WORKLOAD_KINDS, *CONTROLLERS, "ScaledObject", "VerticalPodAutoscaler", "NodePool"}
 _SILENTLY_SKIPPED_KINDS = {*KUBERNETES_KINDS, *SYSTEM_KINDS, *_RENDER_HINTS_BY_KIND}
 
 

@@ -132,10 +132,18 @@ def list_worker_sites(topology: Topology) -> tuple[str, ...]:
     return tuple(dict.fromkeys(machine.site for machine in machines))
 
 
+def find_only_zone(topology: Topology) -> str:
+    """Return the zone of all nodes that accept ordinary pods; empty unless they share one."""
+    machines = topology.machines if topology.settings.allow_scheduling else topology.workers
+    zones = {machine.zone for machine in machines}
+    return zones.pop() if len(zones) == 1 else ""
+
+
 def group_by_domain(topology: Topology, domains: Sequence[str]) -> dict[tuple[str, str], list[str]]:
     """Return the machines of each failure domain, by its kind and name.
 
     Beside other kinds, a site counts only if it has workers, and another site has workers for its pods to move to.
+    Likewise, a zone that has all the workers does not count.
     """
     members: dict[tuple[str, str], list[str]] = defaultdict(list)
     for domain in [domains] if isinstance(domains, str) else dict.fromkeys(domains):
@@ -151,6 +159,8 @@ def group_by_domain(topology: Topology, domains: Sequence[str]) -> dict[tuple[st
         for site in {machine.site for machine in topology.machines}:
             if site not in worker_sites or len(worker_sites) == 1:
                 members.pop(("site", site), None)
+    if any(domain != "zone" for domain, _ in members):
+        members.pop(("zone", find_only_zone(topology)), None)
     return dict(members)
 
 

@@ -49,6 +49,7 @@ IMPORT_KINDS = {
     **WORKLOAD_KINDS,
     "Namespace": Resource("v1", "namespaces", namespaced=False),
     "Service": Resource("v1", "services"),
+    "ResourceQuota": Resource("v1", "resourcequotas"),
     **WEBHOOK_KINDS,
 }
 """Everything that an import reads. Namespaces and Services show which pods a webhook checks, and which serve it."""
@@ -57,7 +58,6 @@ KUBERNETES_KINDS = {
     **IMPORT_KINDS,
     "Event": Resource("v1", "events"),
     "ControllerRevision": Resource("apps/v1", "controllerrevisions"),
-    "ResourceQuota": Resource("v1", "resourcequotas"),
     "Lease": Resource("coordination.k8s.io/v1", "leases", only_in="kube-system"),
     "NodeMetrics": Resource("metrics.k8s.io/v1beta1", "nodes", namespaced=False),
     "PodMetrics": Resource("metrics.k8s.io/v1beta1", "pods"),

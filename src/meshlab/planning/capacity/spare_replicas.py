@@ -5,10 +5,21 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable
 
+from meshlab.model import Workload
 from meshlab.model.scheduling.excepted_pods import find_usable_nodes
 from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
 from meshlab.planning.capacity.demand import REQUESTS
 from meshlab.planning.capacity.trials import WorkloadSizes
+
+
+def has_single_node_claim(workload: Workload) -> bool:
+    """Return whether further pods would share a ReadWriteOnce volume, which only one node can mount."""
+    # A Deployment has no claim templates. With one replica, its claims are not marked as shared.
+    is_deployment = bool(workload.object) and workload.controller == "deployment"
+    return any(
+        claim.type != "network" and (claim.shared or (is_deployment and claim.size))
+        for claim in workload.claims
+    )
 
 
 def count_spare_replicas(demand: ClusterDemand, name: str) -> tuple[int, int] | None:
@@ -16,6 +27,8 @@ def count_spare_replicas(demand: ClusterDemand, name: str) -> tuple[int, int] | 
 
     Return None if a node that the pods may use has an unknown size.
     """
+    if has_single_node_claim(demand.topology.workload(name)):
+        return 0, 0
     check = demand.get_check()
     cluster = check.cluster
     index = cluster.workload_index[name]

@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 import math
+import re
 from collections import defaultdict
 from dataclasses import dataclass, field
 
 import numpy as np
 
-from meshlab.model import Topology
+from meshlab.model import Machine, Topology
+from meshlab.model.components import is_specified
 from meshlab.model.scheduling.placement import Placement, place_on_ready_nodes
 from meshlab.planning.cost.bill import iter_bill_lines
 from meshlab.planning.cost.price_sampling import PriceSampler
+from meshlab.planning.usage.pods import estimate_pod_use
+from meshlab.planning.usage.sampling import get_last_sample_date
 
-_RESOURCE_WEIGHTS = {"cores": 0.5, "memory": 0.5}
-"""The part of a node's price that each resource accounts for."""
+_GPU_PATTERN = re.compile(r".+/(gpu(\.shared)?|mig-(?P<slices>[1-7])g\..+|neuron|tpu)")
+_MIG_SLICES = 7
+_HOURLY_USD = {"gpu": 0.95, "cores": 0.031611, "memory": 0.004237 / 2**30}
+"""OpenCost's default prices (configs/default.json). Only their ratios are used."""
 
 
 @dataclass
@@ -25,6 +31,11 @@ class Allocation:
     volumes: dict[str, float] = field(default_factory=lambda: defaultdict(float))
     idle: float = 0.0
     shared: float = 0.0
+    incomplete: set[str] = field(default_factory=set)
+    """The workloads with a node, volume or request whose price or size is unknown."""
+    unpriced_volumes: set[str] = field(default_factory=set)
+    is_idle_incomplete: bool = False
+    is_shared_incomplete: bool = False
 
 
 def allocate_bill(topology: Topology, sampler: PriceSampler) -> Allocation:
@@ -36,7 +47,7 @@ def allocate_bill(topology: Topology, sampler: PriceSampler) -> Allocation:
     lines = list(iter_bill_lines(topology, sampler))
     total_usd = float(np.median(sum((line.monthly for line in lines), start=sampler.zeros())))
     direct_usd: dict[str, float] = defaultdict(float)
-    for line in lines:
+    for line in (line for line in lines if not line.missing):
         usd_per_weight = float(np.median(line.monthly)) / (sum(line.shares.values()) or 1)
         for name, weight in line.shares.items():
             direct_usd[name] += usd_per_weight * weight
@@ -44,9 +55,11 @@ def allocate_bill(topology: Topology, sampler: PriceSampler) -> Allocation:
     factor = min(1.0, total_usd / (sum(direct_usd.values()) or 1))
     placement = place_on_ready_nodes(topology)
     pod_use = {
-        (m.subject, m.resource): m.trend.level / max(placement.running(m.subject), 1)
+        (m.subject, m.resource): estimate_pod_use(
+            topology.workload(m.subject), m, placement.running(m.subject), get_last_sample_date(m.trend)
+        ).level
         for m in topology.inputs.measurements
-        if m.subject in placement.nodes
+        if m.subject in placement.nodes and m.resource != "storage"
     }
     for name, usd in direct_usd.items():
         if name in placement.nodes:
@@ -55,7 +68,40 @@ def allocate_bill(topology: Topology, sampler: PriceSampler) -> Allocation:
             _charge_node(allocation, topology, placement, name, factor * usd, pod_use)
     charged_usd = sum(allocation.nodes.values()) + sum(allocation.volumes.values()) + allocation.idle
     allocation.shared = max(round(total_usd - charged_usd, 9), 0.0)
+    allocation.is_shared_incomplete = any(m.name not in direct_usd for m in topology.control_plane)
+    for machine in topology.machines:
+        allocatable = placement.allocatable(machine.name)
+        if machine.name not in direct_usd or math.inf in (allocatable["cores"], allocatable["memory"]):
+            allocation.incomplete.update(placement.pods_on(machine.name))
+            allocation.is_idle_incomplete |= machine.role == "worker" or topology.settings.allow_scheduling
+    for workload in topology.all_workloads:
+        if (
+            workload.bound
+            and workload.name not in direct_usd
+            and any(
+                claim.size and claim.type != "local" and not topology.platform.find_storage(claim)
+                for claim in workload.claims
+            )
+        ):
+            allocation.unpriced_volumes.add(workload.name)
+        if workload.name in allocation.unpriced_volumes or not is_specified(workload, "memory"):
+            allocation.incomplete.add(workload.name)
     return allocation
+
+
+def _weigh_resources(machine: Machine) -> dict[str, float]:
+    """Return the part of a node's price that each resource accounts for. CPU and memory halve what GPUs leave."""
+    gpus = {
+        name: amount * int(match["slices"] or _MIG_SLICES) / _MIG_SLICES
+        for name, amount in machine.extended_resources
+        if amount and (match := _GPU_PATTERN.fullmatch(name))
+    }
+    # With time slicing, a node advertises each GPU several times.
+    label = dict(machine.labels).get("nvidia.com/gpu.count", "")
+    gpu_usd = _HOURLY_USD["gpu"] * ((label.isdecimal() and int(label)) or sum(gpus.values()))
+    node_usd = gpu_usd + _HOURLY_USD["cores"] * machine.cores + _HOURLY_USD["memory"] * machine.memory
+    weights = {name: gpu_usd / node_usd * count / sum(gpus.values()) for name, count in gpus.items()}
+    return weights | dict.fromkeys(("cores", "memory"), (1 - sum(weights.values())) / 2)
 
 
 def _charge_node(
@@ -67,12 +113,14 @@ def _charge_node(
     pod_use: dict[tuple[str, str], float],
 ) -> None:
     """Charge a node to its pods. The rest of a tainted control-plane node, and a node of unknown size, stay shared."""
-    for resource, weight in _RESOURCE_WEIGHTS.items():
+    allocatable = dict(topology.machine(node).extended_resources) | placement.allocatable(node)
+    for resource, weight in _weigh_resources(topology.machine(node)).items():
         claims = {
-            name: count * max(getattr(topology[name], resource), pod_use.get((name, resource), 0.0))
+            name: count
+            * max(topology.workload(name).requests.get(resource, 0.0), pod_use.get((name, resource), 0.0))
             for name, count in placement.pods_on(node).items()
         }
-        capacity = max(placement.allocatable(node)[resource], sum(claims.values()))
+        capacity = max(allocatable[resource], sum(claims.values()))
         if not 0 < capacity < math.inf:
             continue
         for name, amount in claims.items():

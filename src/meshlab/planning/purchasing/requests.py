@@ -1,4 +1,4 @@
-"""Recommend the requests of workloads from their use, and express them as Kubernetes patches.
+"""Recommend each container's requests from its use, and withhold the changes that Kubernetes would not run.
 
 The percentile, the margin and the minimums are the defaults of the simple strategy of Robusta's KRR.
 """
@@ -6,126 +6,319 @@ The percentile, the margin and the minimums are the defaults of the simple strat
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from copy import deepcopy
+from dataclasses import dataclass, field, replace
 from datetime import date
 from typing import Any
 
 from meshlab.model import Topology, Workload
-from meshlab.model.constraints import Container
-from meshlab.model.inputs import Measurement
+from meshlab.model.constraints import Container, RequestRule
+from meshlab.model.inputs import ContainerUse, Measurement
+from meshlab.model.scheduling.placement import place_on_ready_nodes
 from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.requirements import RequirementCalculator
+from meshlab.planning.purchasing.admission import Quotas, find_lowest_request, iter_violations
+from meshlab.planning.purchasing.patches import (
+    KUBERNETES_NAMES,
+    MIB,
+    apply_pod_patch,
+    build_pod_patch,
+    explain_missing_patch,
+    get_controller,
+    sum_requests,
+)
 
 MEMORY_MARGIN = 0.15
 MIN_HISTORY_HOURS = 3
-_MIB = 2**20
-_MINIMUMS = {"cores": 0.01, "memory": 100 * _MIB}
-_STEPS = {"cores": 0.001, "memory": _MIB}
-_PATCHED_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet")
+_MINIMUMS = {"cores": 0.01, "memory": 100 * MIB}
+_STEPS = {"cores": 0.001, "memory": MIB}
+_LABELS = {"cores": "CPU", "memory": "memory"}
+_MAX_SCHEDULING_TRIALS = 32
 
 
 @dataclass(frozen=True)
 class RequestAdvice:
-    """A workload with its present and its recommended requests. `reasons` say why a request is left alone."""
+    """A workload with its present requests, and with those that result from `pod_patch`.
+
+    `reasons` say why a request is left alone. Those in `withheld` are checks that a change failed.
+    """
 
     current: Workload
     recommended: Workload
     measurements: dict[str, Measurement]
     reasons: tuple[str, ...]
+    withheld: tuple[str, ...] = ()
+    caveats: tuple[str, ...] = ()
+    pod_patch: dict[str, Any] = field(default_factory=dict)
 
     @property
     def changed_resources(self) -> list[str]:
-        return [r for r in RESOURCES if getattr(self.current, r) != getattr(self.recommended, r)]
+        def list_amounts(workload: Workload, resource: str) -> list[float]:
+            return [getattr(part, resource) for part in (workload, *workload.containers)]
+
+        return [r for r in RESOURCES if list_amounts(self.current, r) != list_amounts(self.recommended, r)]
+
+    @property
+    def counted(self) -> Workload:
+        """The workload that the nodes must hold. Without a patch, an imported one may keep its larger requests."""
+        if not (self.current.object and explain_missing_patch(self.current)):
+            return self.recommended
+        larger = {r: max(getattr(self.current, r), getattr(self.recommended, r)) for r in RESOURCES}
+        return replace(self.current, **larger)
+
+
+def with_workloads(topology: Topology, workloads: Iterable[Workload]) -> Topology:
+    """Return the topology with new versions of some workloads."""
+    changed = {workload.name: workload for workload in workloads if workload != topology[workload.name]}
+    return (
+        replace(topology, components=tuple(changed.get(c.name, c) for c in topology)) if changed else topology
+    )
 
 
 def iter_recommendations(topology: Topology, day: date) -> Iterator[RequestAdvice]:
-    """Yield each workload's requests: its busiest pod's 95th percentile of CPU, and peak memory with a margin."""
+    """Yield each workload's requests: the 95th percentile of CPU, and peak memory with a margin."""
     all_measurements = {(m.subject, m.resource): m for m in topology.inputs.measurements}
     requirements = RequirementCalculator(topology, day)
+    quotas = Quotas(topology)
+    split_names = {name for w in topology.all_workloads if w.part_of for name in (w.name, w.part_of)}
+    advice = []
     for workload in topology.all_workloads:
         measurements = {
             r: all_measurements[workload.name, r] for r in RESOURCES if (workload.name, r) in all_measurements
         }
-        recommended = workload
-        reasons = []
-        for resource in RESOURCES:
-            if reason := _explain_unchanged(workload, resource, measurements):
-                reasons.append(reason)
-                continue
-            measurement = measurements[resource]
-            use = (
-                measurement.pod_p95 if resource == "cores" else measurement.pod_maximum * (1 + MEMORY_MARGIN)
+        if not measurements:
+            advice.append(RequestAdvice(workload, workload, {}, ("no usage series",)))
+        elif reason := _explain_kept(workload, workload.name in split_names):
+            advice.append(RequestAdvice(workload, workload, measurements, (reason,), (reason,)))
+        else:
+            advice.append(_Proposal(workload, measurements, requirements).check(quotas))
+    unschedulable = _find_unschedulable(topology, advice)
+    for item in advice:
+        if item.current.name in unschedulable:
+            reason = "higher requests would leave pods Pending; add capacity first"
+            item = RequestAdvice(
+                item.current,
+                item.current,
+                item.measurements,
+                (*item.reasons, reason),
+                (*item.withheld, reason),
             )
-            amount = max(use, _MINIMUMS[resource], requirements.for_workload(workload, resource).least)
-            recommended = _with_request(recommended, resource, _round_up(amount, resource))
-        yield RequestAdvice(workload, recommended, measurements, tuple(dict.fromkeys(reasons)))
+        yield item
 
 
-def _explain_unchanged(workload: Workload, resource: str, measurements: dict[str, Measurement]) -> str:
-    if resource not in measurements:
-        return (
-            f"no {'CPU' if resource == 'cores' else resource} series" if measurements else "no usage series"
-        )
+def _explain_kept(workload: Workload, has_variants: bool) -> str:
     if workload.controller == "static":
         return "static pod"
     if workload.is_expendable:
         return "negative priority, so it may only reserve room"
-    if measurements[resource].trend.history_days * 24 < MIN_HISTORY_HOURS:
-        return f"under {MIN_HISTORY_HOURS} hours of history"
-    if resource == "cores" and workload.max_replicas:
-        return "its autoscaler may scale on the CPU request"
-    return ""
+    if has_variants:
+        return "its pods have different requests"
+    if workload.not_ready:
+        return "some pods are not Ready, so their use may not be typical"
+    return next((rule.source for rule in workload.request_rules if rule.type == "keep"), "")
+
+
+class _Proposal:
+    """The new requests of one workload's containers."""
+
+    def __init__(
+        self, workload: Workload, measurements: dict[str, Measurement], requirements: RequirementCalculator
+    ) -> None:
+        self._current = workload
+        self._measurements = measurements
+        if not workload.containers:
+            names = {use.name for measurement in measurements.values() for use in measurement.containers}
+            name = next(iter(names)) if len(names) == 1 else get_controller(workload)[1]
+            if len(names) > 1:
+                rule = RequestRule("no-patch", "the spec does not list its `containers`")
+                self._current = replace(workload, request_rules=(*workload.request_rules, rule))
+            workload = replace(workload, containers=(Container(name, workload.cores, workload.memory),))
+        self._workload = workload
+        self._unmeasured: list[str] = []
+        self._withheld: list[str] = []
+        self._caveats: list[str] = []
+        self._requests = {
+            r: self._size_containers(r, requirements.for_workload(workload, r).least) for r in RESOURCES
+        }
+
+    def check(self, quotas: Quotas) -> RequestAdvice:
+        """Apply the patch and check the result. If it fails, try memory alone and then CPU alone."""
+        workload = self._workload
+        changed = [resource for resource in RESOURCES if self._requests[resource]]
+        for resources in (changed, ["memory"], ["cores"]) if len(changed) > 1 else [changed] * len(changed):
+            patch = build_pod_patch(
+                {
+                    c: {r: self._requests[r][c] for r in resources if c in self._requests[r]}
+                    for c in workload.containers
+                }
+            )
+            patched = apply_pod_patch(workload, patch)
+            violations = [*iter_violations(workload, patched), *quotas.iter_violations(workload, patched)]
+            if not violations:
+                quotas.reserve(workload, patched)
+                return self._build_advice(patched, patch)
+            if resources == changed:
+                self._withheld += violations
+        return self._build_advice(workload, {})
+
+    def _build_advice(self, patched: Workload, patch: dict[str, Any]) -> RequestAdvice:
+        without_init = [container for container in patched.containers if container.type != "init"]
+        if (
+            patch
+            and len(without_init) < len(patched.containers)
+            and sum_requests(without_init) != sum_requests(patched.containers)
+        ):
+            self._caveats.append("An init container, which is not resized, sets the pod's request")
+        reasons, withheld, caveats = (
+            tuple(dict.fromkeys(texts))
+            for texts in (self._withheld + self._unmeasured, self._withheld, self._caveats)
+        )
+        recommended = patched if self._current.containers else replace(patched, containers=())
+        return RequestAdvice(
+            self._current, recommended, self._measurements, reasons, withheld, caveats, patch
+        )
+
+    def _size_containers(self, resource: str, vendor_minimum: float) -> dict[Container, float]:
+        """Return the requests that should change. Init containers run too briefly to be measured."""
+        if resource not in self._measurements:
+            self._unmeasured.append(f"no {_LABELS[resource]} series")
+            return {}
+        containers = [container for container in self._workload.containers if container.type != "pod"]
+        pod = next(
+            (
+                c
+                for c in self._workload.containers
+                if c.type == "pod" and (getattr(c, resource) or c.get_limit(resource))
+            ),
+            None,
+        )
+        resizable = [
+            c for c in containers if c.type != "init" and not c.injected and (getattr(c, resource) or not pod)
+        ]
+        main = max(resizable, key=lambda container: getattr(container, resource), default=None)
+        amounts = {
+            c: self._size_container(c, resource, vendor_minimum if c is main else 0.0) for c in resizable
+        }
+        if pod:
+            resized = []
+            for container in containers:
+                request: dict[str, Any] = {resource: amounts.get(container, getattr(container, resource))}
+                resized.append(replace(container, **request))
+            amounts[pod] = self._size_container(
+                pod, resource, max(sum_requests(resized)[resource], vendor_minimum)
+            )
+        return {
+            container: amount
+            for container, amount in amounts.items()
+            if amount != getattr(container, resource)
+        }
+
+    def _size_container(self, container: Container, resource: str, minimum: float) -> float:
+        current: float = getattr(container, resource)
+        use = self._find_use(container, self._measurements[resource])
+        if use is None or use.history_days * 24 < MIN_HISTORY_HOURS:
+            self._unmeasured.append(
+                f"under {MIN_HISTORY_HOURS} hours of history"
+                if use
+                else "a container has no series of its own"
+            )
+            return current
+        if reason := self._explain_autoscaler(container, resource):
+            self._withheld.append(reason)
+            return current
+        need = use.p95 if resource == "cores" else use.maximum * (1 + MEMORY_MARGIN)
+        # The general minimum is no reason to raise a request that already covers the use.
+        general_minimum = min(_MINIMUMS[resource], current or math.inf)
+        amount = max(need, general_minimum, minimum, find_lowest_request(self._workload, container, resource))
+        amount = amount if amount == current else _round_up(amount, resource)
+        limit = container.get_limit(resource) or math.inf
+        if need > limit:
+            self._caveats.append(f"The {_LABELS[resource]} limit is below the recommendation; raise it")
+        members = self._workload.containers if container.type == "pod" else (container,)
+        if resource == "memory" and amount < (current or math.inf) and any(c.oom_killed for c in members):
+            self._withheld.append("a container was OOMKilled, so the samples miss its peak memory")
+            return current
+        return min(amount, limit)
+
+    def _find_use(self, container: Container, measurement: Measurement) -> ContainerUse | None:
+        is_alone = sum(c.type in ("app", "sidecar") for c in self._workload.containers) == 1
+        if (
+            container.type == "pod"
+            or not self._current.containers
+            or (is_alone and not measurement.containers)
+        ):
+            return ContainerUse(
+                "", measurement.pod_maximum, measurement.pod_p95, measurement.trend.history_days
+            )
+        return next((use for use in measurement.containers if use.name == container.name), None)
+
+    def _explain_autoscaler(self, container: Container, resource: str) -> str:
+        workload = self._workload
+        rules = [rule for rule in workload.request_rules if rule.type == "autoscaler"]
+        if any(
+            r.resource == KUBERNETES_NAMES[resource] and r.container in ("", container.name) for r in rules
+        ):
+            return f"its autoscaler may scale on the {_LABELS[resource]} request"
+        if not workload.max_replicas or workload.controller == "job":
+            return ""
+        if not rules:
+            return "the metrics of its autoscaler are unknown"
+        return (
+            ""
+            if self._measurements[resource].pod_count
+            else "it is autoscaled, and only its total use is known"
+        )
 
 
 def _round_up(amount: float, resource: str) -> float:
     return round(math.ceil(round(amount / _STEPS[resource], 6)) * _STEPS[resource], 3)
 
 
-def _with_request(workload: Workload, resource: str, amount: float) -> Workload:
-    """Set a pod's request. Its containers share it in proportion to their present requests."""
-    weights = [getattr(container, resource) for container in workload.containers]
-    # Patches do not reach init containers, injected sidecars and overhead, so their part is added on top.
-    other_amount = max(getattr(workload, resource) - sum(weights), 0.0) if weights else 0.0
-    weights = weights if any(weights) else [1.0] * len(weights)
-    containers = []
-    for container, weight in zip(workload.containers, weights, strict=True):
-        request: dict[str, Any] = {resource: _round_up(amount * weight / sum(weights), resource)}
-        containers.append(replace(container, **request))
-    if containers:
-        amount = _round_up(
-            other_amount + sum(getattr(container, resource) for container in containers), resource
-        )
-    request = {resource: amount}
-    return replace(workload, containers=tuple(containers), **request)
+def _find_unschedulable(topology: Topology, advice: Sequence[RequestAdvice]) -> set[str]:
+    """Return the workloads whose higher requests leave more pods Pending. A group that fails is tried in halves."""
+    rising = {
+        item.current.name: item.counted
+        for item in advice
+        if any(getattr(item.recommended, r) > getattr(item.current, r) for r in RESOURCES)
+    }
+    if not rising:
+        return set()
+    topology = with_workloads(topology, (item.counted for item in advice if item.current.name not in rising))
+    pending_before = _count_pending(topology)
+    groups = [list(rising)]
+    for _ in range(_MAX_SCHEDULING_TRIALS):
+        if not groups:
+            break
+        names = groups.pop(0)
+        trial = with_workloads(topology, (rising[name] for name in names))
+        if _count_pending(trial) <= pending_before:
+            topology = trial
+            for name in names:
+                del rising[name]
+        elif half := len(names) // 2:
+            groups += [names[:half], names[half:]]
+    return set(rising)
+
+
+def _count_pending(topology: Topology) -> Counter[str]:
+    counts: Counter[str] = Counter()
+    for pods in place_on_ready_nodes(topology, reschedule=True).pending:
+        if not topology.workload(pods.workload).is_expendable:
+            counts[pods.workload] += pods.pods
+    return counts
 
 
 def build_patch(recommendation: RequestAdvice) -> dict[str, Any] | None:
-    """Return a strategic merge patch; None if nothing changes, or if the controller has no pod template to patch.
-
-    Without the spec's `object` and `containers`, both are assumed to have the workload's name.
-    """
-    workload = recommendation.recommended
-    default_kind = next((kind for kind in _PATCHED_KINDS if kind.lower() == workload.controller), "")
-    kind, _, name = (workload.object or f"{default_kind}/{workload.name}").partition("/")
-    if (
-        kind not in _PATCHED_KINDS
-        or not recommendation.changed_resources
-        or workload.part_of
-        or workload.is_managed
-    ):
+    """Return a strategic merge patch; None if nothing changes, or if a patch would not replace the pods."""
+    workload = recommendation.current
+    if not recommendation.pod_patch or explain_missing_patch(workload):
         return None
-    containers = []
-    for container in workload.containers or (Container(name, workload.cores, workload.memory),):
-        quantities = {
-            "cores": ("cpu", f"{container.cores * 1000:.0f}m"),
-            "memory": ("memory", f"{container.memory / _MIB:.0f}Mi"),
-        }
-        if requests := dict(quantities[r] for r in recommendation.changed_resources if getattr(container, r)):
-            containers.append({"name": container.name, "resources": {"requests": requests}})
+    kind, name = get_controller(workload)
     return {
         "apiVersion": "apps/v1",
         "kind": kind,
         "metadata": {"name": name, "namespace": workload.namespace},
-        "spec": {"template": {"spec": {"containers": containers}}},
+        "spec": {"template": {"spec": deepcopy(recommendation.pod_patch)}},
     }

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from datetime import date, timedelta
 
-from meshlab.model import Machine, Topology
+from meshlab.model import Machine, Topology, Workload
 from meshlab.model.scheduling import Placement
 from meshlab.model.scheduling.excepted_pods import list_irreplaceable_workloads, selects_by_hostname
 from meshlab.model.scheduling.redundancy import DOMAINS, first_few
@@ -18,7 +18,7 @@ from meshlab.planning.explore.fix_search import FixSearch, Goal
 from meshlab.planning.explore.sizing import PRICE_SAMPLES
 from meshlab.planning.explore.worker_change import WorkerChange, price_changes
 from meshlab.planning.progress import Progress
-from meshlab.planning.purchasing.requests import RequestAdvice, iter_recommendations
+from meshlab.planning.purchasing.requests import RequestAdvice, iter_recommendations, with_workloads
 
 DEFAULT_HORIZON_S = 90 * 86_400.0
 
@@ -69,10 +69,9 @@ def find_savings(
     seed: int = 0,
     progress: Progress | None = None,
 ) -> Savings:
-    """Return the savings that keep N+1 capacity for `horizon` seconds."""
+    """Return the savings that keep N+1 capacity for `horizon` seconds, also at the workloads' `max-replicas`."""
     advice = tuple(iter_recommendations(topology, day))
-    if changed := {item.current.name: item.recommended for item in advice if item.changed_resources}:
-        topology = replace(topology, components=tuple(changed.get(c.name, c) for c in topology))
+    topology = with_workloads(topology, (item.counted for item in advice))
     last_day = count_horizon_days(horizon, day)
     end = day + timedelta(last_day)
     demand = ClusterDemand(
@@ -80,6 +79,9 @@ def find_savings(
     )
     if obstacle := _find_obstacle(demand):
         return Savings(advice, None, topology, end, obstacle)
+    demands = [demand]
+    if scalable := list_scalable(topology):
+        demands.append(demand := ClusterDemand(_scale_to_maximum(demand.design), day, growth))
     sampler = PriceSampler(PRICE_SAMPLES, seed, topology=topology)
     search = FixSearch(demand, last_day, sampler, progress)
     worker_pools = tuple(dict.fromkeys(demand.pool_by_machine[machine.name] for machine in topology.workers))
@@ -88,14 +90,32 @@ def find_savings(
     shortfalls = [shortfall for pool in worker_pools if (shortfall := search.find_shortfall(pool, domains))]
     needed_pools = {pool for shortfall in shortfalls for pool in search.list_peers(shortfall)}
     if pools := tuple(pool for pool in worker_pools if pool not in needed_pools):
-        _reduce_workers(search, Goal(pools, domains))
+        _reduce_workers(search, Goal(pools, domains), demands)
     if search.accepted_change == WorkerChange():
         obstacle = "every worker is needed for N+1 capacity or holds local data"
         if shortfalls:
             obstacle = f"pool {shortfalls[0].pool} needs more capacity by {end}"
+        if scalable:
+            obstacle += f", with {first_few([workload.name for workload in scalable])} at maximum replicas"
         return Savings(advice, None, topology, end, obstacle)
     [change] = price_changes(topology, [search.accepted_change], sampler)
     return Savings(advice, change, change.apply(topology), end)
+
+
+def list_scalable(topology: Topology) -> list[Workload]:
+    """Return the workloads to which an autoscaler or a CronJob can add pods."""
+    return [workload for workload in topology.all_workloads if workload.max_replicas > workload.replicas]
+
+
+def _scale_to_maximum(topology: Topology) -> Topology:
+    max_pods = sum(machine.max_pods for machine in topology.machines)
+    scaled = []
+    for workload in list_scalable(topology):
+        added = min(workload.max_replicas - workload.replicas, max_pods)
+        scaled.append(
+            replace(workload, replicas=workload.replicas + added, unscheduled=workload.unscheduled + added)
+        )
+    return with_workloads(topology, scaled)
 
 
 def _find_obstacle(demand: ClusterDemand) -> str:
@@ -108,12 +128,13 @@ def _find_obstacle(demand: ClusterDemand) -> str:
     return headroom.missing_input and f"the demand or the capacity is unknown ({headroom.missing_input})"
 
 
-def _reduce_workers(search: FixSearch, goal: Goal) -> None:
+def _reduce_workers(search: FixSearch, goal: Goal, demands: list[ClusterDemand]) -> None:
     """Accept the best removal, and then the best smaller types for the workers that remain."""
-    demand = search.demand
-    problem_count = _count_problems(demand.placement)
 
     def is_harmless(change: WorkerChange) -> bool:
+        return all(is_harmless_for(demand, change) for demand in demands)
+
+    def is_harmless_for(demand: ClusterDemand, change: WorkerChange) -> bool:
         """Analyse the result from the start: it must not survive only because more of its pods are exceptions."""
         result = ClusterDemand(
             search.accepted_change.followed_by(change).apply(demand.design), demand.day, demand.growth_factor
@@ -124,7 +145,7 @@ def _reduce_workers(search: FixSearch, goal: Goal) -> None:
             if demand.pool_by_machine[machine] in goal.pools
         }
         return (
-            _count_problems(result.placement) <= problem_count
+            _count_problems(result.placement) <= _count_problems(demand.placement)
             and result.rules.tied_nodes.keys() <= demand.rules.tied_nodes.keys()
             and not any(
                 result.get_check(goal.domains).find_shortfall(basis, MEDIAN, search.last_day, pool)
@@ -134,7 +155,7 @@ def _reduce_workers(search: FixSearch, goal: Goal) -> None:
         )
 
     if change := search.find_reduction(
-        search.build_catalogue(goal).iter_removals(_list_protected_nodes(demand)), goal, is_harmless
+        search.build_catalogue(goal).iter_removals(_list_protected_nodes(search.demand)), goal, is_harmless
     ):
         search.accept(change)
     catalogue = search.build_catalogue(

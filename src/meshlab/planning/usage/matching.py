@@ -15,7 +15,10 @@ from meshlab.model.suggestions import suggest_names
 from meshlab.planning.usage.series import Series
 from meshlab.prometheus.clusters import is_cluster_label
 
+CPU_BURSTS = "container cpu p95 cores"
+"""The name of the series with the 95th percentile of a container's CPU rate within each step."""
 METRICS = {
+    CPU_BURSTS: ("cores", "burst"),
     "kubelet_volume_stats_used_bytes": ("storage", "used"),
     "kubelet_volume_stats_available_bytes": ("storage", "free"),
     "kubelet_volume_stats_capacity_bytes": ("storage", "limit"),
@@ -106,7 +109,7 @@ class MeasurementTarget(NamedTuple):
 
 
 class SeriesMatch(NamedTuple):
-    """A series' target, its role (used, free, limit, size or counter), and its pod if it measures a single one."""
+    """A series' target, its role (used, free, limit, size, counter or burst), and its pod if it measures only one."""
 
     target: MeasurementTarget
     role: str
@@ -155,6 +158,7 @@ class SeriesMatcher:
         for identifier in (
             claim,
             labels.get("pod", ""),
+            labels.get("container", ""),
             *(labels.get(key, "") for key in _NODE_LABELS),
             name,
         ):

@@ -9,17 +9,20 @@ from pathlib import Path
 import numpy as np
 
 from meshlab.model import Topology, Workload
-from meshlab.model.inputs import Measurement
+from meshlab.model.inputs import ContainerUse, Measurement
 from meshlab.planning.progress import Progress, StepCounter
 from meshlab.planning.usage.limits import SHARED_FILE_SYSTEM, find_component, get_spec_limit
 from meshlab.planning.usage.matching import MeasurementTarget, SeriesMatch, SeriesMatcher, UnusableSeriesError
 from meshlab.planning.usage.sample import SAMPLE_USAGE_FILE
 from meshlab.planning.usage.series import METRICS_API, Series
-from meshlab.planning.usage.trend import Values, fit_trend, smooth_by_median
+from meshlab.planning.usage.trend import Values, fit_load_trend, fit_trend, smooth_by_median
 from meshlab.prometheus.services import ServiceAddress
 
 PLOTTED_POINTS = 400
 _WEEK_S = 604_800.0
+_MAX_BURST_STEP_S = 300.0
+_MAX_PLAUSIBLE_SHARE = 2.0
+"""A running pod cannot have used this multiple of the largest machine."""
 _VIRTUAL_FILE_SYSTEMS = ("tmpfs", "overlay", "squashfs", "ramfs", "rootfs", "vfat")
 Samples = tuple[Values, Values]
 """Unix times and the values at those times."""
@@ -128,7 +131,7 @@ def _build_measurement(
         )
     step = _find_common_step([series for _, series in usage_pairs])
     # Pod -> (container, CPU, mode) -> duplicate series. The pod "" holds series that name no pod.
-    pods: dict[str, dict[object, list[Samples]]] = {}
+    pods: dict[str, dict[tuple[str | None, ...], list[Samples]]] = {}
     for match, series in usage_pairs:
         summand_key = (
             ()
@@ -140,15 +143,14 @@ def _build_measurement(
         )
     if len(pods) > 1:
         pods.pop("", None)
-    pod_totals = [
-        _reduce_by_time(
-            [_reduce_by_time(duplicates, np.maximum, step) for duplicates in pod.values()], np.add
-        )
+    summands = [
+        {key: _reduce_by_time(duplicates, np.maximum, step) for key, duplicates in pod.items()}
         for pod in pods.values()
     ]
-    times, values = _sum_pods(pod_totals)
-    if not len(times):
+    pod_totals = [_reduce_by_time(list(pod.values()), np.add) for pod in summands]
+    if not any(len(pod_times) for pod_times, _ in pod_totals):
         raise UnusableSeriesError("a counter needs at least two samples")
+    times, values, counts = _sum_pods(pod_totals)
     peak = max(
         float(pod_values[pod_times >= times[-1] - _WEEK_S].max(initial=0.0))
         for pod_times, pod_values in pod_totals
@@ -167,9 +169,9 @@ def _build_measurement(
     is_synthetic = Path(file).name == SAMPLE_USAGE_FILE
     # The start index of each plotted bucket. `-(-a // b)` rounds up.
     starts = np.arange(0, len(times), -(-len(times) // PLOTTED_POINTS))
-    return Measurement(
+    measurement = Measurement(
         *target,
-        trend=fit_trend(times, values),
+        trend=(fit_trend if target.resource == "storage" else fit_load_trend)(times, values),
         peak=peak / pod_count,
         limit=float(capacity[1][-1]) if limits else 0.0,
         stated_limit=spec_limit,
@@ -179,10 +181,65 @@ def _build_measurement(
         times=tuple(times[starts].tolist()),
         values=tuple(np.maximum.reduceat(values, starts).tolist()),
         pod_maximum=max(float(pod_values.max()) for pod_values in pod_series),
-        pod_p95=max(float(np.quantile(pod_values, 0.95)) for pod_values in pod_series),
+        pod_p95=max(map(_find_p95, pod_series)),
         is_pod_mean=pod_count > 1,
         is_synthetic=is_synthetic,
     )
+    if not isinstance(component, Workload) or target.resource == "storage":
+        return measurement
+    if "" not in pods:
+        _require_plausible(topology, component, measurement)
+        pod_trend = fit_load_trend(times, values / counts) if np.ptp(counts) else None
+        measurement = replace(measurement, pod_count=int(counts.max()), pod_trend=pod_trend)
+    bursts = [series for match, series in group if match.role == "burst"]
+    containers = tuple(_measure_containers(summands, bursts, pod_count))
+    return replace(
+        measurement,
+        containers=containers,
+        pod_p95=sum(container.p95 for container in containers)
+        if bursts and containers
+        else measurement.pod_p95,
+        shows_bursts=bool(bursts)
+        or (len(times) > 1 and float(np.median(np.diff(times))) <= _MAX_BURST_STEP_S),
+    )
+
+
+def _require_plausible(topology: Topology, workload: Workload, measurement: Measurement) -> None:
+    resource = measurement.resource
+    if not workload.machines or measurement.pod_maximum <= get_spec_limit(
+        topology, workload.machines[0], resource
+    ):
+        return
+    sizes = [get_spec_limit(topology, machine.name, resource) for machine in topology.machines]
+    if all(sizes) and measurement.pod_maximum > _MAX_PLAUSIBLE_SHARE * max(sizes):
+        raise UnusableSeriesError(
+            f"it is implausible that a pod of {workload.name} used {measurement.pod_maximum / max(sizes):,.0f} times "
+            f"the {resource} of the largest machine; check the unit and the query"
+        )
+
+
+def _find_p95(values: Values) -> float:
+    """Return the interpolated 95th percentile. `np.quantile` has a large overhead on short arrays."""
+    return float(np.interp(0.95 * (len(values) - 1), np.arange(len(values)), np.sort(values)))
+
+
+def _measure_containers(
+    pods: Sequence[dict[tuple[str | None, ...], Samples]], bursts: Sequence[Series], pods_per_series: int
+) -> Iterator[ContainerUse]:
+    """Yield the use of each container. The keys of a pod's series start with the container's name."""
+    by_name: dict[str, list[Samples]] = {}
+    for pod in pods:
+        for name in {key[0] for key, (times, _) in pod.items() if key[0] and len(times)}:
+            per_cpu = [samples for key, samples in pod.items() if key[0] == name]
+            by_name.setdefault(name, []).append(_reduce_by_time(per_cpu, np.add))
+    for name, samples in sorted(by_name.items()):
+        samples += [(one.times, one.values) for one in bursts if one.labels.get("container") == name]
+        yield ContainerUse(
+            name,
+            max(float(values.max()) for _, values in samples) / pods_per_series,
+            max(_find_p95(values) for _, values in samples) / pods_per_series,
+            float(max(times[-1] for times, _ in samples) - min(times[0] for times, _ in samples)) / 86_400,
+        )
 
 
 def _find_common_step(series: Sequence[Series]) -> float:
@@ -193,14 +250,15 @@ def _find_common_step(series: Sequence[Series]) -> float:
     return float(np.round(np.median(intervals))) if len(intervals) else 0.0
 
 
-def _sum_pods(pods: Sequence[Samples]) -> Samples:
-    """Add up pods, without counting both the old and the new ones during a rollout."""
+def _sum_pods(pods: Sequence[Samples]) -> tuple[Values, Values, Values]:
+    """Return times, totals and pod counts, without counting both the old and the new pods during a rollout."""
     if len(pods) == 1:
-        return pods[0]
+        return *pods[0], np.ones(len(pods[0][0]))
     times, total = _reduce_by_time(pods, np.add)
     _, count = _reduce_by_time([(pod_times, np.ones(len(pod_times))) for pod_times, _ in pods], np.add)
     # Scale the total down where the pod count exceeds its median over five samples.
-    return times, total * np.minimum(smooth_by_median(count) / count, 1.0)
+    lasting_count = np.minimum(smooth_by_median(count), count)
+    return times, total * (lasting_count / count), lasting_count
 
 
 def _convert_to_used(match: SeriesMatch, series: Series, capacity: Samples) -> Samples:

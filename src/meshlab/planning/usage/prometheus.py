@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from meshlab.model.errors import InputError, MeshlabError
 from meshlab.planning.progress import Progress, StepCounter
+from meshlab.planning.usage.matching import CPU_BURSTS
 from meshlab.planning.usage.selection import require_one_cluster
 from meshlab.planning.usage.series import Series, Usage, from_result
 from meshlab.prometheus.client import TIMEOUT_S, Prometheus, QueryResult
@@ -22,7 +23,7 @@ _REQUESTS_PER_QUERY = 6
 _VOLUME_USED_METRIC = "kubelet_volume_stats_used_bytes"
 _CLAIM_LABELS = ("namespace", "persistentvolumeclaim", *CLUSTER_LABELS)
 _NODE_LABELS = f"instance, node, nodename, {BY_CLUSTER}"
-_POD_LABELS = f"namespace, pod, {BY_CLUSTER}"
+_CONTAINER_LABELS = f"namespace, pod, container, {BY_CLUSTER}"
 _MOUNT_LABELS = f"{_NODE_LABELS}, device, mountpoint"
 _DISK_SELECTOR = '{fstype=~"xfs|ext.|btrfs|zfs",mountpoint!~"/var/lib/kubelet/.+|/system/.+"}'
 _CONTAINER_SELECTOR = '{container!="",container!="POD",pod!=""}'
@@ -43,14 +44,17 @@ QUERIES = {
             ("apiserver_storage_size_bytes", "max", BY_CLUSTER, "{}"),
         )
     },
-    "container_memory_working_set_bytes": f"sum by ({_POD_LABELS}) (max by ({_POD_LABELS}, container) "
-    f"(max_over_time(container_memory_working_set_bytes{_CONTAINER_SELECTOR}[STEP])))",
-    "pod cpu cores": f"sum by ({_POD_LABELS}) (max by ({_POD_LABELS}, container) "
-    f"(rate(container_cpu_usage_seconds_total{_CONTAINER_SELECTOR}[STEP])))",
+    "container_memory_working_set_bytes": f"max by ({_CONTAINER_LABELS}) "
+    f"(max_over_time(container_memory_working_set_bytes{_CONTAINER_SELECTOR}[STEP]))",
+    "pod cpu cores": f"max by ({_CONTAINER_LABELS}) "
+    f"(rate(container_cpu_usage_seconds_total{_CONTAINER_SELECTOR}[STEP]))",
     "node cpu cores": f"sum by ({_NODE_LABELS}) (max by ({_NODE_LABELS}, cpu, mode) "
     '(rate(node_cpu_seconds_total{mode!~"idle|iowait|steal"}[STEP])))',
+    # The most expensive query comes last, so that a time limit drops it first.
+    CPU_BURSTS: f"max by ({_CONTAINER_LABELS}) (quantile_over_time(0.95, "
+    f"irate(container_cpu_usage_seconds_total{_CONTAINER_SELECTOR}[5m])[STEP:RESOLUTION]))",
 }
-"""PromQL queries, keyed by the name given to their result. The `max` inside each `sum` counts HA replicas once."""
+"""PromQL queries, keyed by the name given to their result. Each `max by` counts HA replicas once."""
 
 
 def query_usage(
@@ -65,6 +69,7 @@ def query_usage(
     """Run `QUERIES` over the `history` seconds before the Unix time `end`.
 
     With a `deadline` (a `time.monotonic` value), queries that fail or do not finish become notes.
+    A failed query for CPU bursts is always a note.
 
     Raises
     ------
@@ -83,12 +88,14 @@ def query_usage(
     for name, query in QUERIES.items():
         steps.begin(name)
         series: list[Series] = []
+        # The extra second keeps the samples from always missing work that starts on the minute.
+        query = query.replace("STEP", f"{step}s").replace("RESOLUTION", f"{step // 60 + 1}s")
         try:
-            for result in _query_in_chunks(client, query.replace("STEP", f"{step}s"), points, deadline):
+            for result in _query_in_chunks(client, query, points, deadline):
                 series += from_result(result.series, client.address, name)
                 notes += [f"warning from {client.address}: {warning}" for warning in result.warnings]
         except MeshlabError as error:
-            if deadline == math.inf:
+            if deadline == math.inf and name != CPU_BURSTS:
                 raise
             failures.setdefault(str(error), []).append(name)
         require_one_cluster(series)

@@ -125,6 +125,10 @@ def usage_notes(rows: Sequence[UsageRow], day: date, horizon_days: float) -> Ite
                 row.measurement.part == SHARED_FILE_SYSTEM,
                 "far larger than its claim, so treated as a shared file system",
             ),
+            (
+                trend.pattern == "irregular",
+                "too irregular for a plausible trend, so its highest value is used",
+            ),
             (trend.steps > 0, "a one-off jump was not counted as growth and is assumed not to recur"),
             (trend.pattern == "sawtooth", "regular pruning is assumed to continue"),
         ):

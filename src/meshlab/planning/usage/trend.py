@@ -6,6 +6,7 @@ one-off jumps (steps), and the sawtooth that results when old data is pruned reg
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import cache, lru_cache
 from itertools import pairwise, product
 from typing import Any
@@ -35,6 +36,62 @@ _LOG_PRIOR = (_MODEL_VARIANCES.min(axis=0) < _MODEL_VARIANCES) @ np.array([-2.0,
 _MARGIN_FACTORS = np.geomspace(0.5, 8, 17)
 """The candidate margins of a forecast, as multiples of its spread."""
 _CDF_STEPS = 4_096
+_IDLE_SHARE = 0.7
+"""Idle days peak below this share of every other day."""
+_MAX_PAUSE_DAYS = 3
+_PLAUSIBLE_DAYS = 90
+_PLAUSIBLE_FACTOR = 3.0
+"""Only a steady rise justifies a forecast of this multiple of the highest value within `_PLAUSIBLE_DAYS`."""
+
+
+def fit_load_trend(times: Values, values: Values) -> Trend:
+    """Fit CPU or memory use, which unlike stored data can pause. Idle days are left out.
+
+    If the fit is still implausible, the pattern is ``irregular`` and the level is the highest value.
+    """
+    days = (times - times[-1]) / _DAY_S
+    peak_days, peaks = _find_peaks(days, values, 1.0)
+    is_active = ~_find_idle_days(peaks)
+    trend = fit_trend(times, values)
+    if not trend.fitted:
+        return trend
+    # With four weeks of history, the weekly peaks already leave out regular idle days.
+    if not is_active.all() and not (trend.pattern == "weekly" and len(peaks) >= 28):
+        peak_days, peaks = peak_days[is_active], peaks[is_active]
+        trend = _fit_peaks(Trend(trend.end, trend.history_days, 0.0), peak_days, peaks, float(peaks[-1]))
+    highest = float(values.max())
+    is_steep = trend.interval(_PLAUSIBLE_DAYS)[2] > _PLAUSIBLE_FACTOR * highest
+    # A job that runs on only a few days looks like spikes, which the fit ignores.
+    is_run = peaks[-28:] > _PLAUSIBLE_FACTOR * trend.level
+    misses_runs = np.count_nonzero(is_run & ~np.append(False, is_run[:-1])) > 1
+    if (is_steep and not _rises_steadily(peaks)) or misses_runs or trend.level > 1.5 * highest:
+        return Trend(trend.end, trend.history_days, highest, pattern="irregular")
+    return trend
+
+
+def _find_idle_days(peaks: Values) -> NDArray[np.bool_]:
+    """Mark the days far below all others. A long run of them at either end is a lasting change instead."""
+    ordered = np.sort(peaks)
+    gaps = np.flatnonzero(ordered[:-1] < _IDLE_SHARE * ordered[1:])
+    # If only a few days are high, they are spikes.
+    gaps = gaps[len(peaks) - 1 - gaps >= max(MIN_PEAKS, len(peaks) / 4)]
+    if not len(gaps):
+        return np.zeros(len(peaks), bool)
+    is_idle: NDArray[np.bool_] = peaks <= ordered[gaps[-1]]
+    active = np.flatnonzero(~is_idle)
+    longest_pause = int(np.diff(active).max()) - 1
+    for run in (is_idle[: active[0]], is_idle[active[-1] + 1 :]):
+        if len(run) > (max(longest_pause, MIN_DAYS) if longest_pause else _MAX_PAUSE_DAYS):
+            run[:] = False
+    return is_idle
+
+
+def _rises_steadily(peaks: Values) -> bool:
+    """Return whether a Mann-Kendall test finds a rise at the 1 % level."""
+    peaks = peaks[-MAX_PEAKS:]
+    count = len(peaks)
+    score = np.triu(np.sign(peaks - peaks[:, None])).sum()
+    return bool(score > 2.33 * (count * (count - 1) * (2 * count + 5) / 18) ** 0.5)
 
 
 def fit_trend(times: Values, values: Values) -> Trend:
@@ -61,7 +118,6 @@ def fit_trend(times: Values, values: Values) -> Trend:
         return Trend(end, span, float(values[days > -1].max()), pattern="too-short")
     pattern = "steady"
     window = 1.0
-    steps = 0
     noise = 0.0
     drops = _find_pruning_drops(days, values)
     if len(drops):
@@ -76,17 +132,34 @@ def fit_trend(times: Values, values: Values) -> Trend:
         pattern = "weekly"
         window = 7.0
         peak_days, peaks = _find_peaks(peak_days, peaks, window, min_coverage=1.0)
+    outline = Trend(end, span, 0.0, pattern=pattern, window_days=window)
+    return _fit_peaks(outline, peak_days, peaks, float(values[-1]), noise)
+
+
+def _fit_peaks(
+    outline: Trend, peak_days: Values, peaks: Values, last_value: float, noise: float = 0.0
+) -> Trend:
+    """Complete a trend that has only its period and pattern."""
+    span = outline.history_days
+    steps = 0
     peak_days = peak_days[-MAX_PEAKS:]
     peaks = peaks[-MAX_PEAKS:]
     spikes = np.zeros(len(peaks))
     if len(peaks) >= MIN_DAYS:
-        spikes = _find_spikes(peak_days, peaks, float(values[-1]))
+        spikes = _find_spikes(peak_days, peaks, last_value)
         peaks, steps = _remove_steps(peak_days, peaks - spikes)
     level, slope, level_margin, slope_margin = _fit_local_trend(peak_days, peaks, noise)
     inflation = max(1.0, 28 / span) ** 0.5  # less than four weeks understates how much usage varies
     level_margin = inflation * level_margin + (float(np.quantile(spikes, 0.95)) if spikes.any() else 0.0)
     slope_margin = inflation * slope_margin
-    return Trend(end, span, max(level, 0.0), slope, level_margin, slope_margin, pattern, window, steps)
+    return replace(
+        outline,
+        level=max(level, 0.0),
+        slope=slope,
+        level_margin=level_margin,
+        slope_margin=slope_margin,
+        steps=steps,
+    )
 
 
 def _median(values: NDArray[Any]) -> float:

@@ -59,7 +59,8 @@ def coverage_gaps(index: Index, groups: list[PodSet]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(gaps))
 
 
-def _read_failed(snapshot: Snapshot, kind: str) -> bool:
+def read_failed(snapshot: Snapshot, kind: str) -> bool:
+    """Return whether listing a kind was denied or failed."""
     failures = (Outcome.DENIED, Outcome.FAILED)
     return any(read.kind == kind and read.outcome in failures for read in snapshot.reads)
 
@@ -86,7 +87,7 @@ def _unread_workloads(snapshot: Snapshot) -> Iterator[str]:
     if not all(map(has_name, snapshot.get_records("Pod"))):
         yield "a Pod has no valid name"
     if failed := [
-        kind for kind in WORKLOAD_KINDS if kind not in ("Node", "Pod") and _read_failed(snapshot, kind)
+        kind for kind in WORKLOAD_KINDS if kind not in ("Node", "Pod") and read_failed(snapshot, kind)
     ]:
         yield f"cannot list {', '.join(failed)} objects"
 

@@ -70,6 +70,16 @@ class PodSet:
         return self.owner or self.pods[0]
 
     @property
+    def is_between_runs(self) -> bool:
+        """Whether it is a CronJob of a running cluster that has no active Job."""
+        return (
+            self.kind == "CronJob"
+            and not self.pods
+            and self.source.live
+            and not self.source.status.get("active")
+        )
+
+    @property
     def controller(self) -> Controller:
         """The controller type. Operators that create pods directly are treated like StatefulSets."""
         return CONTROLLERS.get(self.kind) or _OTHER_OWNERS.get(self.kind, "statefulset")
@@ -113,9 +123,9 @@ def pod_sets(index: Index) -> list[PodSet]:
             index.notes.append(
                 f"{format_location(record)}: no pod template; if it is a patch, import `kubectl kustomize DIR`"
             )
-        elif key not in sets_by_key and _is_idle_job(record):
+        elif key not in sets_by_key and _will_not_run(record):
             if record.kind == "CronJob":
-                index.notes.append(f"{format_location(record)}: suspended or not running now")
+                index.notes.append(f"{format_location(record)}: suspended")
         elif (pod_set := sets_by_key.setdefault(key, PodSet(*key))).owner is None:
             pod_set.owner = record
             pod_set.spec = spec
@@ -133,9 +143,9 @@ def _skip_hook(record: Record, index: Index) -> bool:
     return skip
 
 
-def _is_idle_job(record: Record) -> bool:
-    idle = record.get("spec", "suspend") is True or (record.live and not record.get("status", "active"))
-    return CONTROLLERS.get(record.kind) == "job" and idle
+def _will_not_run(record: Record) -> bool:
+    is_finished = record.kind == "Job" and record.live and not record.get("status", "active")
+    return is_finished or (CONTROLLERS.get(record.kind) == "job" and record.get("spec", "suspend") is True)
 
 
 def _top_level_owner(key: Key, index: Index) -> Key:

@@ -14,6 +14,7 @@ from meshlab.importers.configs.kubernetes.objects import (
 from meshlab.model.constraints import (
     TOPOLOGY_KEYS,
     Container,
+    ContainerType,
     PodAffinity,
     TopologySpread,
     format_selector,
@@ -34,16 +35,24 @@ _UNREACHABLE = "node.kubernetes.io/unreachable:NoExecute"
 def apply_admission_defaults(spec: Spec, namespace: str, index: Index) -> Spec:
     """Return a template's spec after the LimitRanger, RuntimeClass and Priority admission plugins."""
     defaults: dict[str, Any] = {}
+    default_limits: dict[str, Any] = {}
     for limit_range in reversed(index.get_records("LimitRange", namespace)):
         for limit in as_mappings(limit_range.get("spec", "limits")):
             if limit.get("type") == "Container":
                 # The API server defaults `default` from `max`, and `defaultRequest` from `default`, then `min`.
                 for key in ("min", "max", "default", "defaultRequest"):
                     defaults |= as_mapping(limit.get(key))
+                default_limits |= as_mapping(limit.get("max")) | as_mapping(limit.get("default"))
     spec = dict(spec)
     for key in ("containers", "initContainers"):
         spec[key] = [
-            {**entry, "resources": {"requests": defaults | _get_requested_amounts(entry)}}
+            {
+                **entry,
+                "resources": {
+                    "requests": defaults | _get_requested_amounts(entry),
+                    "limits": default_limits | as_mapping(dig(entry, "resources", "limits")),
+                },
+            }
             for entry in as_mappings(spec.get(key))
         ]
     if runtime := index.find("RuntimeClass", "", spec.get("runtimeClassName")):
@@ -87,14 +96,57 @@ def requests(spec: Spec) -> dict[str, Any]:
     }
 
 
+def with_allocated_resources(spec: Spec, status: Spec) -> Spec:
+    """Return a pod's spec with the requests that kube-scheduler counts during an in-place resize.
+
+    These are the largest of the desired, allocated and actual requests. An infeasible resize is ignored.
+    """
+    is_infeasible = any(
+        entry.get("reason") == "Infeasible" for entry in as_mappings(status.get("conditions"))
+    )
+    for key, status_key in (("containers", "containerStatuses"), ("initContainers", "initContainerStatuses")):
+        states = {as_string(state.get("name")): state for state in as_mappings(status.get(status_key))}
+        containers = list(as_mappings(spec.get(key))) if states else []
+        for position, container in enumerate(containers):
+            state = states.get(as_string(container.get("name")), {})
+            resources = as_mapping(container.get("resources"))
+            desired = as_mapping(resources.get("requests"))
+            held = [
+                *as_mapping(state.get("allocatedResources")).items(),
+                *as_mapping(dig(state, "resources", "requests")).items(),
+            ]
+            if any(desired.get(name) != amount for name, amount in held):
+                held += [] if is_infeasible else desired.items()
+                largest = dict(sorted(held, key=lambda pair: parse_quantity(pair[1])))
+                containers[position] = container | {"resources": resources | {"requests": desired | largest}}
+                spec = spec | {key: containers}
+    return spec
+
+
 def list_containers(spec: Spec) -> tuple[Container, ...]:
-    """Return the requests of each named container, without the init containers."""
+    """Return the named containers in the order in which they start, and then any pod-level resources."""
+    entries: list[tuple[ContainerType, Spec]] = [
+        ("sidecar" if entry.get("restartPolicy") == "Always" else "init", entry)
+        for entry in as_mappings(spec.get("initContainers"))
+    ]
+    entries += [("app", entry) for entry in as_mappings(spec.get("containers"))]
+    if _get_requested_amounts(spec):
+        entries.append(("pod", {"name": "(pod)", "resources": spec["resources"]}))
     containers = []
-    for container in as_mappings(spec.get("containers")):
-        if name := as_string(container.get("name")):
-            amounts = _get_requested_amounts(container)
-            cores, memory = (parse_quantity(amounts.get(resource)) for resource in ("cpu", "memory"))
-            containers.append(Container(name, round(cores, 3), memory))
+    for container_type, entry in entries:
+        if name := as_string(entry.get("name")):
+            # A missing pod-level request defaults to the containers' sum, not to the limit.
+            requested = (
+                dig(entry, "resources", "requests")
+                if container_type == "pod"
+                else _get_requested_amounts(entry)
+            )
+            cores, memory, cpu_limit, memory_limit = (
+                round(parse_quantity(dig(amounts, resource)), 3)
+                for amounts in (requested, dig(entry, "resources", "limits"))
+                for resource in ("cpu", "memory")
+            )
+            containers.append(Container(name, cores, memory, cpu_limit, memory_limit, container_type))
     return tuple(containers)
 
 

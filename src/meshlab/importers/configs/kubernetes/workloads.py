@@ -14,7 +14,7 @@ from typing import Any
 
 from meshlab.importers.configs.kubernetes import pod_spec
 from meshlab.importers.configs.kubernetes.budgets import apply_budgets
-from meshlab.importers.configs.kubernetes.controllers import CONTROLLERS, PodSet
+from meshlab.importers.configs.kubernetes.controllers import PodSet
 from meshlab.importers.configs.kubernetes.dependencies import apply_dependencies
 from meshlab.importers.configs.kubernetes.drafts import UNRESOLVED_REASON, WorkloadDraft
 from meshlab.importers.configs.kubernetes.nodes import node_labels, node_taints
@@ -27,6 +27,7 @@ from meshlab.importers.configs.kubernetes.objects import (
 )
 from meshlab.importers.configs.kubernetes.platform import apply_software
 from meshlab.importers.configs.kubernetes.readiness import apply_readiness
+from meshlab.importers.configs.kubernetes.request_rules import apply_request_rules
 from meshlab.importers.configs.kubernetes.software import (
     detect_chain_network,
     detect_profile,
@@ -163,7 +164,8 @@ class _Converter:
                 "machines": tuple(machines),
             }
             _read_spec(draft, group.source.detail if from_template else draft.pods[0].detail)
-        self._apply_replica_count(drafts[0], from_template)
+        scaler = self.autoscalers.get((group.kind, group.namespace, group.name))
+        self._apply_replica_count(drafts[0], scaler, from_template)
         if group.owner and group.pods and group.owner.detail == Detail.FULL and not group.owner.live:
             running_pod = group.pods[0]
             if running_pod.detail > Detail.TABLE and _size(template) != _size(
@@ -180,10 +182,7 @@ class _Converter:
                 draft.fields["unscheduled"] = draft.fields["replicas"] - len(draft.fields["machines"])
             if from_template and (node := normalize_name(as_string(template.get("nodeName")))):
                 draft.fields["node_affinity"] = (f"{_HOSTNAME}={self._hostname(node)}",)
-            if group.owner and group.owner.kind in CONTROLLERS:
-                draft.fields["object"] = f"{group.kind}/{group.name}"
-                with suppress(UnresolvedVariableError):
-                    draft.fields["containers"] = pod_spec.list_containers(template)
+            apply_request_rules(self.index, draft, template, scaler)
             if not from_template:
                 _apply_newer_template(draft, template)
             apply_readiness(self.index.snapshot, draft)
@@ -222,6 +221,8 @@ class _Converter:
                 spec = self._with_reported_requests(spec, pod)
             elif not pod.live:
                 spec = pod_spec.apply_admission_defaults(spec, group.namespace, self.index)
+            else:
+                spec = pod_spec.with_allocated_resources(spec, pod.status)
             size = next(iter(by_size), ()) if pod.detail == Detail.TABLE else self._cached_size(spec)
             draft = by_size.setdefault(size, WorkloadDraft(group, [], spec, labels))
             draft.pods.append(pod)
@@ -252,24 +253,28 @@ class _Converter:
             self._last_size = inputs, _size(spec)
         return self._last_size[1]
 
-    def _apply_replica_count(self, draft: WorkloadDraft, from_template: bool) -> None:
+    def _apply_replica_count(self, draft: WorkloadDraft, scaler: Record | None, from_template: bool) -> None:
         """Apply the controller's replica count and its autoscaler's range."""
         group = draft.group
         running_count = len(draft.group.pods)
         if group.controller == "daemonset" or (group.controller == "job" and running_count):
             draft.fields["replicas"] = len(draft.pods) or 1
+            parallelism = group.spec.get("replicas")
+            if group.kind == "CronJob" and isinstance(parallelism, int) and parallelism > running_count:
+                draft.fields["max_replicas"] = parallelism
             return
         desired = running_count or 1
         try:
             desired = parse_count(group.spec.get("replicas"), desired)
-            if desired and (scaler := self.autoscalers.get((group.kind, group.namespace, group.name))):
+            # An HPA leaves a workload at zero replicas alone, whereas KEDA starts it again.
+            if scaler and (desired or "ScaledObject" in (scaler.kind, (scaler.owner or scaler.key)[0])):
                 spec = as_mapping(scaler.get("spec"))
                 # KEDA defaults to between 0 and 100 replicas; an HPA's minimum defaults to 1.
                 low = parse_count(
                     spec.get("minReplicas", spec.get("minReplicaCount")), int(scaler.kind != "ScaledObject")
                 )
                 high = parse_count(spec.get("maxReplicas", spec.get("maxReplicaCount")), 100)
-                desired = min(max(desired, running_count, low), high)
+                desired = min(max(desired, running_count, low), high) if desired else 0
                 draft.fields["max_replicas"] = max(0, high - (running_count - len(draft.pods)))
                 draft.gaps.append(f"autoscaling: scales from {low} to {high} replicas; counting {desired}")
         except UnresolvedVariableError:
@@ -278,7 +283,9 @@ class _Converter:
             draft.fields |= {"replicas": desired, "machines": draft.fields["machines"][:desired]}
         else:
             draft.fields["replicas"] += max(0, desired - running_count)
-        if group.controller == "job":
+        if group.is_between_runs:
+            draft.fields |= {"replicas": 0, "max_replicas": desired}
+        elif group.controller == "job":
             draft.gaps.append("schedule: a job runs only at times; counted as running")
 
     def _hostname(self, node: str) -> str:

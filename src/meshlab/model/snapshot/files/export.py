@@ -17,7 +17,10 @@ from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.model.snapshot.records import Record
 
-EXPORT_HINT = "create the file with `kubectl get nodes,pods,deploy,sts,ds,pdb,hpa,pv,pvc,sc -A -o json`"
+EXPORT_HINT = (
+    "create the file with "
+    "`kubectl get nodes,pods,deploy,sts,ds,cj,svc,pdb,hpa,limits,quota,pv,pvc,sc -A -o json`"
+)
 BUNDLE_PODS = "systemPods.yaml"
 """The file of a support bundle that lists the pods of kube-system."""
 

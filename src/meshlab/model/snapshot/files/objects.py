@@ -39,6 +39,7 @@ _KEPT_SPEC_FIELDS = {
     ("apps.openshift.io", "DeploymentConfig"): _CONTROLLER_FIELDS,
     ("", "DeploymentConfig"): _CONTROLLER_FIELDS,
     _FLUX_KUSTOMIZATION: ("path", "targetNamespace", "components"),
+    ("autoscaling.k8s.io", "VerticalPodAutoscaler"): ("targetRef", "updatePolicy"),
     ("keda.sh", "ScaledObject"): ("scaleTargetRef", "minReplicaCount", "maxReplicaCount"),
     ("monitoring.coreos.com", "Alertmanager"): _MONITORING_FIELDS,
     ("monitoring.coreos.com", "Prometheus"): _MONITORING_FIELDS,

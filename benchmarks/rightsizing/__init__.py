@@ -1,0 +1,1 @@
+"""Apply the advice of `rightsize` to a real Kubernetes control plane."""
