@@ -36,11 +36,11 @@ def read_bundled_csv(name: str) -> str:
     InputError
         The header of a chain's file differs from the table's.
     """
-    text = data_file(name).read_text(encoding="utf-8")
+    text = data_file(name).read_text(encoding="utf-8-sig")
     header = text.partition("\n")[0]
     rows = []
     for path in filter(None, (bundled_path(f"data/chains/{role}/{name}") for role in CHAINS)):
-        lines = path.read_text(encoding="utf-8").splitlines()
+        lines = path.read_text(encoding="utf-8-sig").splitlines()
         if lines[:1] != [header]:
             raise InputError.single(str(path), f"the header differs from data/{name}", f"start with {header}")
         rows += lines[1:]
