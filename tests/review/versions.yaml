@@ -1,5 +1,5 @@
 kubernetes-talos-mismatch:
-  error: {versions: {talos: v1.7.0, kubernetes: v1.36.3}}
+  error: {versions: {talos: v1.12.0, kubernetes: v1.36.3}}
   sound: {versions: {talos: v1.7.0, kubernetes: v1.30.4}}
 etcd-too-old:
   warning: {versions: {etcd: 3.4.16}}

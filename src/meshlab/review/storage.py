@@ -179,7 +179,8 @@ def check_etcd_disk_too_slow(topology: Topology) -> Iterator[Finding]:
                     "Every etcd write waits for fsync on a majority of members; slow disks delay "
                     "heartbeats and cause elections.",
                     f"machines {voter}: system disk fsync",
-                    "Use io2, or gp3 with more IOPS, or a local NVMe for the system disk.",
+                    "Use io2, or gp3 with more IOPS, or a local NVMe for the system disk. "
+                    "Then set the disk's `fsync` to its measured latency, or remove `fsync` to use the default.",
                 ).downgrade_if_assumed((machine, "disks"))
 
 
@@ -246,6 +247,9 @@ def check_etcd_shared_disk(topology: Topology) -> Iterator[Finding]:
             colocated_writers = [name for name, machines in writers if voter in machines]
             if not colocated_writers or len(machine.disks) != 1 or not is_specified(machine, "disks"):
                 continue
+            # A plan gives an EC2 instance only one volume.
+            is_ec2 = any(site.name == machine.site and site.place == "aws-region" for site in topology.sites)
+            destination = "a worker" if is_ec2 else "a separate disk or a worker"
             yield Finding(
                 "etcd-shares-its-disk",
                 "warning",
@@ -253,7 +257,7 @@ def check_etcd_shared_disk(topology: Topology) -> Iterator[Finding]:
                 f"etcd shares disk {machine.disks[0].name} on {voter} with {join_names(colocated_writers)}",
                 "Other writes delay etcd's fsync, causing late heartbeats and elections. A full disk stops etcd.",
                 f"machines {voter}: one disk, {machine.disks[0].name}; raft-groups {group.name}: voter {voter}",
-                "Move these workloads to a separate disk or a worker, so that no pod writes to etcd's disk.",
+                f"Move these workloads to {destination}, so that no pod writes to etcd's disk.",
             )
 
 

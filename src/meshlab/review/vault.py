@@ -155,7 +155,7 @@ def check_single_audit_device(topology: Topology) -> Iterator[Finding]:
             f"{workload.name} has only one audit device ({device}); Vault is down if it cannot write to that device",
             "Vault rejects requests that it cannot audit. A full disk or unreachable log server blocks all secrets.",
             f"workloads {workload.name}: audit-devices {device}",
-            "Use two different audit devices, such as a file on its own volume and the pod's stdout.",
+            "Log to the pod's stdout and to a volume: set `audit-devices: [file, file]` and `audit-storage`.",
         )
 
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterator
 
+from meshlab.model.constraints import DisruptionBudget
 from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.reachability import describe_missing_path
+from meshlab.model.sanitize import format_count
 from meshlab.model.serving import HealthyCluster
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, is_specified, join_names, review_rule
@@ -36,8 +39,16 @@ def check_budget_allows_outage(topology: Topology) -> Iterator[Finding]:
                 f"pods, but it needs {required_pods} to serve",
                 "Draining several nodes at once can stop the workload without violating its budget.",
                 f"workloads {workload.name}: disruption-budget, replicas {replicas}",
-                f"Set `min-available` to at least {required_pods}.",
+                f"Replace the budget's limit with `min-available: {required_pods}`.",
             )
+
+
+def _suggest_drain_fix(budget: DisruptionBudget, replicas: int, running: int) -> str:
+    if running < replicas and budget.count_allowed_evictions(replicas):
+        return "Get every pod running, or relax the budget so that one more pod may be unavailable."
+    if running == replicas and budget.count_allowed_evictions(replicas + 1):
+        return "Add a replica, or relax the budget so that one pod may be unavailable."
+    return "Relax the budget so that one more pod may be unavailable."
 
 
 @review_rule(
@@ -64,7 +75,7 @@ def check_budget_blocks_drain(topology: Topology) -> Iterator[Finding]:
                 f"the disruption budget of {workload.name} allows no eviction with {running} of {replicas} pods ready",
                 "Draining its nodes for an upgrade or reboot waits until it times out.",
                 f"workloads {workload.name}: disruption-budget, replicas {replicas}",
-                "Add a replica, or relax the budget so that one pod may be unavailable.",
+                _suggest_drain_fix(budget, replicas, running),
             )
 
 
@@ -174,6 +185,10 @@ def check_replicas_share_failure_domain(topology: Topology) -> Iterator[Finding]
             if shared := next(
                 (name for name, count in counts.items() if name and count > spare_replicas), ""
             ):
+                nodes = (*topology.workers, *machines)
+                available = len({getattr(machine, field) or machine.name for machine in nodes})
+                missing = math.ceil(len(pods) / spare_replicas) - available
+                addition = f"Add {format_count(missing, domain)} for these pods. " if missing > 0 else ""
                 yield Finding(
                     "replicas-share-failure-domain",
                     "warning",
@@ -181,7 +196,7 @@ def check_replicas_share_failure_domain(topology: Topology) -> Iterator[Finding]
                     f"{domain} {shared} runs {counts[shared]} of the {len(pods)} pods of {names}",
                     f"Losing that {domain} stops the workload until its pods return or are replaced.",
                     f"workloads {workload.name}: machines, min-ready {group.min_ready}",
-                    f"Spread the pods across {domain}s with a topology spread constraint or pod anti-affinity.",
+                    f"{addition}Spread the pods across {domain}s with a topology spread constraint.",
                 ).downgrade_if_assumed((workload, "machines"), *((machine, domain) for machine in machines))
                 break
 

@@ -1,0 +1,110 @@
+"""Following a rule's fix removes the finding, adds no error, and gives a spec that `plan` accepts.
+
+`fixes/` has, for each rule, one patch to its failing example for each alternative in the fix. In these patches, null
+also removes a key. A rule whose fix is not a change to the spec has the reason instead.
+"""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+from examples import HERE, apply_patch, design, load_examples, read_yaml
+
+import meshlab
+from fakes.fake_operations import make_fast_target
+from meshlab.model import Topology
+from meshlab.model.spec import parse, reference
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.plan.builder import CannotPlan
+from meshlab.review import RULES, Finding, review, rule_id
+
+EXAMPLES = load_examples()
+FIXES = {
+    rule: fixes
+    for file in sorted(HERE.glob("fixes/*.yaml"))
+    for rule, fixes in read_yaml(f"fixes/{file.name}").items()
+}
+CASES = [
+    (rule, index) for rule, fixes in FIXES.items() if isinstance(fixes, list) for index in range(len(fixes))
+]
+IMAGES = {workload.role: workload.image for workload in reference().workloads} | {
+    "vault": "openbao/openbao:2.6.2"
+}
+
+
+def drop_nulls(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: drop_nulls(item) for key, item in value.items() if item is not None}
+    return list(map(drop_nulls, value)) if isinstance(value, list) else value
+
+
+def complete(spec: dict[str, Any], rule: str) -> Topology:
+    """Parse an example, with the values that a plan needs and the examples omit for brevity."""
+    spec = drop_nulls(spec)
+    for number, machine in enumerate(spec["machines"]):
+        if "zone" in machine:
+            machine.setdefault("instance-type", "m6i.xlarge")
+            machine.setdefault("address", f"10.20.1.{100 + number}")
+            machine.setdefault("public-address", True)
+            machine.setdefault("disks", spec["machines"][0]["disks"])
+    for workload in spec["workloads"]:
+        workload.setdefault("image", IMAGES[workload["role"]])
+        if rule != "volume-size-unstated":
+            workload.setdefault("storage", "10GiB")
+    return parse(json.dumps(spec))
+
+
+def list_errors(findings: tuple[Finding, ...]) -> set[str]:
+    return {finding.rule for finding in findings if finding.severity == "error"}
+
+
+def check_fix(rule: str, before: Topology, after: Topology, state: Path) -> None:
+    old, new = review(before), review(after)
+    worst = next(finding.severity for finding in old if finding.rule == rule)
+    # A check that passes is reported as info.
+    assert not [f.message for f in new if f.rule == rule and (f.severity != "info" or worst == "info")]
+    assert list_errors(new) <= list_errors(old)
+    assert plan_bringup(after, make_fast_target(state), compare_live=False).steps
+
+
+def test_every_rule_has_a_tested_fix() -> None:
+    assert {rule for rule, fixes in FIXES.items() if fixes} == set(map(rule_id, RULES))
+    # A warning or an error that no spec can remove would fail every review.
+    assert all("info" in EXAMPLES[rule] for rule, fixes in FIXES.items() if isinstance(fixes, str))
+
+
+@pytest.mark.parametrize(("rule", "index"), CASES)
+def test_fix_works(rule: str, index: int, tmp_path: Path) -> None:
+    (severity,) = set(EXAMPLES[rule]) - {"sound"}
+    faulty = apply_patch(read_yaml("small.yaml"), EXAMPLES[rule][severity])
+    fixed = apply_patch(faulty, FIXES[rule][index])
+
+    check_fix(rule, complete(faulty, rule), complete(fixed, rule), tmp_path)
+
+
+@pytest.mark.parametrize(
+    "image", ["openbao/openbao:2.7.2", "openbao/openbao", "openbao/openbao:2.6.2", "hashicorp/vault:2.0.4"]
+)
+def test_kms_seal_is_advised_exactly_where_a_plan_accepts_it(image: str, tmp_path: Path) -> None:
+    cluster = meshlab.reference().update("vault-server", image=image)
+    changed = cluster.update("vault-server", seal="awskms").topology
+    (finding,) = (f for f in review(cluster.topology) if f.rule == "shamir-seal-needs-people")
+
+    if "seal: awskms" in finding.fix:
+        check_fix(finding.rule, cluster.topology, changed, tmp_path)
+    else:
+        assert "seal-not-in-image" in {f.rule for f in review(changed)}
+        with pytest.raises(CannotPlan, match="awskms"):
+            plan_bringup(changed, make_fast_target(tmp_path), compare_live=False)
+
+
+@pytest.mark.parametrize("budget", [{"min-available": 3}, {"min-available": "100%"}, {"max-unavailable": 0}])
+def test_a_replica_is_advised_only_if_it_unblocks_the_drain(budget: dict[str, Any]) -> None:
+    def list_fixes(replicas: int) -> list[str]:
+        topology = design({"applications": {"web": {"replicas": replicas, "disruption-budget": budget}}})
+        return [finding.fix for finding in review(topology) if finding.rule == "budget-blocks-drain"]
+
+    assert ("replica" in list_fixes(3)[0]) == (not list_fixes(4))
