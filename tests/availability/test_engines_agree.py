@@ -17,7 +17,17 @@ from meshlab.availability.sampling import CircuitProgram, sample
 from meshlab.availability.trees.formula import find_single_points, holds, list_events, to_failure_circuit
 from meshlab.availability.trees.rates import collect_rates, to_unavailabilities
 from meshlab.model import Distribution, State, Topology, UnknownComponent
-from meshlab.model.components import Link, LoadBalancer, Machine, Overlay, RaftGroup, Service, Site, Workload
+from meshlab.model.components import (
+    Link,
+    LoadBalancer,
+    Machine,
+    Overlay,
+    RaftGroup,
+    Service,
+    Site,
+    Uplink,
+    Workload,
+)
 from meshlab.model.constraints import PodAffinity
 from meshlab.model.spec import reference
 from meshlab.simulate import Fault, Scenario, compute_steady_state, simulate
@@ -65,6 +75,13 @@ SHAPES = {
     "one-machine": lambda: make_cluster("a", ""),
     "five-voters": lambda: make_cluster("aabbc", "c"),
     "machine-link": lambda: make_cluster("aaa", "bb").with_component(make_link("cp0", "w1")),
+    "uplinks": lambda: (
+        make_cluster("a", "bc")
+        .with_component(replace(make_link("a", "b"), routed=False))
+        .with_component(Uplink(name="isp-1", site="b"))
+        .with_component(Uplink(name="isp-2", site="b"))
+        .with_component(Site(name="c", internet_via="b"))
+    ),
     "small-mtu": lambda: make_cluster("aab", "ab").with_component(replace(make_link("a", "b"), mtu=1460)),
     "bypass": lambda: make_cluster("aaa", "ab").with_component(
         Overlay(name="kubespan", allow_down_peer_bypass=True)

@@ -141,10 +141,10 @@ def test_wireguard_on_tcp_is_explained() -> None:
     assert "TCP" in finding.message
 
 
-def test_restricted_wireguard_source_warns_with_nat() -> None:
+def test_private_wireguard_source_blocks_peers_behind_nat() -> None:
     (finding,) = run_rule("wireguard-port-closed", with_firewall_rules(("udp", 51820, "10.40.0.0/24")))
 
-    assert finding.severity == "warning"
+    assert finding.severity == "error"
     assert "worker-1" in finding.components
 
 

@@ -195,4 +195,6 @@ def test_partition_converges_to_steady_state() -> None:
     timeline = simulate(load_cluster(), scenario, replicates=1).timelines[0]
     assert {name: timeline.state_at(name, 2499.0) for name in steady} == steady
     link = next(c for c in load_cluster().get_components(Link) if c.name == "us-east-1--dc-1")
-    assert compute_steady_state(load_cluster(), set(), [link.name]) == steady
+    # The link is also the data centre's uplink.
+    offline = dict.fromkeys(("solana", "ethereum", "tron"), State.DOWN) | {"management": State.DEGRADED}
+    assert compute_steady_state(load_cluster(), set(), [link.name]) == steady | offline

@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Literal
 
+from meshlab.model.components import Link, Uplink
+from meshlab.model.reachability import assumes_private_route, find_pairs
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
 
@@ -45,7 +47,8 @@ def _find_slow_links(topology: Topology) -> Iterable[str]:
 
 
 def _find_narrow_links(topology: Topology) -> Iterable[str]:
-    return (link.name for link in topology.links if 0 < link.bandwidth < _LOW_BANDWIDTH_BPS)
+    links: list[Link | Uplink] = [*topology.links, *topology.get_components(Uplink)]
+    return (link.name for link in links if 0 < link.bandwidth < _LOW_BANDWIDTH_BPS)
 
 
 def _find_narrow_interfaces(topology: Topology) -> Iterable[str]:
@@ -55,6 +58,11 @@ def _find_narrow_interfaces(topology: Topology) -> Iterable[str]:
 def _find_small_mtus(topology: Topology) -> Iterable[str]:
     """With an overlay, a link that is too narrow already counts as down."""
     return (link.name for link in topology.links if link.mtu < 1500 and topology.overlay is None)
+
+
+def _find_assumed_routes(topology: Topology) -> Iterable[str]:
+    pairs = find_pairs(topology, assumes_private_route) if len(topology.sites) > 1 else ()
+    return (machine.name for pair in pairs for machine in pair if not machine.nat)
 
 
 def _find_oversized_pod_mtu(topology: Topology) -> Iterable[str]:
@@ -129,6 +137,12 @@ OMISSIONS = (
     Omission("`latency`", ("simulate",), _find_slow_links, "it delays only Raft messages; see `latency`"),
     Omission("`bandwidth`", _ALL, _find_narrow_links, _SEE_LATENCY),
     Omission("`network-rate`", _ALL, _find_narrow_interfaces, _SEE_LATENCY),
+    Omission(
+        "`public-address`",
+        _ALL,
+        _find_assumed_routes,
+        "a private route to other sites is assumed; set `routed` or `nat`",
+    ),
     Omission("`mtu`", _ALL, _find_small_mtus, "path MTU discovery is assumed to work"),
     Omission(
         "`pod-mtu`", _ALL, _find_oversized_pod_mtu, "large packets are assumed to get through; see `review`"

@@ -6,7 +6,7 @@ import ipaddress
 from collections.abc import Callable, Hashable, Iterable
 from itertools import combinations, combinations_with_replacement, product
 
-from meshlab.model.components import Component, Link, Machine, Site
+from meshlab.model.components import Component, Link, Machine, Site, is_specified
 from meshlab.model.dependencies.firewalls import VXLAN_PORTS, get_firewalls
 from meshlab.model.topology import Topology
 
@@ -26,7 +26,20 @@ def has_private_route(topology: Topology, a: Machine, b: Machine) -> bool:
     if a.site == b.site:
         return True
     link = topology.link_between(a.name, b.name)
-    return link is not None and link.routed
+    return link is not None and (link.routed or assumes_private_route(topology, a, b))
+
+
+def assumes_private_route(topology: Topology, a: Machine, b: Machine) -> bool:
+    """Return whether only an import's assumptions would cut a private EC2 instance off from a KubeSpan peer.
+
+    An import cannot see a VPN or peering. Taking it to be absent would report a running cluster as down.
+    """
+    if topology.overlay is None or a.site == b.site or (a.nat and b.nat):
+        return False
+    if any(accepts_inbound(topology, m) or (m.nat and is_specified(m, "nat")) for m in (a, b)):
+        return False
+    link = topology.link_between(a.name, b.name)
+    return link is not None and not link.routed and not is_specified(link, "latency")
 
 
 def can_never_connect(topology: Topology, a: Machine, b: Machine) -> bool:
@@ -177,8 +190,9 @@ def network_classes(
     for machine in machines:
         place = machine.name if machine.name in link_ends else machine.place
         exposure = accepts_inbound(topology, machine) if topology.overlay else is_publicly_reachable(machine)
+        nat = (machine.nat, machine.nat and is_specified(machine, "nat")) if topology.overlay else None
         classes.setdefault(
-            (place, exposure, firewalls.classify(machine), key(machine.name) if key else None), []
+            (place, exposure, nat, firewalls.classify(machine), key(machine.name) if key else None), []
         ).append(machine)
     return list(classes.values())
 

@@ -322,7 +322,8 @@ def check_site_connectivity(topology: Topology) -> Iterator[Finding]:
                 if behind_nat
                 else "private addresses, and no link is `routed`"
             ),
-            "Enable KubeSpan (`overlay`), or set `routed: true` on the link if it is a VPN, peering or leased line.",
+            "Enable KubeSpan (`overlay`), or set `routed: true` on the link if it is a VPN, peering or leased line. "
+            "Without KubeSpan, the firewalls must also admit the other site.",
         )
 
 

@@ -40,7 +40,7 @@ def check_etcd_in_scaling_group(topology: Topology) -> Iterator[Finding]:
                 "estimates use only each machine's `repair` time.",
                 f"groups {group.name}: provision true; raft-groups etcd: voters {join_names(voters)}",
                 "Alert on failed status checks, and set `repair` to the time it takes an operator to restart the "
-                "instance or replace it with `meshlab apply`.",
+                "instance or replace it with `meshlab apply`. Then list this rule in `accepted-risks`.",
             )
             continue
         etcd = next(raft for raft in find_etcd_groups(topology) if voters[0] in raft.voters)
@@ -56,7 +56,8 @@ def check_etcd_in_scaling_group(topology: Topology) -> Iterator[Finding]:
             f"groups {group.name}: technology autoscaling-group; raft-groups etcd: voters {join_names(voters)}",
             "Use three standalone instances from a launch template, with termination protection and fixed private "
             "addresses. If you need ASGs, use one per voter and suspend AZRebalance, ReplaceUnhealthy and Terminate; "
-            "`provision: true` on the group makes meshlab create them that way.",
+            "`provision: true` on the group makes meshlab create them that way. They then repair nothing, which "
+            "remains a warning until you list this rule in `accepted-risks`.",
         )
 
 
@@ -175,6 +176,7 @@ def check_even_voters(topology: Topology) -> Iterator[Finding]:
     for group in topology.raft_groups:
         count = len(group.voters)
         if count and count % 2 == 0:
+            odd_counts = [odd for odd in (count + 1, count - 1) if 3 <= odd <= MAX_VOTERS] or [5]
             yield Finding(
                 "even-voters",
                 "warning",
@@ -183,7 +185,8 @@ def check_even_voters(topology: Topology) -> Iterator[Finding]:
                 f"{count} voters need {group.quorum} for quorum. The extra voter adds a point of failure, and an even "
                 "split leaves neither side with quorum.",
                 f"raft-groups {group.name}: voters {join_names(group.voters)}",
-                f"Use {count + 1} voters, or {count - 1}, so that the count is odd.",
+                f"Use {' or '.join(map(str, odd_counts))} voters, so that the count is odd."
+                + (" On Talos, they are exactly the control-plane nodes." if group.engine == "etcd" else ""),
             )
 
 
@@ -219,7 +222,7 @@ def check_quorum_in_one_site(topology: Topology) -> Iterator[Finding]:
             "With two sites, quorum always depends on at least one of them. Voters in the other site add write latency "
             "without protecting against the loss of the first.",
             f"raft-groups {group.name}: voters {join_names(group.voters)}, quorum {group.quorum}",
-            "Add a voter in a third site so that no site has a majority, or keep all voters in one site's zones and "
+            "Move voters to a third site so that no site has a majority, or keep all voters in one site's zones and "
             "store snapshots in the other.",
         ).downgrade_if_assumed(
             *(
@@ -283,8 +286,7 @@ def check_shared_fate_vault_etcd(topology: Topology) -> Iterator[Finding]:
                 f"raft-groups {etcd.name} and {vault.name}: voters {join_names(shared_voters)}"
                 + (f"; one disk each on {join_names(single_disk)}" if single_disk else ""),
                 "Reboot one node at a time and wait until both Raft groups are healthy. Give "
-                f"{vault.name} its own disk or three "
-                "dedicated nodes, or spread the groups differently over five control-plane nodes.",
+                f"{vault.name} three dedicated nodes, or list this rule in `accepted-risks`.",
             )
 
 
@@ -321,7 +323,8 @@ def check_too_many_voters(topology: Topology) -> Iterator[Finding]:
             "More voters mean more replication traffic and slower writes. The etcd FAQ recommends at most seven; five "
             "already tolerate two failures.",
             f"raft-groups {group.name}: {len(group.voters)} voters",
-            "Use five voters, and make the other machines clients or learners.",
+            "Use five voters, and "
+            + ("make the other machines workers." if group.engine == "etcd" else "remove the other pods."),
         )
 
 

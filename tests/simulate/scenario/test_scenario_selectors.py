@@ -37,6 +37,7 @@ def test_targets_and_leaders_on_the_reference_cluster() -> None:
         name: (" ".join(target for fault in scenario.faults for target in fault.names), scenario.initial)
         for name, scenario in bundled_scenarios(reference()).items()
     } == {
+        "asg-replaces-master": ("master-1 master-1 master-2 master-2", {}),
         "crash-etcd": ("etcd master-1", first),
         "cut-datacentre": ("us-east-1 dc-1", {}),
         "cut-datacentre-one-way": ("us-east-1 dc-1", {}),
