@@ -158,6 +158,12 @@ EXTREMES = [
     ("machines.5.disks.0.endurance", "1GB", "capacity"),
     ("links.2.latency", "5s", f"{FAILURES} latency"),
     ("links.2.loss", "90%", f"{FAILURES} latency"),
+    (
+        "sites.1.uplinks.0.bandwidth",
+        "1kbps",
+        FLEET,
+        {"sites.1.uplinks": [{"name": "isp", "bandwidth": "1Gbps"}]},
+    ),
     ("links.2.bandwidth", "1kbps", f"{FLEET} latency"),
     ("links.2.mtu", 576, f"{FAILURES} latency review"),
     ("overlay.mtu", 9000, f"{FAILURES} latency review"),
@@ -232,9 +238,11 @@ PURCHASING_ONLY = {
     "groups.max-memory",
     "groups.max-nodes",
     "workloads.containers.cores",
+    "workloads.containers.cpu-limit",
     "workloads.containers.memory",
+    "workloads.containers.memory-limit",
 }
-"""``test_purchasing.py`` and ``test_valid_fixes.py`` in ``tests/planning`` check the effect of these."""
+"""``test_purchasing.py``, ``test_rightsizing.py`` and ``test_valid_fixes.py`` in ``tests/planning`` check these."""
 
 
 def build_cluster(changes: str) -> meshlab.Cluster:
@@ -290,7 +298,9 @@ def test_extreme_value_changes_the_result_or_is_named(path, value, analysis, giv
 
 def list_numeric_keys(annotation, path: str) -> set[str]:
     if isinstance(annotation, type) and issubclass(annotation, BaseModel):
-        fields = annotation.model_fields.values()
+        fields = [
+            field for name, field in annotation.model_fields.items() if name != "assumed"
+        ]  # not an input
         return {
             key for field in fields for key in list_numeric_keys(field.annotation, f"{path}.{field.alias}")
         }

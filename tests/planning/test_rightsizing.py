@@ -281,6 +281,8 @@ def test_a_rare_job_keeps_its_peak():
 
 def test_the_only_zone_is_not_a_loss_to_survive():
     cluster = make_cloud(4).remove("node-1", "node-2").add_workload("web", memory="1GiB")
+    for name in ("master-2", "master-3"):
+        cluster = cluster.update(name, zone="us-east-1a")
     headroom = cluster.capacity(on=DAY, samples=100).headroom
     assert headroom.only_zone == "us-east-1a" and headroom.status != "lost"
     assert "us-east-1a" in [loss.name for loss in n_plus_one(cluster, ["zone"])]

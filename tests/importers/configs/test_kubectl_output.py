@@ -14,6 +14,7 @@ from meshlab.importers.configs.kubernetes.objects import parse_quantity
 from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model import InputError
 from meshlab.model import components as c
+from meshlab.model.constraints import RequestRule
 
 
 @pytest.fixture(scope="module")
@@ -59,6 +60,8 @@ def test_known_software_gets_workload_profiles(running_spec: PartialSpec) -> Non
         3 * 2.0**40,
     )
     assert shop.fields == {
+        "object": "StatefulSet/shop",
+        "request_rules": (RequestRule("no-patch", "its pod template was not read"),),
         "namespace": "kube-system",
         "controller": "statefulset",
         "image": "example.org/shop:1",

@@ -49,7 +49,7 @@ def check_forecast(result, n_plus_one_days=150):
     assert [peak["web", "memory"], peak["web", "cores"], peak["wk-1", "cores"]] == pytest.approx(
         [2 * GIB, 0.25, 0.7]
     )
-    assert result.headroom.days == pytest.approx(n_plus_one_days, abs=3)
+    assert (result.headroom.pools[0].date - DAY).days == pytest.approx(n_plus_one_days, abs=3)
 
 
 def collect_last_hour(server, folder):
@@ -150,7 +150,9 @@ def test_options_are_sent_and_warnings_shown(job, tmp_path, monkeypatch):
     assert "store-7" in output
     for request in requests:
         [query] = request.form["query"]
-        assert query.count('cluster="prod"') == query.count("{") >= max(1, query.count("["))
+        assert (
+            query.count('cluster="prod"') == query.count("{") >= max(1, query.count("[") - query.count(")["))
+        )
         assert request.path == "/prefix/api/v1/query_range"
         assert request.form.keys() == {"query", "start", "end", "step", "dedup"}
         assert (request.headers["X-Scope-OrgID"], request.headers["Authorization"]) == (

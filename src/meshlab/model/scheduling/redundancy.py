@@ -133,9 +133,9 @@ def list_worker_sites(topology: Topology) -> tuple[str, ...]:
 
 
 def find_only_zone(topology: Topology) -> str:
-    """Return the zone of all nodes that accept ordinary pods; empty unless they share one."""
-    machines = topology.machines if topology.settings.allow_scheduling else topology.workers
-    zones = {machine.zone for machine in machines}
+    """Return the zone of all nodes in the sites that have workers; empty unless they share one."""
+    sites = list_worker_sites(topology)
+    zones = {machine.zone for machine in topology.machines if machine.site in sites}
     return zones.pop() if len(zones) == 1 else ""
 
 
@@ -143,7 +143,7 @@ def group_by_domain(topology: Topology, domains: Sequence[str]) -> dict[tuple[st
     """Return the machines of each failure domain, by its kind and name.
 
     Beside other kinds, a site counts only if it has workers, and another site has workers for its pods to move to.
-    Likewise, a zone that has all the workers does not count.
+    Likewise, the only zone of the workers' only site does not count.
     """
     members: dict[tuple[str, str], list[str]] = defaultdict(list)
     for domain in [domains] if isinstance(domains, str) else dict.fromkeys(domains):
