@@ -13,12 +13,12 @@
 # %% [markdown]
 # # Capacity planning
 #
-# What must you order, and when, so that this cluster keeps surviving the loss of a node, zone or site
-# (*N+1 capacity*)? And where does it overspend?
+# What must you order, and when, so that no disk, link or quota fills and this cluster keeps surviving the loss of a
+# node, zone or site (*N+1 capacity*)? And where does it overspend?
 # Set `SPEC` and `USAGE` to your own files and run all cells. No live system is contacted.
 
 # %% tags=["parameters"]
-SPEC = None  # your spec; None: the starter cluster, with sample usage
+SPEC = None  # your spec, or "reference" for blockchain nodes; None: the starter, with sample usage
 USAGE = None  # Prometheus JSON or CSV files, or a DataFrame; None: use the spec's growth rates
 PRICES = None  # a CSV file of your prices
 HORIZON = "24mo"  # how long the cluster has to last
@@ -92,9 +92,23 @@ outage = cluster.simulate(fail=node.zone or node, duration="20m", replicates=20)
 outage.widget(SCENARIOS)
 
 # %% [markdown]
+# ## What if a data centre's uplink is down for six hours?
+#
+# A blockchain node is stale without its peers, and stays so until it has caught up.
+
+# %%
+site = cluster[(cluster.workers or cluster.machines)[0].site]
+has_link = any(site.name in (link.a, link.b) and link.a != link.b for link in cluster.links)
+has_uplink = any(part.kind == "uplink" and part.site == site.name for part in cluster)
+cut = f"{site.name} has no uplink in the spec."
+if has_uplink or (has_link and site.place == "datacentre"):
+    cut = cluster.simulate(fail=f"{site.name}-uplink", duration="6h", replicates=10)
+cut
+
+# %% [markdown]
 # ## Share the plan
 #
-# The plan is one self-contained page, in which each number links to its method and sources.
+# The first page is for whoever signs the order. Each number links to its method and sources in the appendix.
 
 # %%
 cluster.report(f"{OUT}/decision.html", f"{OUT}/decision.md", horizon=HORIZON, budget=BUDGET)
@@ -107,7 +121,7 @@ cluster.report(f"{OUT}/decision.html", f"{OUT}/decision.md", horizon=HORIZON, bu
 # | Question | Call |
 # |---|---|
 # | Does the design have known flaws? | `cluster.review()` |
-# | Which disk or quota fills first? | `cluster.capacity()` |
+# | How long does each resource last? | `cluster.capacity()` |
 # | How fast are requests? | `cluster.latency()` |
 # | What does it cost? | `cluster.cost()`, `cluster.cost(by="namespace")` |
 # | How many more replicas fit? | `cluster.headroom()` |

@@ -324,7 +324,7 @@ def test_report_names_the_limit_behind_each_rejection(
     result = meshlab(
         *("report", REFERENCE, "-o", str(page), "--samples", "200", "--load", "1550"),
         *("--vary", "vault=masters,workers", "--vary", "zones=3,regions", "--vary", "masters=3,5"),
-        *("--budget", "2300", "--max-latency", "etcd-put=20ms", "--min-availability", "etcd=0.99"),
+        *("--budget", "2385", "--max-latency", "etcd-put=20ms", "--min-availability", "etcd=0.99"),
         *("--horizon", "12mo", "--verbose"),
     )
     assert result.returncode == 0
@@ -372,7 +372,7 @@ def test_explore_and_report_run_the_same_search(
 
     monkeypatch.setattr(designs, "explore", record_call)
     args = (
-        *("--vary", "masters=3", "--budget", "2300", "--max-latency", "etcd-put=20ms", "--load", "50"),
+        *("--vary", "masters=3", "--budget", "2385", "--max-latency", "etcd-put=20ms", "--load", "50"),
         *("--min-availability", "etcd=0.99", "--service", "etcd", "--horizon", "3y", "--seed", "4"),
     )
     assert meshlab("explore", REFERENCE, *args).returncode == 130

@@ -191,7 +191,7 @@ def test_summary_explains_capacity_shortfall() -> None:
     plan = capacity_plan(compute_answers(cluster.with_component(tron), samples=200))
     answer = {row[0]: row for row in plan.summary.list_rows()}
     assert answer["Is it big enough?"][1] == "✖ no"
-    assert extract_values(answer["Is it big enough?"][2]) == ["18.15", "worker-2", "16"]
+    assert extract_values(answer["Is it big enough?"][2]) == ["20.15", "worker-2", "16"]
 
 
 def test_summary_names_saturated_stage() -> None:
@@ -227,7 +227,7 @@ def test_search_section_follows_comparison(report: Report) -> None:
 
 
 def test_report_lists_constraints_and_rejections(analysis: Answers) -> None:
-    constraints = parse_limits(12, 2_300, ["etcd=0.99"], ["etcd-put=20ms"], ["etcd"])
+    constraints = parse_limits(12, 2_385, ["etcd=0.99"], ["etcd-put=20ms"], ["etcd"])
     exploration = explore(
         reference(), ["masters=3,5", "zones=3,regions"], limits=constraints, load=100.0, samples=SAMPLES
     )
@@ -236,7 +236,7 @@ def test_report_lists_constraints_and_rejections(analysis: Answers) -> None:
         to_plain_text(row[0]): [to_plain_text(cell) for cell in row[1:]]
         for row in get_table_rows(plan, "What every design")
     }
-    assert limit["budget"] == ["at most 2,300 USD per month (median)", "2", "1", "1", "rejects designs"]
+    assert limit["budget"] == ["at most 2,385 USD per month (median)", "2", "1", "1", "rejects designs"]
     assert limit["max-latency etcd-put"] == ["p99 at most 20 ms", "2", "2", "1", "rejects designs"]
     assert limit["min-availability etcd"][1:] == ["0", "0", "0", "met by all designs"]
     assert "100 requests" in limit["load api-write"][0]
@@ -249,7 +249,7 @@ def test_report_lists_constraints_and_rejections(analysis: Answers) -> None:
         "zones=regions": ("max-latency etcd-put", ""),
         "masters=5, zones=regions": ("max-latency etcd-put", "budget"),
     }
-    assert "budget of 2,300" in rejected["masters=5"][1]
+    assert "budget of 2,385" in rejected["masters=5"][1]
     page = parse_page(html(plan))
     assert find_numbers(" ".join(page.unlinked_text)) == []
     assert find_markdown_numbers(markdown(plan)) == [(x.text, x.target[1:]) for x in page.links if x.number]

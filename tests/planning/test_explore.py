@@ -397,7 +397,8 @@ def test_first_exhaustion_matches_independent_sampling() -> None:
         (draw(1, 5, 20), draw(0, 0.24, 0.38)),
     )
     uplink = (1000 - sum(rate for rate, _ in chains)) / sum(rate * growth for rate, growth in chains) * 12
-    first = float(np.median(np.minimum.reduce([memory, disk, cores, quota, uplink])))
+    threads = (32 - 24.15) / 24 / draw(0, 0, 0.2) * 12
+    first = float(np.median(np.minimum.reduce([memory, disk, cores, threads, quota, uplink])))
     assert measures.exhaustion_quantile(0.5) < first * 1.01
     assert measures.exhaustion_quantile(0.5) == pytest.approx(first, rel=0.06)
 

@@ -70,13 +70,13 @@ def test_summary_leads_with_fix_gain_and_cost(
     assert isinstance(fix, Sentence) and fix.lead
     assert to_plain_text(answer.line) == f"{analysis.sizing.headroom.answer}."
     assert f"{analysis.sizing.fix.description} ({analysis.sizing.fix.price})" in to_plain_text(fix.line)
-    [row] = [row for row in plan.sections[1].blocks[0].rows if "spare-workers=1" in to_plain_text(row[1])]
-    assert "121 min" in to_plain_text(row[2])
+    [row] = [row for row in plan.sections[2].blocks[0].rows if "spare-workers=1" in to_plain_text(row[1])]
+    assert "123 min" in to_plain_text(row[2])
     assert to_plain_text(row[3]) == f"{exploration.recommendation.comparison.costs.mid:+,.0f}"
 
 
 def test_changes_list_fix_then_design_then_risks(plan: Report, analysis: Answers) -> None:
-    section = plan.sections[1]
+    section = plan.sections[2]
     assert section.title == "Recommended changes"
     [table] = [block for block in section.blocks if isinstance(block, Table)]
     rows = [[to_plain_text(cell) for cell in row] for row in table.rows]
@@ -92,7 +92,7 @@ def test_compared_design_becomes_priced_proposal(analysis: Answers) -> None:
     larger = replace(reference().machine("worker-1"), memory=768 * 2.0**30)
     other = compute_answers(reference().with_component(larger), samples=300)
     plan = capacity_plan(replace(analysis, changed={"more memory": other}))
-    [table] = [block for block in plan.sections[1].blocks if isinstance(block, Table)]
+    [table] = [block for block in plan.sections[2].blocks if isinstance(block, Table)]
     rows = {to_plain_text(row[1]): [to_plain_text(cell) for cell in row[2:]] for row in table.rows}
     extra_cost = other.total.monthly.mid - analysis.total.monthly.mid
     assert rows["Consider more memory"] == [
@@ -109,7 +109,7 @@ def test_report_has_no_internal_jargon(plan: Report) -> None:
 
 
 def test_single_region_quorum_gets_warning(plan: Report, analysis: Answers) -> None:
-    tables = [block for block in plan.sections[0].blocks if isinstance(block, Table)]
+    tables = [block for block in plan.sections[1].blocks if isinstance(block, Table)]
     rows = {to_plain_text(row[0]): row for table in tables for row in table.rows}
     assert any(group.now.critical_components for group in analysis.advice)
     assert to_plain_text(rows["Quorum is safe"][1]) == "▲ at risk"
@@ -228,4 +228,4 @@ def test_two_formats_share_figures_and_progress(
     assert drawn == ["cost"]
     assert (page.files[0], text.files[0]) == tuple(files) and page.report == text.report
     assert [label for _, _, label in updates][-3:] == ["plan.html", "plan.md", ""]
-    assert [done for done, _, _ in updates] == list(range(len(updates))) and updates[-1][:2] == (7, 7)
+    assert [done for done, _, _ in updates] == list(range(len(updates))) and updates[-1][:2] == (8, 8)

@@ -95,7 +95,7 @@ def test_refined_baseline_cost_is_explained(with_switch: Exploration) -> None:
     """The spec models the switch as a free link. As a priced device it gets a separate row."""
     assert with_switch.today.design.topology == reference()
     assert with_switch.base.design.name == "tor=shared"
-    assert format_design_row(with_switch.today, with_switch)[-2].startswith("at least 2,26")
+    assert format_design_row(with_switch.today, with_switch)[-2].startswith("at least 2,35")
     first, second = format_baseline_notes(with_switch)
     assert "tor=shared is the current design" in first and "switch" in first
     extra_cost = with_switch.base.measures.cost_mid - with_switch.today.measures.cost_mid

@@ -62,15 +62,17 @@ def test_added_workers_run_second_replicas() -> None:
 
 
 def test_second_replica_removes_machine_downtime() -> None:
-    """Of Tron's 123 minutes, the worker's 63 become negligible and the data centre's 59 remain."""
+    """The worker's downtime becomes negligible. That of the data centre and its uplink remains."""
     before, after = (
         availability(design, "tron")["tron"]
         for design in (reference(), apply_change(reference(), Change(workers=1)))
     )
-    site_reliability = reference()["dc-1"].reliability
-    assert site_reliability is not None
-    assert after.unavailability == pytest.approx(site_reliability.unavailability, rel=0.01)
-    assert before.unavailability > 2 * after.unavailability * 0.99
+    worker = reference()["worker-3"]
+    flawless = reference().with_component(replace(worker, reliability=None))
+    assert after.unavailability == pytest.approx(
+        availability(flawless, "tron")["tron"].unavailability, rel=0.01
+    )
+    assert before.unavailability - after.unavailability > 0.99 * worker.reliability.unavailability
 
 
 def test_growth_factor_matches_scaled_table(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -51,12 +51,12 @@ def test_rpc_node_needs_twice_validator_memory() -> None:
 
 
 def test_minimums_apply_without_requests() -> None:
-    """Minimums: Geth 8 GiB, consensus client 5 GiB, Tron 16 GB; 4 and 8 cores (eth-docker, EIP-7870, TRON)."""
+    """Minimums: Geth 8 GiB, consensus client 5 GiB, Tron 16 GB; 8 threads each (eth-docker, EIP-7870, TRON)."""
     cluster = with_chain("ethereum", "worker-3")
     cluster = cluster.with_component(replace(cluster.workload("tron"), cores=0.0, memory=0.0))
     small = cluster.with_component(replace(cluster.machine("worker-3"), cores=4, memory=16 * GIB))
     cores = find_fit(small, "worker-3", "cores")
-    assert (cores.fits, cores.used, cores.available) == (False, 12.15, 4)
+    assert (cores.fits, cores.used, cores.available) == (False, 16.15, 4)
     assert "ethereum, tron" in cores.reason
     assert find_fit(small, "worker-3", "memory").used == pytest.approx(13 * GIB + 16e9 + SYSTEM_MEMORY)
     rows = {

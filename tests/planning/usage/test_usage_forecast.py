@@ -1,6 +1,7 @@
 """Forecasts from measured series, checked against dates that follow from arithmetic."""
 
 import json
+from datetime import date
 
 import numpy as np
 import pytest
@@ -68,10 +69,13 @@ def test_command_uses_measured_usage_and_limits(tmp_path):
     use = {(r["component"], r["resource"]): (r["requested"], r["peak"]) for r in output["usage"]}
     assert use["web", "memory"] == (3 * GIB, 2 * GIB)
     assert use["web", "cores"] == pytest.approx((0.5, 0.25))
-    assert output["headroom"]["days"] == pytest.approx(150, abs=1)  # three pods of 5 GiB fill a node
-    first, second = CliRunner().invoke(app, arguments).stdout.splitlines()[:2]
-    assert "data-db-0" in first  # the volume runs out before N+1 ends
-    assert output["headroom"]["date"] in second
+    n_plus_one = max(pool["usage_date"] or "" for pool in output["headroom"]["pools"])
+    assert (date.fromisoformat(n_plus_one) - DAY).days == pytest.approx(
+        150, abs=1
+    )  # three pods of 5 GiB fill a node
+    assert output["headroom"]["days"] == pytest.approx(100, abs=1)  # the volume runs out before N+1 ends
+    answer = CliRunner().invoke(app, arguments).stdout.splitlines()[0]
+    assert answer.index("data-db-0") < answer.index(output["headroom"]["date"]) < answer.index(n_plus_one)
 
 
 @pytest.mark.parametrize(

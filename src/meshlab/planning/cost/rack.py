@@ -75,6 +75,7 @@ def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[Bil
             )
     for size, machines in _group_by_size(colocated_machines).items():
         yield from (line.charge_to(machines) for line in _price_servers(size, machines, sampler))
+    yield from _price_disks(colocated_machines, sampler)
     if colocated_machines:
         monthly_usd = len(colocated_machines) * sampler.sample_price("remote-hands")
         yield BillLine(
@@ -153,11 +154,19 @@ def _price_servers(size: str, machines: Sequence[Machine], sampler: PriceSampler
         monthly_usd = extra_gib * sampler.sample_price("server-memory") / sampler.sample_price("server-life")
         sources = sampler.format_sources("price", "server-memory", "server-life")
         yield BillLine(f"more memory in {name}", extra_gib, "GiB", monthly_usd, sources)
-    disk_bytes = (sum(disk.size for disk in machine.disks if not disk.system) for machine in machines)
-    if extra_tb := sum(max(0.0, size - INCLUDED_DISK_BYTES) for size in disk_bytes) / 1e12:
+
+
+def _price_disks(machines: Sequence[Machine], sampler: PriceSampler) -> Iterator[BillLine]:
+    shares = {
+        machine.name: max(
+            sum(disk.size for disk in machine.disks if not disk.system) - INCLUDED_DISK_BYTES, 0.0
+        )
+        for machine in machines
+    }
+    if extra_tb := sum(shares.values()) / 1e12:
         monthly_usd = extra_tb * sampler.sample_price("server-disk") / sampler.sample_price("server-life")
         sources = sampler.format_sources("price", "server-disk", "server-life")
-        yield BillLine(f"larger disks in {name}", extra_tb, "TB", monthly_usd, sources)
+        yield BillLine("larger data disks, depreciation", extra_tb, "TB", monthly_usd, sources, shares=shares)
 
 
 def _price_uplinks(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[str, BillLine]]:

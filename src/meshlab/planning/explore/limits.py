@@ -17,7 +17,6 @@ from meshlab.planning.sampling import CONFIDENCE
 
 MINUTES_PER_YEAR = 525_960.0
 VARY_HINT = "; try --vary "
-_VIOLATION_LABELS = {"fits": "does not fit", "price": "price unknown"}
 
 
 @dataclass(frozen=True)
@@ -45,7 +44,7 @@ class ConstraintViolation:
     @property
     def label(self) -> str:
         """The violation in a few words, for a table."""
-        return _VIOLATION_LABELS.get(self.constraint, self.constraint.replace("serves ", "fails "))
+        return "does not fit" if self.constraint == "fits" else self.constraint
 
     def to_dict(self) -> dict[str, Any]:
         """Return JSON-compatible data; an infinite excess becomes None."""

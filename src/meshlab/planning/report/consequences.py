@@ -50,7 +50,7 @@ RULES_BY_CONSEQUENCE = {
     ),
     Consequence.EXHAUSTION: ("disk-too-small", "etcd-quota", "host-overcommitted"),
     Consequence.BLOCKED_MAINTENANCE: ("budget-blocks-drain",),
-    Consequence.SITE_OUTAGE: ("quorum-in-one-site",),
+    Consequence.SITE_OUTAGE: ("quorum-in-one-site", "single-uplink"),
 }
 
 
