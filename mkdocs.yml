@@ -43,6 +43,7 @@ nav:
   - Bring up a cluster:
       - bring-up.md
       - deploy.md
+      - team.md
       - patches.md
       - existing-vpc.md
       - talos-versions.md

@@ -21,7 +21,7 @@ from meshlab import __version__
 from meshlab.commands import ctrl_c, design, getting_started, init, simulate, snapshot
 from meshlab.commands import emulate as emulation
 from meshlab.commands.bringup import credentials as credential_commands
-from meshlab.commands.bringup import doctor, drift, export, journals, media, pause
+from meshlab.commands.bringup import doctor, drift, export, journals, media, pause, state
 from meshlab.commands.bringup import plans as plan_commands
 from meshlab.commands.bringup import status as cluster_status
 from meshlab.commands.capacity import availability, cost, explore, forecast, latency, report, savings, site
@@ -77,6 +77,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
         "credentials": credential_commands.credentials,
         "backup": credential_commands.backup,
         "restore": credential_commands.restore,
+        "share": state.share,
         "journal": journals.journal,
     },
     "Incident": {

@@ -5,9 +5,6 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-import sys
-import venv
-from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
@@ -24,9 +21,8 @@ from support import needs
 from support.doc_snippets import read_example
 from support.real_cluster.images import Image
 from support.real_workloads import apply, removing_workloads, write_spec, write_vault_spec
+from support.two_operators import NOTEBOOK, ROOT, install_wheel
 
-ROOT = Path(__file__).parents[2]
-NOTEBOOK = "02-guided-bring-up.ipynb"
 FAKE_TRON = "example/java-tron:1"
 """BusyBox, which answers the startup probe of a Tron node."""
 
@@ -36,23 +32,6 @@ def own_state(real_cluster, tmp_path, monkeypatch):
     monkeypatch.setenv("MESHLAB_STATE", str(tmp_path / "state"))
     with removing_workloads(real_cluster):
         yield
-
-
-def install_wheel(folder):
-    """Install this checkout's wheel into a new environment that shares the dependencies. Return its Python."""
-    subprocess.run(
-        [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", folder], cwd=ROOT, check=True
-    )
-    venv.create(folder, symlinks=True)
-    python = folder / "bin/python"
-    install = ["install", "--quiet", "--no-index", "--no-deps", "--no-compile", *folder.glob("*.whl")]
-    subprocess.run([sys.executable, "-m", "pip", "--python", python, *install], check=True)
-    # The .pth files of a folder added this way are ignored, including the one that points to the checkout.
-    (packages,) = folder.glob("lib/*/site-packages")
-    (packages / "dependencies.pth").write_text(str(Path(pytest.__file__).parents[1]))
-    for name in ("share", "etc"):
-        (folder / name).symlink_to(Path(sys.prefix, name))
-    return python
 
 
 def list_objects(cluster):
@@ -176,6 +155,10 @@ def test_nothing_of_others_is_used_without_adoption(real_cluster, chain_spec, mo
         live.update("tron", storage_class="missing").plan(only="workloads")
     with pytest.raises(LiveError, match="Node w-9"):
         live.add_machine("w-9", like="w-1").update("tron", machines=["w-9"]).plan(only="workloads")
+    real_cluster.apply(build_storage_class())
+    with pytest.raises(NotOwned, match="storage-class: local"):
+        live.update("tron", storage_class="").plan(only="workloads")
+    assert not live.update("tron", storage_class="local").plan(only="workloads").empty
     real_cluster.kubectl("create", "namespace", "chains")
     with pytest.raises(NotOwned):
         live.plan(only="workloads")

@@ -24,6 +24,7 @@ from meshlab.incident.collect.observe.samples import read_samples
 from meshlab.incident.pipeline import analyse_files, load_summary, read_incident
 from meshlab.incident.store.store import read_columns
 from meshlab.live.secret import Secret
+from meshlab.live.state_location import StateLocation
 from meshlab.live.target import DialRule, Target
 from meshlab.model import InputError
 from meshlab.model.formats import VERSIONS, NewerFormat, make_format_marker
@@ -33,6 +34,7 @@ from meshlab.parameters.overrides import with_file
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.plan import BadPlan, Plan
 from meshlab.provision.run.attach import attach, find_open_plan, list_open_runs
+from meshlab.provision.run.handover import share_state
 from meshlab.provision.run.stops import StopPoints
 from meshlab.provision.state.journal import Journal, JournalDamaged
 from meshlab.provision.state.journal_repair import repair_journal
@@ -43,16 +45,18 @@ from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.state.workspace import Workspace
 from meshlab.simulate import load_scenario
 from support.clock import until
+from support.s3_server import make_environment, run_s3_server
 
 DATA = Path(__file__).parent / "data"
 FIRST = "b71deb8"
 SECOND = "440d48ed"
 THIRD = "eb32e012"
 FOURTH = "31ea663e"
+FIFTH = "d1f5e536"
 
 every_release = pytest.mark.parametrize("release", sorted(path.parent.name for path in DATA.glob("*/*.xz")))
 first_release = pytest.mark.parametrize("release", [FIRST])
-later_releases = pytest.mark.parametrize("release", [SECOND, THIRD, FOURTH])
+later_releases = pytest.mark.parametrize("release", [SECOND, THIRD, FOURTH, FIFTH])
 
 
 @pytest.fixture
@@ -190,6 +194,30 @@ def test_killed_run_finishes_and_then_gets_the_current_vault_pods(state: Path, t
         assert list(update.to_frame()["guard"][restarts]) == ["safe"] * 3
         assert update.apply(update.approval).state == "done"
         assert plan_with_all_responses(live).empty
+    finally:
+        lifecycle.down(tmp_path / "emulator")
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+@pytest.mark.embedded
+@pytest.mark.parametrize("release", [FIFTH])
+def test_killed_run_moves_to_a_bucket_and_another_operator_finishes_it(state, tmp_path, monkeypatch):
+    cluster = meshlab.load(state / "interrupted/cluster.yaml")
+    (run_folder,) = state.glob("interrupted/clusters/hybrid/runs/*")
+    target = lifecycle.up(state / "interrupted/cluster.yaml", state=tmp_path / "emulator")
+    for name, value in make_environment("bob", tmp_path).items():
+        monkeypatch.setenv(name, value)
+    try:
+        with run_s3_server() as server:
+            location = server.get_state("prod")
+            share_state(
+                cluster, replace(target, directory=state / "interrupted", state=StateLocation(**location))
+            )
+            live = cluster.bind(target, state=location)
+            run = live.plan().run.resume(wait=True)
+            assert (run.id, run.state) == (run_folder.name, "done")
+            assert plan_with_all_responses(live).empty
     finally:
         lifecycle.down(tmp_path / "emulator")
 

@@ -7,9 +7,9 @@ import json
 import pytest
 
 from meshlab import cli
-from meshlab.commands.bringup.options import bind_kubeconfig
+from meshlab.commands.bringup.options import select_target
 from meshlab.live.secret import Secret
-from meshlab.model import InputError
+from meshlab.model import InputError, Topology
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.workspace import Workspace
@@ -64,7 +64,7 @@ def kubeconfig(tmp_path, monkeypatch):
 
 @pytest.mark.long
 def test_keys_of_a_bound_cluster_are_backed_up_restored_and_written(kubeconfig, tmp_path):
-    target = bind_kubeconfig("embedded", kubeconfig, None)
+    target = select_target(Topology("hybrid", ()), "embedded", kubeconfig, None)
     with open_context(target, "hybrid") as context:
         context.secret_store.put(INIT_REPLY, Secret("the shares"))
     (tmp_path / "passphrase").write_text("correct horse battery staple")
@@ -86,7 +86,9 @@ def test_keys_of_a_bound_cluster_are_backed_up_restored_and_written(kubeconfig, 
 
 
 def test_run_on_a_bound_cluster_is_paused_and_resumed(kubeconfig):
-    with open_context(bind_kubeconfig("embedded", kubeconfig, None), "hybrid") as context:
+    with open_context(
+        select_target(Topology("hybrid", ()), "embedded", kubeconfig, None), "hybrid"
+    ) as context:
         context.journal.begin("bring-up-0-1-a", "a", "bring-up", 1)
         run("pause", "--kubeconfig", kubeconfig)
         assert context.journal.held

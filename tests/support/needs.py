@@ -39,6 +39,7 @@ NEEDS = {
     "HashiCorp Vault": "conda install -c conda-forge vault",
     "kube-apiserver": "conda install -c conda-forge kubernetes-server",
     "kube-controller-manager and kube-scheduler": "conda install -c conda-forge kubernetes-server",
+    "SeaweedFS": "conda install -c conda-forge seaweedfs",
     "k9s": "conda install -c conda-forge k9s",
     "stern": "conda install -c conda-forge stern",
     "tmux": "apt install tmux",
@@ -81,6 +82,7 @@ IN_CI = {
     "kube-scheduler": "kube-controller-manager and kube-scheduler",
     "talosctl": "talosctl",
     "vault": "HashiCorp Vault",
+    "weed": "SeaweedFS",
 }
 """The programs that CI installs, each with its key in `NEEDS`."""
 

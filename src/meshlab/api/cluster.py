@@ -71,6 +71,7 @@ class Cluster(Analyses):
         vault: Any = None,
         omni: Any = None,
         state_dir: str | Path | None = None,
+        state: str | dict[str, Any] | None = None,
     ) -> Self:
         """Return this cluster bound to live systems. Binding makes no call.
 
@@ -93,6 +94,8 @@ class Cluster(Analyses):
             A service account key, or ``(url, key)``.
         state_dir
             Where plans keep their journal and encrypted secrets. Reads do not need it.
+        state
+            ``"s3://bucket/prefix"``, to share that state with a team, or a mapping like ``state`` in a target file.
 
         Raises
         ------
@@ -110,7 +113,7 @@ class Cluster(Analyses):
         with explain_missing_extras():
             from meshlab.api.live.binding import bind
 
-            binding = bind(self._validated_topology, target, state_dir=state_dir, **clients)
+            binding = bind(self._validated_topology, target, state_dir=state_dir, state=state, **clients)
         return replace(self, binding=binding, captured=None)
 
     def emulate(self, *, mode: Mode | None = None, state_dir: str | Path | None = None) -> Self:
@@ -261,7 +264,8 @@ class Cluster(Analyses):
             Seconds to wait for the snapshot, and again for the logs.
         **options
             As for `meshlab.load_incident`: `about` (a namespace or object), `baseline` (an earlier snapshot), `store`
-            (a folder that keeps the evidence), `at`, `since`, `until`, `timezone`, `year`, `aliases`, `rules`, `seed`.
+            (a folder that keeps the evidence), `at`, `since`, `until`, `timezone`, `year`, `aliases`, `rules`, `seed`,
+            `alert`.
 
         Raises
         ------
@@ -289,7 +293,13 @@ class Cluster(Analyses):
                 from meshlab.api.live.triage import save_evidence
 
                 evidence = save_evidence(
-                    topology, binding, Path(scratch) / topology.name, timeout, bar.update
+                    topology,
+                    binding,
+                    Path(scratch) / topology.name,
+                    timeout,
+                    bar.update,
+                    about=options.get("about"),
+                    alert=options.get("alert"),
                 )
             return load_incident(evidence, topology, **options)
 

@@ -210,12 +210,18 @@ def load_topology(spec: Path) -> Topology:
         raise InputError.single(spec, f"expected a meshlab spec, found {notation}", hint, 1) from None
 
 
-def resolve_target(name: str, topology: Topology) -> Target:
-    """Resolve ``--target``. ``embedded`` selects the emulator that runs this cluster's machines."""
+def resolve_target(name: str, topology: Topology, *, download: bool = True) -> Target:
+    """Resolve ``--target``, and `download` its shared state. ``embedded`` selects this cluster's emulator."""
     from meshlab.live.target_lookup import target_for
 
     if name != "embedded":
-        return target_for(name, topology)
+        target = target_for(name, topology)
+        if download and target.state is not None:
+            from meshlab.provision.run.handover import try_download_state
+
+            if problem := try_download_state(target, topology.name):
+                print_notice(f"warning: {problem}")
+        return target
     from meshlab.emulate import running  # needs the emulate extra, which real targets do not
 
     return running.target_for(topology)

@@ -22,6 +22,7 @@ from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.api.live.binding import Binding
+    from meshlab.live.target import Target
     from meshlab.model import Topology
     from meshlab.model.snapshot import Snapshot as ClusterState
 
@@ -128,13 +129,12 @@ def describe_failed_reads(state: ClusterState, binding: Binding) -> list[str]:
     return notes
 
 
-def read_state(topology: Topology, kubeconfig: Path | None, context: str | None, target: str) -> ClusterState:
-    """Read the snapshot for `status` or `drift` through a kubeconfig context."""
+def read_state(topology: Topology, target: Target) -> ClusterState:
+    """Read the snapshot for `status` or `drift` through a target's kubeconfig context."""
+    from meshlab.api.live.binding import Binding
     from meshlab.api.live.discovery import TIMEOUT_S, require_nodes
 
-    if target != "embedded":  # the default of --target
-        raise InputError.single("--target", "cannot be combined with --from-cluster or --kubeconfig")
-    _, binding = bind_context(kubeconfig, context)
+    binding = Binding(target, stored_credentials=False)
     with show_activity("reading the cluster"):
         state = binding.read_state(topology, timeout=TIMEOUT_S)
     require_nodes(state, binding)

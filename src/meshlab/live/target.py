@@ -19,6 +19,7 @@ from urllib.parse import urlsplit
 
 from meshlab.keywords import accepts_keywords
 from meshlab.live.clients import Clients
+from meshlab.live.state_location import StateLocation
 from meshlab.model.errors import InputError, LiveError, MeshlabError
 from meshlab.model.extras import UnsupportedPlatform
 from meshlab.model.formats import check_document, make_format_marker
@@ -230,6 +231,8 @@ class Target:
         process: they are not saved, shown or compared.
     registry_auth_file
         A Docker ``config.json`` whose registry logins are written to every node's machine config.
+    state
+        The bucket of a team's shared state, of which `directory` then holds a copy. None for local state.
     """
 
     name: str
@@ -248,6 +251,7 @@ class Target:
     vault_token_file: str = ""
     clients: Clients | None = field(default=None, repr=False, compare=False)
     registry_auth_file: str = ""
+    state: StateLocation | None = None
 
     def __post_init__(self) -> None:
         if self.real is _INFERRED:
@@ -348,6 +352,7 @@ class Target:
                 kubeconfig=_parse_path(data, "kubeconfig", path),
                 vault_token_file=_parse_path(data, "vault_token_file", path),
                 registry_auth_file=_parse_path(data, "registry_auth_file", path),
+                state=StateLocation.parse(data["state"], path.parent) if "state" in data else None,
             )
             _require_loopback_if_emulated(target)
             return target
@@ -362,6 +367,8 @@ class Target:
         }
         data["directory"] = str(self.directory)
         del data["clients"]
+        if self.state is None:
+            del data["state"]
         if registry_auth_file := data.pop("registry_auth_file"):
             data["registry_auth_file"] = str(Path(registry_auth_file).expanduser().absolute())
         data["format"] = make_format_marker("target")
@@ -508,7 +515,8 @@ def _require_loopback_if_emulated(target: Target) -> None:
     if target.real:
         return
     hosts = [str(ipaddress.ip_network(rule.to).network_address) for rule in target.dial_rules]
-    hosts += [urlsplit(url).hostname or "" for url in (target.aws_endpoint, target.omni_endpoint) if url]
+    urls = (target.aws_endpoint, target.omni_endpoint, target.state.endpoint if target.state else "")
+    hosts += [urlsplit(url).hostname or "" for url in urls if url]
     # Talos endpoints need no check here, because `dial` rejects remote addresses.
     hosts += [rule.through.rpartition("@")[2].partition(":")[0] for rule in target.reach if rule.by == "jump"]
     remote_hosts = [host for host in hosts if not _is_loopback(host)]

@@ -25,6 +25,7 @@ VERSIONS = {
     "evidence": 1,
     "calibration": 1,
     "snapshot": 1,
+    "state": 1,
 }
 """The version that this release writes, by the name in the format's marker. See docs/compatibility.md."""
 

@@ -24,6 +24,7 @@ from meshlab.provision.notices import NO_STATE_MESSAGE
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.run.attach import find_open_plan
+from meshlab.provision.run.handover import editing_state
 from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.state.ownership import ENTRY as OWNERSHIP
 from meshlab.provision.systems.session import open_context
@@ -199,7 +200,7 @@ def store_credentials(discovered: DiscoveredCluster, topology: Topology, target:
 
     control_plane = [machine.address for machine in topology.control_plane]
     talosconfig = Talosconfig.issue(discovered.secrets, topology.name, endpoints=control_plane)
-    with open_context(target, topology.name) as context:
+    with editing_state(target, topology.name), open_context(target, topology.name) as context:
         store = context.secret_store
         already_imported = (
             ADOPTED in store and context.connections.talos_secrets.cluster_id == discovered.secrets.cluster_id

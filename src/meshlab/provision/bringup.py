@@ -147,7 +147,7 @@ def plan_bringup(
             system.bring_up(builder)
         if compare_live:
             add_rollout(builder, observed, rollout, drain)
-            add_vault_rollout(builder, observed.context)
+            add_vault_rollout(builder, observed.context, report_only=report_only)
         verify.SYSTEM.bring_up(builder)
         builder.steps = order_free_steps_first(builder, builder.completed_steps)
 
@@ -325,9 +325,12 @@ def plan_adoption(
         )
         if not uids:
             raise CannotPlan(f"found nothing to adopt for {topology.name}{unchecked_note}")
-        caution = (
-            f"later plans can change what is adopted, and `destroy` deletes it with its data{unchecked_note}"
+        deletion = (
+            ", and `destroy` deletes it with its data"
+            if steps
+            else "; `destroy` does not delete this cluster"
         )
+        caution = f"later plans can change what is adopted{deletion}{unchecked_note}"
         for number, name in enumerate(uids, 1):
             builder.add(
                 f"strongbox/adopt-{number}",

@@ -14,10 +14,12 @@ from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from meshlab.model import LiveError
+from meshlab.provision.manifests import vault
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.client_requirements import get_required_systems
+from meshlab.provision.state.connections import VAULT_AUTHORITY
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.state.secret_store import SecretStoreError
 from meshlab.provision.systems.context import OperationContext
@@ -27,7 +29,7 @@ from meshlab.provision.systems.interface import (
     format_unowned_message,
     require_owned,
 )
-from meshlab.provision.systems.kubernetes.ownership import identify_cluster
+from meshlab.provision.systems.kubernetes.ownership import find_existing_object, identify_cluster
 from meshlab.provision.systems.omni.locks import read_locks
 from meshlab.provision.systems.omni.ownership import find_omni_cluster
 from meshlab.provision.systems.operations import create_operation
@@ -174,10 +176,20 @@ def _list_resources(operation: Operation, context: OperationContext) -> list[Liv
         and context.connections.is_foreign_cluster
     ):
         return []
+    if operation.step.operation.startswith("vault.") and (own_vault := _find_own_vault(context)):
+        return [*own_vault, *operation.find_resources(context)]
     return [
         *read_cluster_resources(_get_changed_systems(operation), context),
         *operation.find_resources(context),
     ]
+
+
+def _find_own_vault(context: OperationContext) -> list[LiveResource]:
+    """Return the namespace of the Vault that this state deployed to someone else's cluster, if it did."""
+    if not (context.connections.is_foreign_cluster and VAULT_AUTHORITY in context.secret_store):
+        return []
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": vault.NAMESPACE}}
+    return [resource for resource in find_existing_object(context, "", namespace) if resource.owned]
 
 
 def _list_locks(operation: Operation, context: OperationContext) -> list[str]:

@@ -160,7 +160,7 @@ def _is_same_request(stored_plan: Plan, new_plan: Plan, observed: ObservedState)
     run_files = Workspace.ensure(target, stored_plan.cluster).run(stored_plan.run)
     try:
         topology = load(run_files.topology)
-        stored_target = target if target.clients is not None else Target.load(run_files.target)
+        stored_target = target if target.clients or target.state else Target.load(run_files.target)
     except MeshlabError:
         return False
     same_target = (stored_target.dial_rules, stored_target.reach) == (target.dial_rules, target.reach)

@@ -238,7 +238,10 @@ class PlanRequest:
             Whether a new plan is compared with the live systems.
         """
         from meshlab.provision.protection.running_pods import with_running_pods
+        from meshlab.provision.run.handover import catch_up
 
+        if compare_live:
+            catch_up(topology, target)
         plan = self._build_plan(topology, target, mode, compare_live)
         return with_running_pods(plan, topology, target) if compare_live else plan
 

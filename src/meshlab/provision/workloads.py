@@ -48,6 +48,12 @@ _REMOVAL_REASONS = {
     "PersistentVolume": "The files stay in the folder on the node.",
     "Namespace": "It is kept if it holds anything that meshlab did not create.",
 }
+_STORAGE_CLASS_MESSAGE = (
+    "the cluster already has a StorageClass named local, which this meshlab state did not create. Set"
+    " `storage-class: local`, or another existing class, on each workload instead of `storage-path`: meshlab then"
+    " claims volumes from that class, and never changes or deletes it. If meshlab created the class, use that"
+    " state's target or restore its backup"
+)
 
 
 def plan_workloads(
@@ -76,7 +82,7 @@ def plan_workloads(
         add_vault_steps(builder, pinned=not is_own_cluster, first_directory=first_directory)
         CHAINS.bring_up(builder)
         if compare_live:
-            add_vault_rollout(builder, context)
+            add_vault_rollout(builder, context, report_only=report_only)
         _add_verification(builder, workloads)
         if compare_live and is_foreign:
             _tie_to_cluster(builder, context)
@@ -93,6 +99,9 @@ def plan_workloads(
             report_only=report_only,
         )
     except NotOwned as error:
+        if any(resource.description.startswith("Kubernetes StorageClass") for resource in error.resources):
+            error.args = (_STORAGE_CLASS_MESSAGE,)
+            raise
         error.add_note("To adopt only these objects, keep `--only workloads` (Python: only='workloads').")
         raise
 

@@ -24,6 +24,7 @@ from meshlab.api.live.managed_state import read_managed_state
 from meshlab.importers import from_snapshot
 from meshlab.importers.extend import with_workload_gaps
 from meshlab.live.clients import SYSTEMS, Clients
+from meshlab.live.state_location import StateLocation
 from meshlab.live.target import NoTarget, Target, state_root
 from meshlab.live.target_lookup import target_for
 from meshlab.model import LiveError, MeshlabError, Topology, extras
@@ -32,6 +33,7 @@ from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.kinds import IMPORT_KINDS, KUBERNETES_KINDS
 from meshlab.model.suggestions import suggest_names
 from meshlab.provision.plan.builder import Mode
+from meshlab.provision.run.handover import try_download_state
 from meshlab.review.interface import is_specified
 
 __all__ = ["Binding", "InitialClusterState", "bind"]
@@ -75,6 +77,7 @@ class Binding:
         progress: Progress | None = None,
     ) -> Snapshot:
         """Read some systems, by default all. `kinds` selects the Kubernetes objects."""
+        try_download_state(self.target, topology.name)  # `status` reports a failure
         with open_connections(self.target, topology.name, timeout) as connections:
             return take_snapshot(
                 topology,
@@ -180,6 +183,7 @@ def bind(
     vault: object = None,
     omni: object = None,
     state_dir: str | os.PathLike[str] | None = None,
+    state: object = None,
 ) -> Binding:
     """Bind a topology to a target, to your own clients, or to both. Makes no call and writes no file.
 
@@ -199,6 +203,8 @@ def bind(
         A service account key. The URL defaults to the spec's orchestrator endpoint.
     state_dir : path, optional
         Where plans keep their journal and secret store. Default with clients alone: ``$MESHLAB_STATE/bound``.
+    state : str or mapping, optional
+        The bucket of a team's shared state. It is reached with `aws`, or else with boto3's default credentials.
 
     Raises
     ------
@@ -219,6 +225,7 @@ def bind(
         raise arguments.wrong_type_error("state_dir", state_dir, "a path")
     directory = None if state_dir is None else Path(state_dir).expanduser().absolute()
     base_target = _resolve_target(topology, target, directory)
+    base_target = replace(base_target, state=_resolve_state(state, base_target))
     try:
         account, endpoint = arguments.resolve_omni_access(omni, base_target.omni_endpoint)
         clients = Clients(
@@ -242,6 +249,15 @@ def bind(
         base_target = replace(base_target, region=clients.aws.region_name or base_target.region)
     base_target = replace(base_target, aws_profile="", kubeconfig="", vault_token_file="")
     return Binding(replace(base_target, clients=clients, real=True, omni_endpoint=endpoint))
+
+
+def _resolve_state(state: object, target: Target) -> StateLocation | None:
+    """Return the bucket. It keeps the target's AWS profile, which a binding to clients drops."""
+    try:
+        location = target.state if state is None else StateLocation.parse(state, Path())
+    except ValueError as error:
+        raise arguments.BindError(str(error)) from None
+    return replace(location, profile=location.profile or target.aws_profile) if location else None
 
 
 def _resolve_target(topology: Topology, target: object, directory: Path | None) -> Target:

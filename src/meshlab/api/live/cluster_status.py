@@ -46,7 +46,10 @@ class ClusterStatus(Status):
         warnings = self.format_warnings(PlanRequest.format_call)
         if warnings:
             summary += f"; {len(warnings)} warning{'' if len(warnings) == 1 else 's'}"
-        super().__init__(f"{topology.name}: {summary}.", readings, (*warnings, *self.coverage_notes))
+        reminders = [managed.outdated_backup] if managed and managed.outdated_backup else []
+        super().__init__(
+            f"{topology.name}: {summary}.", readings, (*warnings, *reminders, *self.coverage_notes)
+        )
 
     def format_warnings(self, format_request: Callable[[PlanRequest], str]) -> Sequence[str]:
         """Return each warning with its fix. `format_request` returns the command or call that plans a fix."""
@@ -67,6 +70,8 @@ class ClusterStatus(Status):
             **document,
             "alarms": self.alarms,
             "at_work_elsewhere": managed.remote_run or None,
+            "state_problem": managed.state_problem or None,
+            "outdated_backup": managed.outdated_backup or None,
             "chains": {
                 pod: {"behind_s": sync.lag_s, "left_s": sync.remaining_s}
                 for pod, sync in managed.chain_sync.items()

@@ -16,9 +16,13 @@ from meshlab.api.result import format_name_list
 from meshlab.live.target import Target
 from meshlab.model import Machine, MeshlabError, Topology
 from meshlab.model.snapshot import Snapshot
+from meshlab.provision.run.handover import catch_up
 from meshlab.provision.run.remote_runs import describe_remote_run
 from meshlab.provision.run.status import RunStatus, read_run_status
+from meshlab.provision.state.backups import describe_outdated_backup
 from meshlab.provision.state.connections import KUBECONFIG, Connections
+from meshlab.provision.state.secret_store import SecretStoreError
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.chains.pods import list_chain_pods
 from meshlab.provision.systems.chains.sync_status import ChainSyncStatus, measure_sync_status
 from meshlab.provision.systems.retries import query_each
@@ -50,6 +54,10 @@ class ManagedState:
     """The reads that failed."""
     local_error: MeshlabError | None = None
     """Why the journal or the secret store could not be opened. It is also among the notes."""
+    state_problem: str = ""
+    """Why no plan can run from this copy of the state: it is behind, or its bucket is unavailable."""
+    outdated_backup: str = ""
+    """What the last backup of local state lacks."""
 
 
 def is_managed(topology: Topology, target: Target) -> bool:
@@ -78,13 +86,14 @@ def read_managed_state(
 
     machines = [machine for machine in topology.machines if snapshot.covers("TalosMachine", machine.name)]
     node_read = BackgroundRead(partial(_read_nodes, topology, target, machines), timeout_s)
+    revision_read = BackgroundRead(partial(_find_state_problem, topology, target), timeout_s)
     try:
         has_state = is_managed(topology, target)
     except MeshlabError:  # the snapshot's notes say that the stored credentials cannot be read
         has_state = False
     remote_run = None
     chain_sync = None
-    if has_state:
+    if has_state or target.state is not None:
         lease_read = BackgroundRead(partial(describe_remote_run, topology, target), timeout_s)
         chain_read = BackgroundRead(partial(_read_chain_sync, topology, target), timeout_s)
         remote_run = finish("Runs on other computers", lease_read)
@@ -93,17 +102,36 @@ def read_managed_state(
     unread_machines = [machine.name for machine in machines if machine.name not in node_health]
     if unread_machines and not node_read.failure:
         notes.append(f"The clocks and volumes of {format_name_list(unread_machines)} could not be read.")
+    state_problem = finish("The state's revision", revision_read) or ""
     state = ManagedState(
-        remote_run=remote_run or "", node_health=node_health, chain_sync=chain_sync or {}, notes=tuple(notes)
+        remote_run=remote_run or "",
+        node_health=node_health,
+        chain_sync=chain_sync or {},
+        notes=tuple(notes),
+        state_problem=state_problem,
     )
     try:
         # A bring-up has a run before it has stored any credentials.
         state = replace(state, run=read_run_status(target, topology.name))
+        if not state_problem:
+            state = replace(
+                state, outdated_backup=describe_outdated_backup(Workspace.locate(target, topology.name))
+            )
         return _add_expiry_dates(state, topology, target) if has_state else state
     except MeshlabError as error:
         return replace(
             state, notes=(f"The local state could not be read: {error}", *notes), local_error=error
         )
+
+
+def _find_state_problem(topology: Topology, target: Target) -> str:
+    try:
+        catch_up(topology, target)
+    except SecretStoreError:  # reported as `local_error`
+        return ""
+    except MeshlabError as error:
+        return str(error)
+    return ""
 
 
 def _add_expiry_dates(state: ManagedState, topology: Topology, target: Target) -> ManagedState:

@@ -22,6 +22,8 @@ def format_warnings(
     alarms: Mapping[str, Sequence[str]], managed: ManagedState, format_request: Callable[[PlanRequest], str]
 ) -> Iterator[str]:
     """Yield all warnings, the most urgent kinds first."""
+    if managed.state_problem:
+        yield managed.state_problem
     for group, names in alarms.items():
         yield f"{group} alarms: {', '.join(names)}"
     if any("NOSPACE" in names for names in alarms.values()):

@@ -223,7 +223,7 @@ def _get_series_node(labels: Mapping[str, str]) -> str:
 
 
 def _choose_step_hours(snapshot: Snapshot) -> int:
-    series_per_object = {"Pod": 2, "PersistentVolumeClaim": 2, "Node": 8}
+    series_per_object = {"Pod": 4, "PersistentVolumeClaim": 2, "Node": 8}
     series_count = sum(count * len(snapshot.get_records(kind)) for kind, count in series_per_object.items())
     min_step_hours = series_count * DEFAULT_HISTORY_S / 3_600 / _MAX_SAMPLES
     return next((hours for hours in _STEP_HOURS if hours >= min_step_hours), _STEP_HOURS[-1])

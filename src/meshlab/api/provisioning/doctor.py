@@ -12,6 +12,7 @@ from meshlab.model import Topology
 from meshlab.provision import bringup
 from meshlab.provision.doctor import checklist
 from meshlab.provision.plan.builder import Mode
+from meshlab.provision.run.handover import download_state
 from meshlab.provision.state.hung_writer import protect_this_process
 from meshlab.provision.state.workspace import Workspace
 
@@ -74,4 +75,5 @@ def run_doctor(topology: Topology, target: Target, mode: Mode | None = None) -> 
     """Run the checklist; see `Cluster.doctor`."""
     build_request(topology, {"mode": mode})  # rejects an unknown mode
     protect_this_process(Workspace.locate(target, topology.name).journal)
+    download_state(target, topology.name)
     return DoctorReport(bringup.doctor(topology, target, mode))

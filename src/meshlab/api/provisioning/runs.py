@@ -21,6 +21,7 @@ from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.run.interactive import watch
 from meshlab.provision.run.progress import format_step_status, is_check
 from meshlab.provision.run.status import COMPLETED_STATES, compute_step_states
+from meshlab.provision.state.backups import describe_outdated_backup
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.workloads import describe_kept_namespaces
@@ -312,6 +313,8 @@ class Run(Result):
             *describe_kept_namespaces(self._handle.results()),
             *format_observed_interruptions(self._handle.interruptions()),
         ]
+        if status.workspace and (reminder := describe_outdated_backup(status.workspace)):
+            notes.append(f"{reminder}.")
         if status.open and status.in_process:
             notes.append(
                 "The plan runs in this process and stops if Python exits. To continue after a restart, "

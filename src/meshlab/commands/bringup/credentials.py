@@ -16,13 +16,13 @@ from meshlab.commands.output import (
     load_topology,
     print_notice,
     print_result,
-    resolve_target,
 )
 from meshlab.live.target import Target
 from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.live.secret import Secret
+    from meshlab.model import Topology
     from meshlab.provision.state.secret_store import SecretStore
 
 Approve = Annotated[
@@ -32,8 +32,6 @@ Approve = Annotated[
 PassphraseFile = Annotated[
     Path | None, typer.Option("--passphrase-file", help="read the passphrase from this file's first line")
 ]
-MIN_PASSPHRASE_LENGTH = 12
-"""A backup may have to withstand years of offline guessing."""
 
 
 def credentials(
@@ -54,7 +52,7 @@ def credentials(
     from meshlab.provision.systems.vault.keys import INIT_REPLY, PENDING_KEYS
 
     topology = load_topology(spec)
-    live_target = options.bind_kubeconfig(target, kubeconfig, context) or resolve_target(target, topology)
+    live_target = options.select_target(topology, target, kubeconfig, context)
     store = _open_secret_store(live_target, topology.name)
     if live_target.real:
         _require_confirmation(
@@ -105,10 +103,11 @@ def backup(
 
     The file is encrypted with a passphrase; keep it off this machine. For etcd or Vault data, use `apply --snapshot`.
     """
+    from meshlab.provision.state.backups import record_backup
     from meshlab.provision.state.secret_store import SecretStore
 
     topology = load_topology(spec)
-    live_target = options.bind_kubeconfig(target, kubeconfig, context) or resolve_target(target, topology)
+    live_target = options.select_target(topology, target, kubeconfig, context)
     store = _open_secret_store(live_target, topology.name)
     if not store.names():
         raise InputError.single(
@@ -116,7 +115,9 @@ def backup(
         )
     if output.exists():
         raise InputError.single(output, "file already exists", "name a new file")
-    store.copy_to(SecretStore(output, passphrase=_read_passphrase(passphrase_file, is_new=True)))
+    copy = SecretStore(output, passphrase=_read_passphrase(passphrase_file, is_new=True))
+    store.copy_to(copy)
+    record_backup(store, copy)
     print_result(
         {"file": str(output)}, as_json, f"wrote {output}; restore it with `meshlab restore {spec} {output}`"
     )
@@ -138,40 +139,76 @@ def restore(
     as_json: Json = False,
     kubeconfig: options.Kubeconfig = None,
     context: options.KubeContext = None,
+    accept_loss: Annotated[
+        bool,
+        typer.Option("--accept-loss", help="if the newest state is lost: continue from this older copy"),
+    ] = False,
 ) -> None:
-    """Restore a lost secret store from a backup. Example: `meshlab restore cluster.yaml secrets.backup`"""
+    """Restore a lost or older secret store from a backup. Example: `meshlab restore cluster.yaml secrets.backup`"""
+    from meshlab.provision.run import handover
     from meshlab.provision.state.secret_store import SecretStore
     from meshlab.provision.state.workspace import Workspace
 
-    if (file is None) != lost:
+    if [file is not None, lost, accept_loss].count(True) != 1:
         raise InputError.single(
-            "restore", "specify either a backup file or --lost", "see `meshlab restore --help`"
+            "restore", "specify either a backup file, --lost or --accept-loss", "see `meshlab restore --help`"
         )
     topology = load_topology(spec)
-    live_target = options.bind_kubeconfig(target, kubeconfig, context) or resolve_target(target, topology)
+    live_target = options.select_target(topology, target, kubeconfig, context)
     workspace = Workspace.ensure(live_target, topology.name)
-    if workspace.secret_store.exists():
-        raise InputError.single(
-            workspace.secret_store,
-            "the secret store already exists",
-            "to replace it, move it elsewhere first",
-        )
     store = SecretStore(workspace.secret_store, workspace.secret_store_key)
-    if file is None:
-        _require_confirmation(
-            f"lost {topology.name}", approve, "without the old keys, you cannot manage the running machines"
-        )
-        store.clear()
-        message = (
-            "created an empty secret store. Run `meshlab destroy` to delete the cloud resources, with"
-            " --leave-out for each bare-metal machine; wipe those manually"
-        )
-    else:
-        if not file.exists():
-            raise InputError.single(file, "no such file", "specify a file written by `meshlab backup`")
-        SecretStore(file, passphrase=_read_passphrase(passphrase_file)).copy_to(store)
-        message = f"restored {len(store.names())} secrets"
+    with handover.editing_state(live_target, topology.name):
+        if file is not None:
+            message = _restore_file(topology, live_target, store, file, passphrase_file)
+        elif accept_loss:
+            risk = (
+                "keys that only the newer copy has are given up; after a rekey, no Vault pod can be unsealed"
+            )
+            _require_confirmation(f"accept loss {topology.name}", approve, risk)
+            message = (
+                f"this copy replaces {handover.accept_loss(topology, live_target)}. If Vault was rekeyed since this"
+                " copy was made, export its secrets before any pod restarts. Next: `meshlab plan`"
+            )
+        elif workspace.secret_store.exists():
+            raise InputError.single(
+                workspace.secret_store,
+                "the secret store already exists",
+                "to replace it, move it elsewhere first",
+            )
+        else:
+            _require_confirmation(
+                f"lost {topology.name}",
+                approve,
+                "without the old keys, you cannot manage the running machines",
+            )
+            store.clear()
+            message = (
+                "created an empty secret store. Run `meshlab destroy` to delete the cloud resources, with"
+                " --leave-out for each bare-metal machine; wipe those manually"
+            )
     print_result({"strongbox": str(workspace.secret_store), "names": list(store.names())}, as_json, message)
+
+
+def _restore_file(
+    topology: Topology, target: Target, store: SecretStore, file: Path, passphrase_file: Path | None
+) -> str:
+    from meshlab.provision.run.staleness import iter_recorded_revisions
+    from meshlab.provision.state.backups import record_backup, restore_over
+    from meshlab.provision.state.secret_store import SecretStore
+    from meshlab.provision.state.workspace import Workspace
+
+    if not file.exists():
+        raise InputError.single(file, "no such file", "specify a file written by `meshlab backup`")
+    copy = SecretStore(file, passphrase=_read_passphrase(passphrase_file))
+    workspace = Workspace.locate(target, topology.name)
+    note = ""
+    if workspace.secret_store.exists():
+        recorded = list(filter(None, iter_recorded_revisions(topology, target)))
+        note = f"; the old store is kept as {restore_over(workspace, copy, recorded)}"
+    else:
+        copy.copy_to(store)
+    record_backup(store, copy)
+    return f"restored {len(store.names())} secrets{note}"
 
 
 def write_kubeconfig(target: Target, cluster: str, path: Path, machine: str) -> None:
@@ -199,9 +236,12 @@ def write_kubeconfig(target: Target, cluster: str, path: Path, machine: str) -> 
 
 
 def _open_secret_store(target: Target, cluster: str) -> SecretStore:
+    from meshlab.provision.run.handover import try_download_state
     from meshlab.provision.state.secret_store import SecretStore
     from meshlab.provision.state.workspace import Workspace
 
+    if problem := try_download_state(target, cluster):
+        print_notice(f"warning: the local copy may be outdated: {problem}")
     return SecretStore.for_workspace(Workspace.locate(target, cluster))
 
 
@@ -261,6 +301,7 @@ def _read_passphrase(file: Path | None, *, is_new: bool = False) -> Secret[str]:
 
     from meshlab.live.secret import Secret
     from meshlab.model.parsing import read_text
+    from meshlab.provision.state.secret_store import check_new_passphrase
 
     if file is not None:
         passphrase = read_text(file).partition("\n")[0]
@@ -270,8 +311,7 @@ def _read_passphrase(file: Path | None, *, is_new: bool = False) -> Secret[str]:
             raise InputError.single("passphrase", "the passphrases do not match", "try again")
     else:
         raise InputError.single("passphrase", "cannot prompt without a terminal", "use --passphrase-file")
-    if is_new and len(passphrase) < MIN_PASSPHRASE_LENGTH:
-        raise InputError.single(
-            "passphrase", f"must have at least {MIN_PASSPHRASE_LENGTH} characters", "use several words"
-        )
-    return Secret(passphrase, name="passphrase")
+    secret = Secret(passphrase, name="passphrase")
+    if is_new:
+        check_new_passphrase(secret)
+    return secret

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import typer
 
 from meshlab.commands.bringup import options
+from meshlab.commands.bringup.options import select_target
 from meshlab.commands.output import (
     Json,
     Spec,
@@ -46,13 +47,12 @@ def drift(
     With `--from-cluster`, unchecked systems other than Kubernetes do not affect the exit code.
     """
     from meshlab.api.live.binding import Binding
-    from meshlab.api.live.discovery import bind_running_cluster
     from meshlab.api.live.drift import detect_drift
 
     topology = load_topology(spec)
     if from_cluster is not None or kubeconfig is not None:
-        state = read_state(topology, kubeconfig, from_cluster, target)
-        _, binding = bind_running_cluster(kubeconfig, from_cluster or None)
+        binding = Binding(select_target(topology, target, kubeconfig, from_cluster))
+        state = read_state(topology, binding.target)
         deployment = binding.target if binding.has_deployed(topology) else None
         report = detect_drift(topology, state, deployment, RESOURCES_TIMEOUT_S)
         is_incomplete = any(comparison.source in ("kubernetes", "plan") for comparison in report.unchecked)

@@ -1,4 +1,4 @@
-"""The `meshlab journal` command, which verifies or repairs a cluster's journal.
+"""The `meshlab journal` command, which shows, verifies or repairs a cluster's journal.
 
 The journal records each step of every provisioning run. Its "seal" is a checkpoint in the secret store, which
 reveals whether the journal was rewritten.
@@ -6,6 +6,8 @@ reveals whether the journal was rewritten.
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
+from pathlib import Path
 from typing import Annotated, Literal
 
 import typer
@@ -15,13 +17,16 @@ from meshlab.model.errors import CheckFailed, InputError
 
 
 def journal(
-    action: Annotated[Literal["verify", "repair", "mend"], typer.Argument(help="verify or repair")],
+    action: Annotated[
+        Literal["verify", "repair", "mend", "show"], typer.Argument(help="show, verify or repair")
+    ],
     spec: Spec,
     target: TargetName = "embedded",
     as_json: Json = False,
 ) -> None:
-    """Verify or repair the journal of a cluster's runs. Example: `meshlab journal verify cluster.yaml`
+    """Show, verify or repair the journal of a cluster's runs. Example: `meshlab journal verify cluster.yaml`
 
+    `show` lists who approved each run.
     `verify` reports the first altered, missing or reordered entry. `repair` archives a damaged journal and keeps its
     intact entries; the next plan reads the remaining state from the live systems.
     """
@@ -38,6 +43,9 @@ def journal(
             "journal", f"no run of {topology.name} is recorded for this target", "see `meshlab apply`"
         )
     store = SecretStore(workspace.secret_store, workspace.secret_store_key)
+    if action == "show":
+        _print_runs(workspace.directory, as_json)
+        return
     if action != "verify":
         repair = repair_journal(workspace, store.names())
         if workspace.secret_store.exists():
@@ -61,3 +69,27 @@ def journal(
         else "; a full rewrite would go undetected: the secret store has no checkpoint yet"
     )
     print_result({"rows": entry_count, "sealed": has_checkpoint}, as_json, text)
+
+
+def _print_runs(directory: Path, as_json: bool) -> None:
+    from meshlab.provision.plan.plan import Plan
+    from meshlab.provision.state.workspace import Workspace
+
+    workspace = Workspace(directory)
+    runs = []
+    lines = []
+    with workspace.open_journal() as log:
+        for run in log.runs():
+            name = Plan.load(workspace.run(run.run).plan).name
+            approvals = [
+                {
+                    "purpose": purpose,
+                    "by": person,
+                    "time": f"{datetime.fromtimestamp(time, UTC):%Y-%m-%dT%H:%M:%SZ}",
+                }
+                for purpose, person, time in log.list_approvals(run.run)
+            ]
+            runs.append({"run": run.run, "plan": name, "outcome": run.outcome.value, "approvals": approvals})
+            lines.append(f"{name}: {run.outcome} ({run.run})")
+            lines += ["  {purpose}: approved by {by} at {time}".format_map(entry) for entry in approvals]
+    print_result({"runs": runs}, as_json, "\n".join(lines))

@@ -5,15 +5,18 @@ STATE and EPHEMERAL are the Talos partitions for a machine's configuration and f
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
+from meshlab.commands.output import print_notice, resolve_target
 from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target
+    from meshlab.model import Topology
 
 
 def _maintenance_option(flag: str, text: str, metavar: str | None = None) -> Any:
@@ -169,14 +172,36 @@ Kubeconfig = Annotated[
 KubeContext = Annotated[
     str | None, typer.Option(metavar="NAME", help="context in --kubeconfig, or in kubectl's default files")
 ]
+Offline = Annotated[
+    bool, typer.Option("--offline", help="unseal or recover while the shared state's bucket is unreachable")
+]
 
 
-def bind_kubeconfig(target: str, kubeconfig: Path | None, context: str | None) -> Target | None:
-    """Return the target for ``--kubeconfig`` and ``--context``; None if neither was given."""
+def select_target(
+    topology: Topology, name: str, kubeconfig: Path | None, context: str | None, offline: bool = False
+) -> Target:
+    """Return the target for ``--target``, ``--kubeconfig``, ``--context`` and ``--offline``. Makes no call."""
     if kubeconfig is None and context is None:
-        return None
-    from meshlab.commands.snapshot import bind_context
+        target = resolve_target(name, topology, download=False)
+    elif name == "embedded":  # the default of --target
+        from meshlab.commands.snapshot import bind_context
 
-    if target != "embedded":  # the default of --target
-        raise InputError.single("--target", "cannot be combined with --kubeconfig or --context")
-    return bind_context(kubeconfig, context)[1].target
+        target = bind_context(kubeconfig, context)[1].target
+    else:
+        from meshlab.api.live.binding import bind
+
+        target = resolve_target(name, topology, download=False)
+        if target.state is None:
+            raise InputError.single(
+                "--target", "cannot be combined with --kubeconfig or --context, unless it has a `state`"
+            )
+        binding = bind(topology, target, kubernetes=(kubeconfig, context or None))
+        print_notice(f"Using {binding.description}")
+        target = binding.target
+    if not offline:
+        return target
+    if target.state is None:
+        raise InputError.single(
+            "--offline", "applies only to a target with shared state", "remove this option"
+        )
+    return replace(target, state=replace(target.state, offline=True))

@@ -19,7 +19,6 @@ from meshlab.commands.output import (
     TargetName,
     load_topology,
     print_result,
-    resolve_target,
     show_activity,
 )
 from meshlab.model.errors import InputError
@@ -42,6 +41,7 @@ def pause(
     A time-critical sequence, such as a Talos upgrade through Omni, finishes first; `--stop` interrupts it.
     """
     from meshlab.provision.run.attach import attach, list_open_runs
+    from meshlab.provision.run.handover import take_over
     from meshlab.provision.state.journal import Journal
     from meshlab.provision.state.lease import is_runner_alive
     from meshlab.provision.state.workspace import Workspace
@@ -49,7 +49,9 @@ def pause(
     if release and end:
         raise InputError.single("--stop", "cannot be combined with --resume", "use only one of them")
     topology = load_topology(spec)
-    live_target = options.bind_kubeconfig(target, kubeconfig, context) or resolve_target(target, topology)
+    live_target = options.select_target(topology, target, kubeconfig, context)
+    if not is_runner_alive(Workspace.locate(live_target, topology.name)):
+        take_over(live_target, topology.name)
     open_run_ids = list_open_runs(live_target, topology.name)
     if not open_run_ids:
         raise InputError.single(

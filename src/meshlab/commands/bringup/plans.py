@@ -27,7 +27,6 @@ from meshlab.commands.output import (
     print_notice,
     print_result,
     report_write_errors,
-    resolve_target,
     show_activity,
     update_status_line,
     write_output,
@@ -87,6 +86,7 @@ def plan(
     context: options.KubeContext = None,
     verbose: Verbose = False,
     omni_rollout: options.OmniRollout = False,
+    offline: options.Offline = False,
 ) -> None:
     """Preview a bring-up or maintenance operation without changing anything.
 
@@ -103,8 +103,9 @@ def plan(
 
     request = _build_request(locals())
     topology = load_topology(spec)
-    live_target = options.bind_kubeconfig(target, kubeconfig, context) or resolve_target(target, topology)
+    live_target = options.select_target(topology, target, kubeconfig, context, offline)
     command = request.format_command(str(spec), target, kubeconfig=kubeconfig, context=context)
+    command += " --offline" if offline else ""
     ensure_writable(output, folder=policy)
     ensure_writable(graph)
     if graph and policy:
@@ -210,6 +211,7 @@ def apply(
     kubeconfig: options.Kubeconfig = None,
     context: options.KubeContext = None,
     omni_rollout: options.OmniRollout = False,
+    offline: options.Offline = False,
 ) -> None:
     """Bring up the cluster, run a maintenance operation, or resume a run.
 
@@ -226,8 +228,9 @@ def apply(
 
     request = _build_request(locals())
     topology = load_topology(spec)
-    live_target = options.bind_kubeconfig(target, kubeconfig, context) or resolve_target(target, topology)
+    live_target = options.select_target(topology, target, kubeconfig, context, offline)
     command = request.format_command(str(spec), target, kubeconfig=kubeconfig, context=context)
+    command += " --offline" if offline else ""
     with show_activity(f"reading the state of {live_target.name}"):
         run_plan = request.plan(topology, live_target, mode)
     notices = plan_text.format_approval_notices(run_plan, topology)
@@ -290,7 +293,7 @@ def destroy(
 
     request = PlanRequest(destroy=True, leave_out=tuple(leave_out or ()), aws_only=aws_only, only=only)
     topology = load_topology(spec)
-    live_target = options.bind_kubeconfig(target, kubeconfig, context) or resolve_target(target, topology)
+    live_target = options.select_target(topology, target, kubeconfig, context)
     command = request.format_command(str(spec), target, kubeconfig=kubeconfig, context=context)
     with show_activity(f"reading the state of {live_target.name}"):
         run_plan = request.plan(topology, live_target, mode)
@@ -341,7 +344,7 @@ def _output_policies(
 ) -> None:
     from meshlab.provision.export.policies import export_policies
 
-    files = export_policies(run_plan, topology, live_target.region)
+    files = export_policies(run_plan, topology, live_target.region, live_target.state)
     if folder is None:
         print_result(
             files, as_json, "\n".join(f"==> {name} <==\n{text}" for name, text in files.items()).rstrip()
@@ -435,6 +438,7 @@ def _ask_for_approval(target: Target, yes: bool, required_phrase: str) -> str:
 def _print_outcome(run: RunHandle, command: str, as_json: bool, success_message: str) -> None:
     """Print how the run ended, or where it is paused and how to continue it."""
     from meshlab.provision.protection.summary import format_observed_interruptions
+    from meshlab.provision.state.backups import describe_outdated_backup
     from meshlab.provision.systems import verify
 
     run_status = run.read_status()
@@ -459,4 +463,8 @@ def _print_outcome(run: RunHandle, command: str, as_json: bool, success_message:
         *plan_text.format_run_status(run_status),
         f"to continue: {command} (add --step or --until STEP to pause again)",
     ]
+    reminder = describe_outdated_backup(run_status.workspace) if run_status.workspace else ""
+    document["outdated_backup"] = reminder or None
+    if reminder:
+        print_notice(reminder)
     print_result(document, as_json, "\n".join(pause_lines if run_status.open else done_lines))

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.commands.bringup.options import select_target
 from meshlab.commands.bringup.request import PlanRequest
 from meshlab.commands.output import (
     Json,
@@ -22,7 +23,6 @@ from meshlab.commands.output import (
     load_topology,
     print_notice,
     print_result,
-    resolve_target,
     show_activity,
 )
 from meshlab.commands.screen import format_screen
@@ -60,12 +60,14 @@ def status(
     from meshlab.provision.run.remote_runs import follow_remote_run
 
     topology = load_topology(spec)
-    if from_cluster is not None or kubeconfig is not None:
-        report = ClusterStatus(topology, read_state(topology, kubeconfig, from_cluster, target))
-        triage = ["meshlab", "triage", "--from-cluster", *([from_cluster] if from_cluster else [])]
-        triage += ["--kubeconfig", str(kubeconfig)] if kubeconfig else []
-        return print_result(report.to_dict(), as_json, _format_status(report, triage, verbose))
-    live_target = resolve_target(target, topology)
+    live_target = select_target(topology, target, kubeconfig, from_cluster)
+    next_command = ["meshlab", "advise", str(spec), "--target", target]
+    if live_target.clients is not None:
+        next_command = ["meshlab", "triage", "--from-cluster", *([from_cluster] if from_cluster else [])]
+        next_command += ["--kubeconfig", str(kubeconfig)] if kubeconfig else []
+        if live_target.state is None and not Binding(live_target).has_deployed(topology):
+            report = ClusterStatus(topology, read_state(topology, live_target))
+            return print_result(report.to_dict(), as_json, _format_status(report, next_command, verbose))
     require_modules("boto3", "grpc")
     if follow:
         for line in follow_remote_run(topology, live_target):
@@ -79,14 +81,13 @@ def status(
         *report.format_warnings(lambda request: request.format_command(str(spec), target)),
         *_format_runs(report.managed, topology, spec, live_target, target),
     ]
-    if report.machines is None:
+    if report.machines is None and live_target.clients is None:
         lines.append(
             "cannot check the machines: no credentials are stored here; bring up or import the cluster first"
         )
-    elif verbose:
+    elif verbose and report.machines:
         lines += ["", _format_machines(report.machines, topology)]
-    advise = ["meshlab", "advise", str(spec), "--target", target]
-    return print_result(report.to_dict(), as_json, _format_status(report, advise, verbose, lines))
+    return print_result(report.to_dict(), as_json, _format_status(report, next_command, verbose, lines))
 
 
 def _format_runs(
@@ -94,20 +95,30 @@ def _format_runs(
 ) -> list[str]:
     """Describe the local run with the way to resume it, and any run on another computer."""
     from meshlab.provision.state.workspace import ClientsRequired
+    from meshlab.provision.systems.workloads import is_workloads_plan
 
     run = managed.run
     if run is None:
         lines = [f"no run of {topology.name} on {live_target.name} is recorded on this computer"]
     else:
-        lines = [run.describe()]
-    if run is not None and run.open:
+        lines = [
+            run.describe()
+            + (f"; approved by {run.approved_by}" if run.approved_by and live_target.state else "")
+        ]
+    if run is not None and run.open and not (managed.state_problem or run.remote_runner):
         lines += run.format_pause_notes()
-        if run.in_process:
+        if is_workloads_plan(run.plan):
+            command = PlanRequest.from_plan(run.plan, topology).format_command(str(spec), target)
+            lines.append(f"to continue: {command}, with your --kubeconfig or --context if the run used one")
+        elif run.in_process and live_target.state is None:
             lines.append(str(ClientsRequired(run.plan.run)))
         else:
             lines.append(_format_resume_hint(run.plan, spec, live_target, target, _format_stop_options(run)))
-    if managed.remote_run:
+    has_died = live_target.state is not None and run is not None and not run.remote_runner
+    if managed.remote_run and not has_died:
         lines.append(managed.remote_run)
+    if managed.outdated_backup:
+        lines.append(managed.outdated_backup)
     return lines
 
 

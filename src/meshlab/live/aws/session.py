@@ -131,6 +131,8 @@ class AwsSession:
             raise ValueError("an AWS session takes either a profile or credentials, not both")
         self.region = region
         self.endpoint_url = endpoint_url
+        self.service_endpoints: dict[str, str] = {}
+        """The URL of each service that another provider serves, such as an S3-compatible store."""
         self.settle_s = settle_s
         self._throttle_timeout_s = throttle_timeout_s
         self._read_timeout_s = read_timeout_s
@@ -220,23 +222,24 @@ class AwsSession:
             "read_timeout": self._read_timeout_s,
             "user_agent_extra": f"meshlab/{__version__}",
         }
+        url = self.service_endpoints.get(name, self.endpoint_url)
         if self._bound_clients is not None:
-            client = self._create_bound_client(self._bound_clients.aws, name, Config(**config_options))
+            client = self._create_bound_client(self._bound_clients.aws, name, url, Config(**config_options))
         else:
             if self.emulated:
                 # A dictionary without "http" keeps botocore from reading the proxies of the environment.
                 config_options["proxies"] = {"none": ""}
             client = self._boto_session().client(
-                name, region_name=self.region, endpoint_url=self.endpoint_url, config=Config(**config_options)
+                name, region_name=self.region, endpoint_url=url, config=Config(**config_options)
             )
         client.meta.events.register("before-send", lambda **_: permission.check_allowed())
         return client
 
-    def _create_bound_client(self, session: Any, name: str, config: Any) -> Any:
+    def _create_bound_client(self, session: Any, name: str, url: str | None, config: Any) -> Any:
         """Create a client from the user's session, which supplies credentials, endpoint, proxy, CA and hooks."""
         if session is None:
             raise AwsError(ErrorKind.DENIED, "NotBound", describe_unbound("aws"))
-        endpoint = {"endpoint_url": self.endpoint_url} if self.endpoint_url else {}
+        endpoint = {"endpoint_url": url} if url else {}
         try:
             with _SESSION_LOCKS.setdefault(session, threading.Lock()):
                 return session.client(name, region_name=self.region, config=config, **endpoint)

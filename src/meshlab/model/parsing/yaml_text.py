@@ -256,7 +256,9 @@ class _Composer:
             is_merge_key = key == "<<" and not event.style
             if self.require_unique_keys and not is_merge_key and key in container:
                 message = f'duplicate key "{key[:60]}"'
-                raise self._make_error(event, message, "keep one of them")
+                raise self._make_error(
+                    event, message, "keep one of them, or merge their entries under one key"
+                )
             value, child_count, child_height = self._compose_value(next(self.events), depth + 1)
             if is_merge_key:
                 pending_merges.append((event, value))

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.live import yaml_text
+from meshlab.live.state_location import StateLocation
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.guard import live_membership
@@ -20,7 +21,8 @@ from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run import lease_backends
-from meshlab.provision.systems.aws.access.policy import build_lease_statement, split_policy
+from meshlab.provision.state.shared.encryption import KMS_CONTEXT_KEY
+from meshlab.provision.systems.aws.access.policy import IamStatement, build_lease_statement, split_policy
 from meshlab.provision.systems.aws.steps import build_plan_policy
 from meshlab.provision.systems.destruction import Destroys, get_destruction
 from meshlab.provision.systems.operations import create_operation
@@ -37,12 +39,18 @@ _PLANNING_PERMISSIONS = allow_kubernetes("list", "nodes") | allow_kubernetes("li
 """Planning reports nodes missing from the spec, running versions, and the volumes that a wipe would lose."""
 
 
-def export_policies(plan: Plan, topology: Topology, region: str) -> dict[str, str]:
+def export_policies(
+    plan: Plan, topology: Topology, region: str, state: StateLocation | None = None
+) -> dict[str, str]:
     """Return the policies that a plan needs, by file name. A long IAM policy continues in ``iam-2.json``."""
     permissions = collect_permissions(plan, topology)
     document = build_plan_policy(plan, region)
     if lease_backends.needs_aws_lease(plan, topology):
         document["Statement"].append(build_lease_statement(plan.cluster, region).to_dict())
+    if state is not None:
+        document["Statement"] += [
+            each.to_dict() for each in _build_state_statements(state, plan.cluster, region)
+        ]
     objects = build_rbac_objects(permissions)
     # Namespaces are not exported: `kubectl delete -f` on this file would delete everything in them.
     namespaces = {manifest["metadata"].get("namespace", "kube-system") for manifest in objects}
@@ -60,6 +68,22 @@ def export_policies(plan: Plan, topology: Topology, region: str) -> dict[str, st
         VAULT_POLICY_FILE: "\n".join(render_vault_rules(permissions)),
     }
     return {name: text for name, text in files.items() if text}
+
+
+def _build_state_statements(state: StateLocation, cluster: str, region: str) -> Iterator[IamStatement]:
+    """Yield the permissions for shared state. Without ListBucket, S3 reports a missing object as denied."""
+    bucket = f"arn:aws:s3:::{state.bucket}"
+    yield IamStatement("FindState", ("s3:ListBucket",), (bucket,))
+    yield IamStatement(
+        "ShareState", ("s3:GetObject", "s3:PutObject"), (f"{bucket}/{state.get_prefix(cluster)}*",)
+    )
+    if key := state.effective_kms_key:
+        # IAM does not accept an alias as the resource of these actions.
+        key_id = "*" if "alias/" in key else key.rpartition("/")[2]
+        keys = (f"arn:aws:kms:{state.region or region}:*:key/{key_id}",)
+        context = {f"kms:EncryptionContext:{KMS_CONTEXT_KEY}": (cluster,)}
+        yield IamStatement("EncryptState", ("kms:Decrypt", "kms:Encrypt"), keys, context)
+        yield IamStatement("CheckStateKey", ("kms:ListResourceTags",), keys)
 
 
 def collect_permissions(plan: Plan, topology: Topology) -> set[Permission]:

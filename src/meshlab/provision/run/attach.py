@@ -27,8 +27,9 @@ from meshlab.provision.guard.live_membership import open_live_guard
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.protection.observation import ObservedInterruption, read_interruptions
+from meshlab.provision.run.handover import take_over
 from meshlab.provision.run.runner_thread import RunnerThread, mark_in_process
-from meshlab.provision.run.status import RunStatus, compute_step_states
+from meshlab.provision.run.status import RunStatus, compute_step_states, find_remote_runner
 from meshlab.provision.run.stops import StopPoints, check_stop, next_steps, update_stops
 from meshlab.provision.run.timelines import build_executed_timeline
 from meshlab.provision.state.approval import Approval, NotApproved, consume, format_approval_phrase
@@ -45,6 +46,7 @@ from meshlab.provision.systems.talos.patches.references import store_patches
 
 RUNNER_COMMAND = (sys.executable, "-P", "-m", "meshlab.provision.run.runner")
 POLL_S = 0.1
+DOWNLOAD_INTERVAL_S = 3.0
 START_TIMEOUT_S = 300.0
 """Generous, because a busy machine starts processes slowly. A runner that exits is noticed immediately."""
 
@@ -158,12 +160,23 @@ class RunHandle:
         self._workspace = Workspace.locate(target, plan.cluster)
         self._directory = self._workspace.run(plan.run)
         self.target = target
+        self._remote_runner = ""
+        self._next_download = 0.0
         if target.clients is not None:
             protect_this_process(self._workspace.journal)
 
     def read_status(self) -> RunStatus:
         """Return a snapshot of the run: its state, steps, stop point and next step."""
-        return RunStatus.read(self._workspace, self.plan)
+        if self.target.state is not None and time.monotonic() >= self._next_download and not self.alive:
+            self._remote_runner = find_remote_runner(self.target, self.plan.cluster)
+            self._next_download = time.monotonic() + DOWNLOAD_INTERVAL_S
+        return replace(RunStatus.read(self._workspace, self.plan), remote_runner=self._remote_runner)
+
+    def take_over(self) -> None:
+        """Catch up with shared state before changing the run. Raises `Busy` if it has a runner elsewhere."""
+        if not self.alive:
+            take_over(self.target, self.plan.cluster)
+        self._remote_runner = ""
 
     @property
     def paused(self) -> bool:
@@ -275,6 +288,7 @@ class RunHandle:
 
     def _advance(self, until: str | None, *, single_step: bool = False) -> None:
         """Move the stop point to the step `until`, or remove it with None, and continue the run."""
+        self.take_over()
         status = self.read_status()
         if status.outcome is Outcome.DONE:
             return
@@ -318,7 +332,7 @@ class RunHandle:
             self._ensure_runner()
 
     def _check_clients(self) -> None:
-        if self.in_process and self.target.clients is None:
+        if self.in_process and self.target.clients is None and self.target.state is None:
             raise ClientsRequired(self.plan.run)
 
     def _ensure_runner(self) -> None:
@@ -350,6 +364,9 @@ class RunHandle:
 
     def _start_process(self) -> threading.Thread:
         """Start a detached runner and return a thread that lives as long as it does."""
+        if self.target.state is not None:  # Each operator continues a shared run with their own target.
+            self.target.save(self._directory.target)
+            self._directory.in_process.unlink(missing_ok=True)
         with self._directory.log.open("ab") as log:
             process = subprocess.Popen(
                 [*self.runner_command, str(self._directory.path)],
@@ -366,6 +383,7 @@ class RunHandle:
 
     def hold(self) -> None:
         """Start no more steps; those in flight finish, as does a time-critical sequence. The flag is durable."""
+        self.take_over()
         with self._open_journal() as journal:
             journal.hold(True, by=getpass.getuser())
 

@@ -2,15 +2,12 @@
 
 A workspace's lock excludes only local runners. This lease follows Kubernetes leader election (client-go v0.36,
 tools/leaderelection): the holder keeps renewing it, and a contender takes over after seeing it unchanged for
-the lease duration. Clocks are never compared. If the backend is unreachable, the run proceeds without the
-lease.
+the lease duration. Clocks are never compared. The lease also records the state's latest revision, and is
+refused to a copy that is behind it.
 """
 
 from __future__ import annotations
 
-import getpass
-import hashlib
-import platform
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -20,8 +17,11 @@ from typing import Any, Literal
 
 from meshlab.model import LiveError, MeshlabError
 from meshlab.provision.run.lease_backends import PLAN_ANNOTATION, LeaseBackend, LeaseForbidden
-from meshlab.provision.state.journal import Fenced
+from meshlab.provision.run.staleness import LocalCopy
+from meshlab.provision.state.journal import Fenced, JournalError
 from meshlab.provision.state.lease import Busy
+from meshlab.provision.state.revision import make_identity
+from meshlab.provision.state.secret_store import SecretStoreError
 from meshlab.provision.state.workspace import Workspace
 
 LEASE_S = 15.0
@@ -39,7 +39,7 @@ def describe_lease(lease: dict[str, Any]) -> str:
 def describe_other_holder(backends: Sequence[LeaseBackend], workspace: Workspace) -> str:
     """Describe the first lease that another workspace holds, or return "" if there is none."""
     for lease in _read_leases(backends):
-        if _get_holder(lease) not in ("", _make_identity(workspace)):
+        if get_other_holder(lease, workspace):
             return describe_lease(lease)
     return ""
 
@@ -107,10 +107,10 @@ def _get_holder(lease: dict[str, Any]) -> str:
     return str((lease.get("spec") or {}).get("holderIdentity") or "")
 
 
-def _make_identity(workspace: Workspace) -> str:
-    """Return a workspace's holder identity. It is stable, so a restarted runner keeps the lease."""
-    digest = hashlib.sha256(f"{platform.node()}:{workspace.directory.resolve()}".encode()).hexdigest()[:8]
-    return f"{getpass.getuser()}@{platform.node()}/{digest}"
+def get_other_holder(lease: dict[str, Any], workspace: Workspace) -> str:
+    """Return the operator who holds the lease from another workspace, or ""."""
+    holder = _get_holder(lease)
+    return "" if holder == make_identity(workspace) else holder.rpartition("/")[0] or holder
 
 
 class DistributedLease:
@@ -120,6 +120,11 @@ class DistributedLease:
     ----------
     describe_progress
         Returns the status text that other operators see.
+    get_copy
+        Returns the revision to compare with the lease's, and to record in it.
+    required
+        Whether an unreachable backend stops the run. The cluster's own leases cannot be required, because a
+        bring-up or a recovery has to work without them.
     """
 
     def __init__(
@@ -130,17 +135,27 @@ class DistributedLease:
         *,
         lease_s: float = LEASE_S,
         clock: Callable[[], float] = time.monotonic,
+        get_copy: Callable[[], LocalCopy] = LocalCopy,
+        required: bool = False,
     ) -> None:
+        self._get_copy = get_copy
+        self._required = required
         self._backend = backend
         self._describe_progress = describe_progress
         self._lease_s = lease_s
         self._clock = clock
-        self._identity = _make_identity(workspace)
+        self._identity = make_identity(workspace)
         self._last_observed: tuple[Any, float] = (None, 0.0)
         """The `resourceVersion` of another holder's lease, and the `clock` time when it was first seen."""
         self._acquired = False
         """Whether this object has ever held the lease."""
-        self._denial_message = ""
+        self._renewed_at = (0.0, 0.0)
+        """When the last successful write began, by `clock` and by the wall clock. Only the latter counts sleep."""
+        self._error: MeshlabError | None = None
+        self._lag = ""
+        """Why this copy of the state is behind the lease's revision."""
+        self._lock = threading.Lock()
+        self._wake_event = threading.Event()
         self._stop_event = threading.Event()
         self._renewal_thread: threading.Thread | None = None
         self.other_holder = ""
@@ -152,33 +167,74 @@ class DistributedLease:
         Raises
         ------
         Busy
-            Another run is active, or access to the lease is denied.
+            Another run is active, access to the lease is denied, or this copy of the state is behind.
+        JournalError
+            A required lease is unreachable.
         """
         while self.try_acquire_or_renew() == "another's":
+            if self._lag:
+                raise Busy(self._lag)
             if self.other_holder:
                 raise Busy(f"{self.other_holder}. Follow its progress with `meshlab status --follow`")
             self._stop_event.wait(self._lease_s / 10)
-        if self._denial_message:
-            raise Busy(f"cannot check whether another run is active on this cluster: {self._denial_message}")
+        if isinstance(self._error, LeaseForbidden):
+            raise Busy(f"cannot check whether another run is active on this cluster: {self._error}")
+        if self._required and not self._acquired:
+            raise JournalError(str(self._error))
         self._renewal_thread = threading.Thread(target=self._renew, name="turn", daemon=True)
         self._renewal_thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
         self._stop_event.set()
+        self._wake_event.set()
         if self._renewal_thread is not None:
             self._renewal_thread.join()
         lease = self._read()
-        if lease is not None and _get_holder(lease) == self._identity:
+        if lease is None or self._get_copy().describe_lag(self._get_copy().get_recorded(lease)):
+            return
+        # A lease that became reachable only at the end of the run must still get the revision.
+        if _get_holder(lease) == self._identity or (self._get_copy().annotations and not _get_holder(lease)):
             self._write(lease, "")
 
+    @property
+    def acquired(self) -> bool:
+        """Whether the lease has been held at any time."""
+        return self._acquired
+
+    @property
+    def is_unreachable(self) -> bool:
+        """Whether the backend failed, other than for a cluster that has no kubeconfig yet."""
+        return not (self._acquired or isinstance(self._error, SecretStoreError))
+
+    def renew_soon(self) -> None:
+        """Record a new revision without waiting for the next renewal."""
+        self._wake_event.set()
+
     def ensure_held(self) -> None:
-        """Raise `Fenced` if another workspace has taken over."""
+        """Raise `Fenced` after a takeover, or `JournalError` if a required lease may expire and cannot be renewed."""
+        while self._required and not self.other_holder and self._get_age_s() > self._lease_s / 2:
+            if self.try_acquire_or_renew() == "unknown":
+                raise JournalError(str(self._error))
+        if self._lag:
+            raise Fenced(self._lag)
         if self.other_holder:
             raise Fenced(f"{self.other_holder}: this runner is stopping")
 
+    def _get_age_s(self) -> float:
+        return max(self._clock() - self._renewed_at[0], time.time() - self._renewed_at[1])
+
     def try_acquire_or_renew(self) -> LeaseOwnership:
         """Write the lease if it is ours, free or expired, and return who holds it."""
+        with self._lock:
+            started_at = (self._clock(), time.time())
+            ownership = self._try_acquire_or_renew()
+            if ownership == "ours":
+                self._acquired = True
+                self._renewed_at = started_at
+            return ownership
+
+    def _try_acquire_or_renew(self) -> LeaseOwnership:
         lease = self._read()
         if lease is None:
             return "unknown"
@@ -191,16 +247,19 @@ class DistributedLease:
                 return "another's"
             if self._clock() - self._last_observed[1] < self._lease_s:
                 return "another's"
-        ownership = self._write(lease, self._identity)
-        self._acquired = self._acquired or ownership == "ours"
-        return ownership
+        if self._required and self._acquired and _get_holder(lease) != self._identity:
+            self.other_holder = "another run has taken over this cluster"
+            return "another's"
+        copy = self._get_copy()
+        self._lag = copy.describe_lag(copy.get_recorded(lease))
+        return "another's" if self._lag else self._write(lease, self._identity)
 
     def _read(self) -> dict[str, Any] | None:
         """Return the lease, or None if it cannot be read."""
         try:
             return self._backend.read()
         except MeshlabError as error:
-            self._record_denial(error)
+            self._error = error
             return None
 
     def _write(self, lease: dict[str, Any], holder: str) -> LeaseOwnership:
@@ -215,18 +274,23 @@ class DistributedLease:
             "renewTime": now,
             "leaseTransitions": int(previous.get("leaseTransitions", 0)) + holder_changed,
         }
-        metadata = lease["metadata"] | {"annotations": {PLAN_ANNOTATION: self._describe_progress()}}
+        annotations = {
+            **lease["metadata"].get("annotations", {}),
+            **self._get_copy().annotations,
+            PLAN_ANNOTATION: self._describe_progress(),
+        }
+        metadata = lease["metadata"] | {"annotations": annotations}
         try:
             written = self._backend.write({**lease, "metadata": metadata, "spec": spec})
         except MeshlabError as error:
-            self._record_denial(error)
+            self._error = error
             return "unknown"
         return "ours" if written else "another's"
 
-    def _record_denial(self, error: Exception) -> None:
-        if isinstance(error, LeaseForbidden):
-            self._denial_message = str(error)
-
     def _renew(self) -> None:
-        while not self._stop_event.wait(self._lease_s / 3) and not self.other_holder:
+        while not (self.other_holder or self._lag):
+            self._wake_event.wait(self._lease_s / 3)
+            self._wake_event.clear()
+            if self._stop_event.is_set():
+                return
             self.try_acquire_or_renew()

@@ -54,8 +54,8 @@ class Executor:
         Raises if this runner has lost its lease. Called before each live request and while paused.
     stops
         Reads the current stop points; called before each step starts.
-    on_pause
-        Called when the run pauses, with no step in flight.
+    on_pause, on_paused
+        Called before and after a pause is journaled, with no step in flight.
     """
 
     def __init__(
@@ -73,6 +73,7 @@ class Executor:
         stops: Callable[[], StopPoints] = StopPoints,
         on_pause: Callable[[], None] = lambda: None,
         application_gate: ApplicationGate | None = None,
+        on_paused: Callable[[], None] = lambda: None,
     ) -> None:
         self._application_gate = application_gate
         self._plan = plan
@@ -85,6 +86,7 @@ class Executor:
         self._destroy_gate = DestroyGate(plan, topology)
         self._read_stop_points = stops
         self._on_pause = on_pause
+        self._on_paused = on_paused
         self._boundary = boundary
         self._waits_on_hold = waits_on_hold
         self._ensure_lease = permit
@@ -148,6 +150,7 @@ class Executor:
         )
         self._on_pause()
         self._journal.set_outcome(self._plan.run, Outcome.HELD, text)
+        self._on_paused()
         while self._pick_next_step() is None:
             self._ensure_lease()
             if self._context.stop.wait(HOLD_POLL_S):

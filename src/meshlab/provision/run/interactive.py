@@ -161,6 +161,8 @@ def _make_run_error(run_status: RunStatus, target: Target, how_to_continue: str)
         return Refused(
             f"{run_status.text}\nphrase to override the safety check: {format_approval_phrase(plan, 'override')}"
         )
+    if run_status.remote_runner and run_status.state == "running":
+        return LiveError(f"{run_status.remote_runner} is running this plan: use `meshlab status --follow`")
     if run_status.state == "interrupted":
         log = Workspace.locate(target, plan.cluster).run(plan.run).log
         return LiveError(f"the run was interrupted (see {log}); {how_to_continue}")

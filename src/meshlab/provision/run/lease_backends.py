@@ -1,7 +1,7 @@
-"""Storage for the lease that coordinates runs across computers: Kubernetes and AWS Parameter Store.
+"""Storage for the lease that coordinates runs across computers: Kubernetes, AWS Parameter Store and S3.
 
 The Kubernetes Lease is visible to all of a cluster's operators. The AWS parameter also works without a
-Kubernetes API: before bring-up, during a destroy and after quorum loss.
+Kubernetes API: before bring-up, during a destroy and after quorum loss. Shared state has a lease in its bucket.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from meshlab.live.aws.session import AwsSession
     from meshlab.live.kubernetes import KubernetesApi
     from meshlab.provision.state.connections import Connections
+    from meshlab.provision.state.shared.sync import SharedState
 
 LeaseObject = dict[str, Any]
 PLAN_ANNOTATION = "meshlab/plan"
@@ -145,6 +146,31 @@ class AwsLeaseBackend:
                     f"{error} (`meshlab plan --policy` lists the required permissions)"
                 ) from None
             raise
+
+
+@dataclass(frozen=True)
+class BucketLeaseBackend:
+    """The lease as an object beside the shared state, so that a renewal does not upload the whole state."""
+
+    shared: SharedState
+
+    def read(self) -> LeaseObject:
+        with self.shared.translate_errors():
+            stored = self.shared.bucket.read("lease")
+        try:
+            lease: LeaseObject = json.loads(stored.body or '{"metadata": {}}')
+            lease["metadata"]["resourceVersion"] = stored.etag
+        except (ValueError, TypeError, KeyError):
+            url = self.shared.location.url
+            raise LeaseForbidden(
+                f"the object `lease` under {url} was not written by meshlab: delete it"
+            ) from None
+        return lease
+
+    def write(self, lease: LeaseObject) -> bool:
+        etag = lease["metadata"]["resourceVersion"]
+        with self.shared.translate_errors():
+            return bool(self.shared.bucket.write("lease", json.dumps(lease).encode(), etag))
 
 
 def list_lease_backends(topology: Topology, connections: Connections) -> list[LeaseBackend]:

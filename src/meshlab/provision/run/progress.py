@@ -71,6 +71,8 @@ class ProgressReporter:
             self._report(
                 f"{self.progress_label}  {_PROBLEM_LABELS[event.kind]}: {prefix_title(title, reason)}"
             )
+        elif event.kind is RecordKind.RUN:
+            self._report(event.text)
         elif self._is_new_wait(event):
             self.flush()
             self._report(f"{' ' * len(self.progress_label)}  {prefix_title(title, event.text)}")
@@ -146,7 +148,7 @@ class PhaseReporter(ProgressReporter):
                         f"attempt failed: {prefix_title(self._plan[event.step].title, event.text)}"
                     )
                 self._failed_steps.add(event.step)
-            elif event.kind in _PROBLEM_LABELS or self._needs_attention(event):
+            elif event.kind in (*_PROBLEM_LABELS, RecordKind.RUN) or self._needs_attention(event):
                 self._draw_status("")
                 super().handle_event(event)
             if event.step not in self._phases or event.step in self._completed:

@@ -10,6 +10,7 @@ import signal
 import sys
 import threading
 from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 from types import FrameType
 
@@ -24,8 +25,10 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.protection.gate import ApplicationGate
 from meshlab.provision.protection.observation import Observer
 from meshlab.provision.run.attempt import BoundaryHook, StepAttempt
+from meshlab.provision.run.checkpoints import Checkpoints
 from meshlab.provision.run.distributed_lease import DistributedLease
 from meshlab.provision.run.executor import Executor, ignore_boundary
+from meshlab.provision.run.handover import NO_LEASE_WARNING, create_bucket_lease, open_shared_state
 from meshlab.provision.run.lease_backends import (
     AwsLeaseBackend,
     KubernetesLeaseBackend,
@@ -37,12 +40,12 @@ from meshlab.provision.run.lease_backends import (
 from meshlab.provision.run.status import format_lease_status
 from meshlab.provision.run.stops import StopPoints
 from meshlab.provision.state.connections import Connections
-from meshlab.provision.state.journal import Fenced, Journal, JournalDamaged
-from meshlab.provision.state.lease import Busy, Lease
-from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.journal import Journal, JournalDamaged
+from meshlab.provision.state.lease import Lease
+from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.seal import seal
 from meshlab.provision.state.secret_store import SecretStore, SecretStoreError
-from meshlab.provision.state.workspace import ClientsRequired, RunDirectory, Workspace
+from meshlab.provision.state.workspace import ClientsRequired, RunDirectory
 from meshlab.provision.systems.aws.account import (
     PREFLIGHT_STEP_ID,
     AwsLocation,
@@ -117,12 +120,27 @@ def execute_run(
         if target.clients is None:
             directory.pid.write_text(str(os.getpid()))
         store = SecretStore.for_workspace(workspace)
-        with Connections(target, plan.cluster, store) as connections:
+        with (
+            Connections(target, plan.cluster, store) as connections,
+            open_shared_state(target, plan.cluster) as shared,
+        ):
             context = OperationContext(target, plan.cluster, store, connections, journal, stop=stop)
-            distributed_leases = _create_distributed_leases(plan, topology, connections, workspace, journal)
+            describe_progress = partial(format_lease_status, plan, journal)
+            checkpoints = Checkpoints(plan, target, workspace, store, shared)
+            cluster_leases = [
+                checkpoints.create_lease(backend, describe_progress)
+                for backend in _select_lease_backends(plan, topology, connections)
+            ]
+            bucket_leases = [create_bucket_lease(shared, describe_progress)] if shared else []
+            distributed_leases = [*bucket_leases, *cluster_leases]
+
+            def on_boundary(name: str, step: str) -> None:
+                checkpoints.on_boundary(name, step)
+                boundary(name, step)
 
             def ensure_leases_held() -> None:
                 lease.ensure_held()
+                checkpoints.ensure_uploaded()
                 for distributed_lease in distributed_leases:
                     distributed_lease.ensure_held()
 
@@ -138,11 +156,12 @@ def execute_run(
                 journal,
                 topology=topology,
                 guard=create_guard(topology, connections),
-                boundary=boundary,
+                boundary=on_boundary,
                 waits_on_hold=True,
                 permit=ensure_leases_held,
                 stops=lambda: StopPoints.load(directory, plan, required=has_stops),
                 on_pause=seal_journal,
+                on_paused=checkpoints.upload,
                 application_gate=ApplicationGate(plan, topology, observer),
             )
             try:
@@ -152,15 +171,19 @@ def execute_run(
                     journal.set_outcome(plan.run, Outcome.FAILED, problem)
                     seal_journal()
                     return Outcome.FAILED
+                if shared is not None:
+                    shared.prepare_uploads()
                 with ExitStack() as stack:
                     for distributed_lease in distributed_leases:
                         stack.enter_context(distributed_lease)
-                    stack.enter_context(observer)
-                    outcome = executor.run()
-                seal_journal()
+                    _warn_without_lease(plan, journal, distributed_leases)
+                    stack.enter_context(checkpoints)
+                    with observer:
+                        outcome = executor.run()
+                    seal_journal()  # This also uploads shared state.
                 return outcome
-            except (Busy, Fenced) as error:
-                if not lease.lost.is_set():  # the conflict is with a runner on another computer
+            except MeshlabError as error:
+                if not lease.lost.is_set():  # Otherwise another local runner has the journal.
                     journal.set_outcome(plan.run, Outcome.FAILED, str(error))
                 raise
             except BaseException:
@@ -207,12 +230,15 @@ def _find_destroy_problem(plan: Plan, context: OperationContext) -> str:
     return ""
 
 
-def _create_distributed_leases(
-    plan: Plan, topology: Topology, connections: Connections, workspace: Workspace, journal: Journal
-) -> list[DistributedLease]:
-    def describe_progress() -> str:
-        return format_lease_status(plan, journal)
+def _warn_without_lease(plan: Plan, journal: Journal, leases: list[DistributedLease]) -> None:
+    """Journal that nothing excludes other operators. Clients show the warning as progress."""
+    if any(lease.acquired for lease in leases):
+        return
+    if any(lease.is_unreachable for lease in leases) or plan.purpose == "recovery":
+        journal.add(plan.run, "", RecordKind.RUN, NO_LEASE_WARNING)
 
+
+def _select_lease_backends(plan: Plan, topology: Topology, connections: Connections) -> list[LeaseBackend]:
     if connections.is_foreign_cluster and has_only_checks(plan):
         return []  # taking the Lease would be this plan's only write
     # Without etcd quorum, every API server would time out and delay the recovery.
@@ -225,7 +251,7 @@ def _create_distributed_leases(
         backends.insert(
             0, AwsLeaseBackend(lambda: connections.aws, plan.cluster, required, delete_on_release)
         )
-    return [DistributedLease(backend, workspace, describe_progress) for backend in backends]
+    return backends
 
 
 def _load_topology(directory: RunDirectory) -> Topology:

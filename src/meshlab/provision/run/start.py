@@ -10,6 +10,9 @@ from meshlab.provision.doctor.preflight import preflight
 from meshlab.provision.guard.live_membership import open_live_guard
 from meshlab.provision.guard.rule import GuardVerdict
 from meshlab.provision.run.attach import RunHandle, attach, list_open_runs, start_or_attach
+from meshlab.provision.run.checkpoints import describe_offline_refusal
+from meshlab.provision.run.handover import NO_LEASE_WARNING
+from meshlab.provision.run.staleness import require_current
 from meshlab.provision.run.stops import check_stop
 from meshlab.provision.state.approval import (
     NotApproved,
@@ -19,6 +22,7 @@ from meshlab.provision.state.approval import (
     require_data_consent,
     split_phrase,
 )
+from meshlab.provision.state.revision import StaleState
 from meshlab.provision.state.workspace import Workspace
 
 LineReporter = Callable[[str], None]
@@ -54,8 +58,8 @@ def start_if_new(
 ) -> bool:
     """Check, approve and start a plan's run, and return True. If the run exists, only record further consent.
 
-    The order is: stop point, phrases given in advance, preflight checks, quorum guard, prompt, and consent to
-    lose data. No approval is recorded until all of them have passed.
+    The order is: stop point, the state's revision, phrases given in advance, preflight checks, quorum guard,
+    prompt, and consent to lose data. No approval is recorded until all of them have passed.
 
     Parameters
     ----------
@@ -78,11 +82,12 @@ def start_if_new(
 
     Raises
     ------
-    InputError, NotApproved, PreflightFailed, Refused, CannotPlan, RunStillOpen
+    InputError, NotApproved, PreflightFailed, Refused, CannotPlan, RunStillOpen, StaleState, Busy
         Nothing was started.
     """
     plan = handle.plan
     check_stop(plan, pause_options.until, pause_options.step)
+    _require_current_state(handle, report)
     is_new = not handle.started
     phrase = offered_phrase
     if plan.empty and split_phrase(phrase or "")[0] != format_approval_phrase(plan):
@@ -113,10 +118,28 @@ def start_if_new(
         _require_phrase(typed, format_approval_phrase(plan))
         checks.require(wipes)
         require_data_consent(plan, wipes)
+    if handle.target.state is not None:  # The prompt may have waited for a long time.
+        _require_current_state(handle, _discard)
     if replace_paused:
         _end_paused_runs(handle)
     _approve_and_start(handle, phrase, override, pause_options)
     return True
+
+
+def _require_current_state(handle: RunHandle, report: LineReporter) -> None:
+    """Refuse a plan that the state, or the cluster, has left behind."""
+    plan, target = handle.plan, handle.target
+    handle.take_over()
+    if not handle.alive and not require_current(handle.topology, target) and not handle.started:
+        report(NO_LEASE_WARNING)
+    if target.state is None or handle.started:
+        return
+    with Workspace.locate(target, plan.cluster).open_journal() as journal:
+        if plan.serial != journal.next_serial():
+            raise StaleState("another run has started since this plan was made: plan again")
+    for step in plan.changes if target.state.offline else ():
+        if step not in plan.unreachable_steps and (refusal := describe_offline_refusal(plan, step)):
+            raise StaleState(refusal)
 
 
 def _require_phrase(typed: str, expected: str) -> None:

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache, cached_property
 from typing import Any
 
 from meshlab.live.target import Target
+from meshlab.model import MeshlabError
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.billing import Billing, compute_billing
+from meshlab.provision.run.handover import download_state
 from meshlab.provision.run.stops import StopPoints, format_pause_warnings, is_irreversible, next_steps
 from meshlab.provision.state.journal import Journal, JournalRun
 from meshlab.provision.state.lease import is_runner_alive
@@ -62,6 +64,9 @@ class RunStatus:
     in_process: bool = False
     workspace: Workspace | None = field(default=None, compare=False, repr=False)
     """The cluster's state directory, from which `billing` is read. With None, there is no billing."""
+    remote_runner: str = ""
+    """With shared state, the operator whose computer has the active runner."""
+    approved_by: str = ""
 
     @classmethod
     def read(cls, workspace: Workspace, plan: Plan) -> RunStatus:
@@ -73,6 +78,7 @@ class RunStatus:
             on_hold = journal.held
             held_by = journal.held_by
             stops = StopPoints.load(directory, plan)
+            approvers = dict.fromkeys(person for _, person, _ in journal.list_approvals(plan.run))
             steps, run = _read_progress(plan, journal)
         outcome, text = (run.outcome, run.text) if run else (Outcome.PENDING, "")
         return cls(
@@ -86,6 +92,7 @@ class RunStatus:
             stops,
             directory.in_process.exists(),
             workspace,
+            approved_by=", ".join(approvers),
         )
 
     @property
@@ -116,7 +123,7 @@ class RunStatus:
             return self.outcome.value
         if self.paused:
             return "paused"
-        if not self.alive:
+        if not (self.alive or self.remote_runner):
             return "interrupted"
         return "pausing" if self.held else "running"
 
@@ -180,11 +187,13 @@ class RunStatus:
         if not self.open:
             return f"{run} is {self.outcome}: {self.progress_label} steps"
         if self.held:
-            runner_state = "its runner is waiting" if self.alive else "no runner is active"
+            runner_state = (
+                "its runner is waiting" if self.alive or self.remote_runner else "no runner is active"
+            )
             return f"{run} is paused at {self.progress_label}{user_suffix}; {runner_state}"
         if self.paused:
             return f"{run} is paused after {self.progress_label} steps"
-        if self.alive:
+        if self.alive or self.remote_runner:
             active_titles = [
                 self.plan[step].title for step, state in self.steps.items() if state == "working"
             ]
@@ -208,6 +217,8 @@ class RunStatus:
             "held": self.held,
             "held_by": self.held_by,
             "runner_alive": self.alive,
+            "remote_runner": self.remote_runner or None,
+            "approved_by": self.approved_by or None,
             "text": self.text,
             "steps": self.steps,
             "state": self.state,
@@ -254,6 +265,7 @@ def format_lease_status(plan: Plan, journal: Journal) -> str:
 
 def read_run_status(target: Target, cluster: str) -> RunStatus | None:
     """Return the status of a cluster's unfinished run, else of its latest run, else None."""
+    remote_runner = find_remote_runner(target, cluster)
     workspace = Workspace(target.cluster_directory(cluster))
     if not workspace.journal.exists():
         return None
@@ -262,4 +274,13 @@ def read_run_status(target: Target, cluster: str) -> RunStatus | None:
         if not runs:
             return None
         run = next((entry for entry in reversed(runs) if entry.outcome not in CLOSED_OUTCOMES), runs[-1])
-    return RunStatus.read(workspace, Plan.load(workspace.run(run.run).plan))
+    status = RunStatus.read(workspace, Plan.load(workspace.run(run.run).plan))
+    return replace(status, remote_runner=remote_runner)
+
+
+def find_remote_runner(target: Target, cluster: str) -> str:
+    """Return the result of `download_state`. If that fails, the local copy is all that can be shown."""
+    try:
+        return download_state(target, cluster)
+    except MeshlabError:
+        return ""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import getpass
 import secrets
 import time
 from collections.abc import Collection
@@ -13,6 +12,7 @@ from meshlab.model import MeshlabError
 from meshlab.provision.plan.data_loss import format_consent
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.revision import get_operator
 
 LIFETIME_S = 900.0
 
@@ -78,7 +78,7 @@ def approve(
     if actual != expected or (wipes and purpose != "apply"):
         raise NotApproved(f"to {purpose} this plan, type exactly: {expected}")
     approval = Approval(secrets.token_hex(8), plan.hash, purpose, time.time() + lifetime_s, wipes)
-    journal.add_approval(approval.nonce, plan.hash, purpose, getpass.getuser(), approval.expires)
+    journal.add_approval(approval.nonce, plan.hash, purpose, get_operator(), approval.expires)
     return approval
 
 
@@ -104,5 +104,5 @@ def consume(approval: Approval | None, plan: Plan, journal: Journal, run: str) -
     for number, disk in enumerate(approval.wipes):
         nonce = f"{approval.nonce}-{number}"
         purpose = f"wipe {disk}"
-        journal.add_approval(nonce, plan.hash, purpose, getpass.getuser(), approval.expires)
+        journal.add_approval(nonce, plan.hash, purpose, get_operator(), approval.expires)
         journal.use_approval(nonce, plan.hash, purpose, run)

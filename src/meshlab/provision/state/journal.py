@@ -325,6 +325,12 @@ class Journal:
         """Return whether a run was approved. A plan without changes runs without approval."""
         return bool(self._query("SELECT 1 FROM approvals WHERE purpose = 'apply' AND used_by = ?", (run,)))
 
+    def list_approvals(self, run: str) -> list[tuple[str, str, float]]:
+        """Return the purpose, person and Unix time of each approval that a run has used."""
+        return self._query(
+            "SELECT purpose, person, given FROM approvals WHERE used_by = ? ORDER BY given", (run,)
+        )
+
     def has_override(self, plan_hash: str, run: str) -> bool:
         """Return whether the guard's refusals were overridden for this run of the plan."""
         rows = self._query(

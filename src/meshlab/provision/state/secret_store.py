@@ -7,7 +7,7 @@ import json
 import os
 import sys
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -23,6 +23,9 @@ from meshlab.provision.state.records import COMPLETION_KINDS
 from meshlab.provision.state.temporary_key import KEY_BYTES, KeyUnavailable, is_temporary, relocate_key
 from meshlab.provision.state.workspace import Workspace
 
+MIN_PASSPHRASE_LENGTH = 12
+"""A backup may have to withstand years of offline guessing."""
+REVISION_ENTRY = ".revision"
 _MAGIC = b"meshlab strongbox 1\n"
 _NONCE_BYTES = 12
 _TAG_BYTES = 16
@@ -31,6 +34,20 @@ _TAG_BYTES = 16
 
 class SecretStoreError(LiveError):
     """The secret store cannot be opened or written. The message never contains a secret."""
+
+
+def check_new_passphrase(passphrase: Secret[str]) -> None:
+    """Raise `InputError` if a passphrase is too short to encrypt with."""
+    if len(passphrase.reveal()) < MIN_PASSPHRASE_LENGTH:
+        raise InputError.single(
+            "passphrase", f"must have at least {MIN_PASSPHRASE_LENGTH} characters", "use several words"
+        )
+
+
+def derive_key(passphrase: Secret[str], salt: bytes) -> bytes:
+    from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
+
+    return Scrypt(salt=salt, length=32, n=2**15, r=8, p=1).derive(passphrase.reveal_bytes())
 
 
 class SecretStore:
@@ -58,7 +75,9 @@ class SecretStore:
         self._key_file = key_file
         self._passphrase = passphrase
         self._workspace: Workspace | None = None
-        self._lock = threading.Lock()
+        self.lock = threading.RLock()
+        self.on_write: Callable[[], None] | None = None
+        """Called after each write, before another thread can read it."""
 
     @classmethod
     def for_workspace(cls, workspace: Workspace) -> SecretStore:
@@ -92,14 +111,14 @@ class SecretStore:
 
     def names(self) -> tuple[str, ...]:
         """Return the entry names, which are not secret. Internal entries start with a dot and are omitted."""
-        with self._lock:
+        with self.lock:
             return tuple(sorted(name for name in self._read() if not name.startswith(".")))
 
     def __contains__(self, name: object) -> bool:
         return name in self.names()
 
     def get(self, name: str) -> Secret[bytes] | None:
-        with self._lock:
+        with self.lock:
             value = self._read().get(name)
         return None if value is None else Secret(value, name=name)
 
@@ -167,23 +186,31 @@ class SecretStore:
     def copy_to(self, other: SecretStore) -> None:
         """Replace another store's content with these secrets, for a backup or restore.
 
-        Internal entries, such as the journal's seal, are specific to this machine and are not copied.
+        Of the internal entries only the revision is copied. The others belong to this machine's journal.
         """
-        with self._lock:
-            content = {name: value for name, value in self._read().items() if not name.startswith(".")}
-        with other._lock_for_writing():
-            other._write(content)
+        content = self.read_all()
+        other.replace_all(
+            {name: content[name] for name in content if not name.startswith(".") or name == REVISION_ENTRY}
+        )
+
+    def read_all(self) -> dict[str, bytes]:
+        """Return every entry in the clear, including the internal ones."""
+        with self.lock:
+            return self._read()
+
+    def replace_all(self, content: dict[str, bytes]) -> None:
+        with self._lock_for_writing():
+            self._write(content)
 
     def clear(self) -> None:
         """Write an empty store."""
-        with self._lock_for_writing():
-            self._write({})
+        self.replace_all({})
 
     @contextmanager
     def _lock_for_writing(self) -> Iterator[None]:
         """Serialize read-modify-write cycles across threads and processes."""
         require_posix(file_lock.CHANGING_A_CLUSTER)
-        with self._lock:
+        with self.lock:
             if self._workspace is not None:
                 self._workspace.create()
             try:
@@ -197,6 +224,8 @@ class SecretStore:
                 yield
             finally:
                 os.close(descriptor)
+            if self.on_write is not None:
+                self.on_write()
 
     def _read(self, key: bytes | None = None) -> dict[str, bytes]:
         from cryptography.exceptions import InvalidTag
@@ -251,9 +280,7 @@ class SecretStore:
 
     def _load_key(self, salt: bytes) -> bytes:
         if self._passphrase is not None:
-            from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
-
-            return Scrypt(salt=salt, length=32, n=2**15, r=8, p=1).derive(self._passphrase.reveal_bytes())
+            return derive_key(self._passphrase, salt)
         key_file = self._locate_key()
         if not key_file.exists():
             if self._path.exists():

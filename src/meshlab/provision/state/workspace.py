@@ -101,6 +101,11 @@ class Workspace:
         return self.directory / "runner.lock"
 
     @property
+    def sync_record(self) -> Path:
+        """Exists if this is a copy of a shared state."""
+        return self.directory / "shared.json"
+
+    @property
     def secret_store(self) -> Path:
         return self.directory / "strongbox.bin"
 

@@ -541,7 +541,7 @@ class BringUpPanel(Panel):
         self._run_to.disabled = (
             blocked or self._step_states.get(self._steps.chosen, "done") in COMPLETED_STATES
         )
-        self._pause.disabled = self._state != "running"
+        self._pause.disabled = not (self._state == "running" and self._run_status and self._run_status.alive)
         self._abort.disabled = not (self._run_status and self._run_status.open and self._run_status.alive)
 
     @synchronized

@@ -13,7 +13,7 @@ from functools import partial
 from meshlab.api.live.addresses import get_aws_regions
 from meshlab.api.live.capture import infrastructure, kubernetes, talos, vault
 from meshlab.api.live.capture.parallel import ParallelReads, Progress, describe_failed_read, format_error
-from meshlab.live.clients import SYSTEMS, Clients, describe_unbound
+from meshlab.live.clients import SYSTEMS, Clients
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
 from meshlab.model.snapshot import Coverage, Outcome, Snapshot
@@ -106,7 +106,7 @@ def _find_available_systems(
 
 def _explain_unavailable(system: str, topology: Topology, target: Target) -> str:
     if target.clients is not None:
-        return describe_unbound(system)
+        return f"{SYSTEMS[system]} was not read: there are no credentials for it (Python: pass {system}=)"
     if system not in find_used_systems(topology):
         return f"the spec does not use {SYSTEMS[system]}"
     return f"{SYSTEMS[system]}: no credentials for this cluster yet"

@@ -15,7 +15,7 @@ from meshlab.provision.planner import build_plan
 from meshlab.provision.systems.chains.jwt_rotation import fingerprint_jwt, get_pod_uid
 from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
 from meshlab.provision.systems.chains.steps import STARTUP_DURATIONS, add_chain_secret_steps
-from meshlab.provision.systems.kubernetes.secrets import JWT
+from meshlab.provision.systems.kubernetes.secrets import JWT, JWT_ROTATION_STEP
 from meshlab.provision.systems.retries import call_with_retries
 
 SECRET_STORE_DURATION = StepDuration(0.1, 0.3, 0.1)
@@ -54,7 +54,7 @@ def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
     if not nodes or JWT not in store:
         raise CannotPlan(f"{builder.topology.name} has no Ethereum node with a JWT secret managed by meshlab")
     last_step = builder.add(
-        "strongbox/jwt",
+        JWT_ROTATION_STEP,
         "chains.new-jwt",
         "Generate a new Engine API JWT secret",
         "Anyone with the old secret can control which chain the execution client follows.",

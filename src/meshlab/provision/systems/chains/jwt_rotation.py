@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import secrets
 
 from meshlab.live.secret import Secret
@@ -11,7 +10,7 @@ from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
-from meshlab.provision.systems.kubernetes.secrets import JWT
+from meshlab.provision.systems.kubernetes.secrets import FORMER_JWTS, JWT, fingerprint
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
@@ -19,7 +18,7 @@ from meshlab.provision.systems.talos.cluster_operations import tolerate_transien
 
 def fingerprint_jwt(store: SecretStore) -> str:
     """Return a hash that identifies the stored secret without revealing it."""
-    return hashlib.sha256(store.require(JWT).reveal()).hexdigest()[:16]
+    return fingerprint(store.require(JWT).reveal())
 
 
 class RotateJwt(Operation):
@@ -32,7 +31,11 @@ class RotateJwt(Operation):
         return Absent() if fingerprint_jwt(context.secret_store) == self.settings["former"] else Found()
 
     def perform(self, context: OperationContext) -> Result:
-        context.secret_store.update({JWT: Secret(secrets.token_hex(32), name="Ethereum engine JWT secret")})
+        store = context.secret_store
+        earlier = store.get(FORMER_JWTS)
+        former = [*(earlier.reveal_text().split() if earlier else ()), fingerprint_jwt(store)]
+        new_secret = Secret(secrets.token_hex(32), name="Ethereum engine JWT secret")
+        store.update({JWT: new_secret, FORMER_JWTS: Secret(" ".join(former), name=FORMER_JWTS)})
         return {}
 
 

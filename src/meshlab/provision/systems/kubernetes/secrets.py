@@ -1,8 +1,12 @@
-"""Kubernetes Secrets for Vault's TLS certificate, the Ethereum engine JWT and Solana node identities."""
+"""Kubernetes Secrets for Vault's TLS certificate, the Ethereum engine JWT and Solana node identities.
+
+A value in the cluster may be newer than the stored one, so only a rotation or a renewal replaces it.
+"""
 
 from __future__ import annotations
 
 import base64
+import hashlib
 import json
 import secrets
 from datetime import UTC, datetime, timedelta
@@ -17,7 +21,7 @@ from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.objects import APPLY_VERBS, diff_manifest
 from meshlab.provision.systems.kubernetes.ownership import apply_owned, find_existing_object
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
+from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_manifest
 
 if TYPE_CHECKING:
@@ -25,7 +29,14 @@ if TYPE_CHECKING:
 
 VAULT_CERTIFICATE = "vault certificate"
 JWT = "ethereum jwt"
+FORMER_JWTS = "retired/ethereum jwt fingerprints"
 """Entry names in the secret store."""
+JWT_ROTATION_STEP = "strongbox/jwt"
+
+
+def fingerprint(value: bytes) -> str:
+    """Return a hash that identifies a random secret without revealing it."""
+    return hashlib.sha256(value).hexdigest()[:16]
 
 
 class _SecretObject(Operation):
@@ -38,6 +49,9 @@ class _SecretObject(Operation):
     marks_resources = True
     """The Secret is annotated with meshlab's owner id, which later proves who created it."""
 
+    file_name = ""
+    """The key in the Secret's data, for a Secret with one entry."""
+
     def permissions(self) -> set[Permission]:
         return allow_manifest(
             "get delete" if self.step.intent == "remove" else APPLY_VERBS, self.build_manifest()
@@ -46,6 +60,20 @@ class _SecretObject(Operation):
     def ensure_content(self, context: OperationContext) -> dict[str, bytes]:
         """Return the Secret's files by name, generating them on first use."""
         raise NotImplementedError
+
+    def find_values_to_keep(self, context: OperationContext, files: dict[str, bytes]) -> dict[str, bytes]:
+        """Return the live values that the store lacks, by entry name. They are saved instead of being replaced."""
+        (entry_name,) = self.settings["kept"]
+        stored = context.secret_store.get(entry_name)
+        value = files.get(self.file_name)
+        return {entry_name: value} if value and (stored is None or stored.reveal() != value) else {}
+
+    def _read_live(self, context: OperationContext) -> tuple[dict[str, Any] | None, dict[str, bytes]]:
+        """Return the Secret, and the result of `find_values_to_keep`."""
+        with translate_kubernetes_errors(self.step.title):
+            live = context.connections.kubernetes.read(self.build_manifest())
+        files = {name: base64.b64decode(text) for name, text in ((live or {}).get("data") or {}).items()}
+        return live, self.find_values_to_keep(context, files)
 
     def build_manifest(self) -> dict[str, Any]:
         metadata = {"name": str(self.settings["name"]), "namespace": str(self.settings["namespace"])}
@@ -58,29 +86,33 @@ class _SecretObject(Operation):
         return find_existing_object(context, self.step.id, self.build_manifest())
 
     def probe(self, context: OperationContext) -> Probe:
-        with translate_kubernetes_errors(self.step.title):
-            live = context.connections.kubernetes.read(self.build_manifest())
+        live, values_to_keep = self._read_live(context)
         if live is None:
             return Absent()
-        if not self.is_stored(context):
+        if values_to_keep or not self.is_stored(context):
             placeholder = Secret("", name="Secret data")
-            return Found(
-                {},
-                (
-                    FieldDiff(
-                        "data", placeholder, placeholder, "the Secret's data is not in meshlab's secret store"
-                    ),
-                ),
-            )
+            reason = "the Secret's data is not in meshlab's secret store"
+            if values_to_keep:
+                reason += ", so it is kept and saved there (to replace it instead, delete the Secret first)"
+            return Found({}, (FieldDiff("data", placeholder, placeholder, reason),))
         return Found(
             {"name": self.settings["name"]},
             tuple(diff_manifest(self._build_manifest_with_data(context), live)),
         )
 
     def perform(self, context: OperationContext) -> Result:
+        store = context.secret_store
+        for name, value in self._read_live(context)[1].items():
+            old = store.get(name)
+            archived = {f"retired/replaced/{name} {fingerprint(old.reveal())}": old} if old else {}
+            store.update({**archived, name: Secret(value, name=name)})
+        self.renew(context)
         with translate_kubernetes_errors(self.step.title):
             apply_owned(context, self._build_manifest_with_data(context))
         return {"name": self.settings["name"]}
+
+    def renew(self, context: OperationContext) -> None:
+        """Replace the stored values that are about to expire."""
 
     def _build_manifest_with_data(self, context: OperationContext) -> dict[str, Any]:
         data = {
@@ -111,11 +143,35 @@ class VaultTlsSecret(_SecretObject):
         )
         return Found(probe.result, (*probe.differs, *renewal))
 
-    def perform(self, context: OperationContext) -> Result:
+    def find_values_to_keep(self, context: OperationContext, files: dict[str, bytes]) -> dict[str, bytes]:
+        """Keep a later certificate from the same CA. Another CA cannot be kept: the Secret lacks its key."""
+        from meshlab.live.talos import pki
+
+        live_ca, certificate = (
+            files.get(name, b"").decode(errors="replace") for name in ("ca.crt", "tls.crt")
+        )
+        stored_ca = context.secret_store.get(VAULT_AUTHORITY)
+        ca = decode_key_pair(stored_ca).certificate if stored_ca else ""
+        has_certificate = bool(pki.compute_fingerprints(certificate))
+        has_other_ca = bool(pki.compute_fingerprints(live_ca) - pki.compute_fingerprints(ca))
+        if has_other_ca or (has_certificate and not (ca and pki.is_issued_by(certificate, ca))):
+            raise StepFailed(
+                f"the Secret {self.settings['namespace']}/{self.settings['name']} has a CA that this state lacks,"
+                " and meshlab does not replace it. Run `meshlab restore` with a backup of the state that created"
+                " it. If there is none, delete the Secret; all Vault pods and clients then need the new CA",
+                "needs-you",
+            )
+        stored = context.secret_store.get(VAULT_CERTIFICATE)
+        if not (has_certificate and files.get("tls.key")) or (
+            stored and pki.expiry(decode_key_pair(stored).certificate) >= pki.expiry(certificate)
+        ):
+            return {}
+        return {VAULT_CERTIFICATE: files["tls.crt"] + b"\0" + files["tls.key"]}
+
+    def renew(self, context: OperationContext) -> None:
         stored = context.secret_store.get(VAULT_CERTIFICATE)
         if stored is not None and diff_certificate_expiry(decode_key_pair(stored).certificate):
             self._issue(context)
-        return super().perform(context)
 
     def _issue(self, context: OperationContext) -> None:
         from meshlab.live.talos import pki
@@ -178,17 +234,37 @@ class EngineJwt(_SecretObject):
     """The JWT secret that Ethereum's execution and consensus clients share: 32 random bytes per cluster."""
 
     name = "kubernetes.jwt"
+    file_name = "jwt.hex"
+
+    def find_values_to_keep(self, context: OperationContext, files: dict[str, bytes]) -> dict[str, bytes]:
+        """Keep any value except one that this state has rotated away from."""
+        values = super().find_values_to_keep(context, files)
+        if not values:
+            return {}
+        former_values = context.secret_store.get(FORMER_JWTS)
+        is_rotating = JWT_ROTATION_STEP in context.results
+        if former_values is None:  # A rotation that 0.3.0 began has no record of the former value.
+            return {} if is_rotating else values
+        if fingerprint(values[JWT]) in former_values.reveal_text().split():
+            return {}
+        if is_rotating:
+            raise StepFailed(
+                "the cluster has a JWT secret that this state lacks: save it with `meshlab apply`, then rotate again",
+                "needs-you",
+            )
+        return values
 
     def ensure_content(self, context: OperationContext) -> dict[str, bytes]:
         if JWT not in context.secret_store:
             context.secret_store.put(JWT, Secret(secrets.token_hex(32), name="Ethereum engine JWT secret"))
-        return {"jwt.hex": context.secret_store.require(JWT).reveal()}
+        return {self.file_name: context.secret_store.require(JWT).reveal()}
 
 
 class SolanaIdentity(_SecretObject):
     """A Solana node's identity key pair: 64 bytes in the format of `solana-keygen`."""
 
     name = "kubernetes.solana-identity"
+    file_name = "identity.json"
 
     def ensure_content(self, context: OperationContext) -> dict[str, bytes]:
         (entry_name,) = self.settings["kept"]
@@ -198,7 +274,7 @@ class SolanaIdentity(_SecretObject):
             key = Ed25519PrivateKey.generate()
             pair = key.private_bytes_raw() + key.public_key().public_bytes_raw()
             context.secret_store.put(entry_name, Secret(json.dumps(list(pair)), name="Solana identity"))
-        return {"identity.json": context.secret_store.require(entry_name).reveal()}
+        return {self.file_name: context.secret_store.require(entry_name).reveal()}
 
 
 OPERATIONS = (

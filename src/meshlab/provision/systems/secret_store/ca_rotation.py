@@ -25,6 +25,7 @@ from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, Step
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+from meshlab.provision.systems.talos.configuration import require_known_cas
 
 if TYPE_CHECKING:
     from meshlab.live.talos.secrets_bundle import RotatableCA, SecretsBundle
@@ -159,6 +160,7 @@ class UpdateMachineCas(Operation):
         )
         if extract_cas(section) == extract_cas(desired):
             return None
+        require_known_cas(context, str(self.settings["address"]), config)
         if self._ca_name == "kubernetes" and view.document(_CA_DOCUMENT_KIND):
             entries = {"acceptedCAs": None, **split_kubernetes_cas(desired)}
             return with_entries(config, "", entries, kind=_CA_DOCUMENT_KIND)

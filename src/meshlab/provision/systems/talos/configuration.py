@@ -296,12 +296,31 @@ def read_config_diffs(context: OperationContext, settings: Any) -> tuple[FieldDi
         live = client.machine_configuration()
         desired = render_desired_config(context, settings)
         edits = diff_machine_config(desired, live, settings["cluster"]["talos_version"])
+        if edits:
+            require_known_cas(context, address, live)
         if edits or settings["node"].get("patches"):  # A patch that is already applied can be as fatal.
             formats = (read_volume_formats(parse_documents(config.reveal())) for config in (desired, live))
             edits += find_impossible_changes(client, settings["node"]["hostname"], *formats)
     if applies_in_place(edits) and not settings.get("may_reboot"):
         return tuple(replace(edit, interrupts=()) for edit in edits)
     return edits
+
+
+def require_known_cas(context: OperationContext, address: str, config: Secret[str]) -> None:
+    """Refuse to reconfigure a machine whose issuing CA is not in the store: another copy has rotated it."""
+    from meshlab.live.talos.config_view import ConfigView
+    from meshlab.live.talos.pki import compute_fingerprints
+
+    view = ConfigView(parse_documents(config.reveal()))
+    bundle = context.connections.talos_secrets
+    known = compute_fingerprints(bundle.get_trusted_cas("os") + bundle.get_trusted_cas("kubernetes"))
+    for path in ("machine.ca", "cluster.ca"):
+        if compute_fingerprints(view.certificate(path) or "") - known:
+            raise StepFailed(
+                f"{path} of {address} is not in this state, and meshlab does not replace it. Run `meshlab restore`"
+                " with a backup from after its rotation",
+                "needs-you",
+            )
 
 
 def parse_cluster_settings(settings: Any) -> Any:

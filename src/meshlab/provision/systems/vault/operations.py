@@ -207,7 +207,7 @@ class InitializeVault(WaitsOnVault):
             )
             return Found({"pods": self.pods})
         if any(states.values()):
-            if self._was_reply_lost(context):
+            if self._was_reply_lost(context) and not self._was_unsealed(context, states):
                 return Absent(_INIT_REPLY_LOST_MESSAGE)
             return Unclear(_EXTERNAL_INIT_MESSAGE)
         if connection_error:
@@ -218,6 +218,12 @@ class InitializeVault(WaitsOnVault):
                 " Restore them, or destroy the cluster before initialising Vault again"
             )
         return Absent("no Vault pod is initialised")
+
+    def _was_unsealed(self, context: OperationContext, pods: Iterable[str]) -> bool:
+        """Return whether someone has used Shamir keys on this Vault, which shows that they are not lost."""
+        return self.settings["seal"] == "shamir" and any(
+            not fetch_health(context, pod).sealed for pod in pods
+        )
 
     def _require_specified_seal(self, context: OperationContext, pod: str) -> None:
         """Raise `StepFailed` unless Vault uses the seal in the spec.
@@ -297,7 +303,7 @@ class InitializeVault(WaitsOnVault):
         # If an earlier attempt was interrupted, the pods may still be restarting.
         reinitialize = self._was_reply_lost(context, performing=True)
         if self._wait_for_init_state(context):
-            if not reinitialize:
+            if not reinitialize or self._was_unsealed(context, self.pods):
                 raise StepFailed(f"{self.step.title}: {_EXTERNAL_INIT_MESSAGE}", "needs-you")
             self._switch_data_directory(context)
             self._wait_for_init_state(context, require_empty=True)

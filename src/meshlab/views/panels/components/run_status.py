@@ -13,6 +13,7 @@ from meshlab.provision.run.progress import format_step_status, prefix_title
 from meshlab.provision.run.status import RunStatus
 from meshlab.provision.run.stops import find_critical_sequences, irreversible_steps, next_steps
 from meshlab.provision.run.timelines import estimate_remaining_s
+from meshlab.provision.state.backups import describe_outdated_backup
 from meshlab.provision.state.records import Record, RecordKind
 from meshlab.views.panels.components.panel import render_collapsed
 from meshlab.views.panels.components.steps import format_step_state
@@ -49,6 +50,8 @@ def describe_status(status: RunStatus) -> list[str]:
     headline = _HEADLINES[status.state]
     if status.pause_reason == "irreversible":
         headline = "Paused before an irreversible step"
+    if status.remote_runner and status.open:
+        headline += f" on the computer of {status.remote_runner}"
     headline += f"; {status.progress_label} steps"
     if status.state in ("running", "pausing"):
         if (remaining_s := estimate_remaining_s(status.plan, status.completed_steps)) >= 1:
@@ -58,10 +61,11 @@ def describe_status(status: RunStatus) -> list[str]:
         return [headline, f"Now: {titles[0]}{suffix}"] if titles else [headline]
     if status.state in FAILURE_HEADLINES:
         return [headline, status.text, "Next step or Run all retries from here."]
+    if status.state == "done":
+        reminder = describe_outdated_backup(status.workspace) if status.workspace else ""
+        return [headline, *describe_remaining_resources(status.plan), *filter(None, [reminder])]
     if not status.open:
-        return (
-            [headline, *describe_remaining_resources(status.plan)] if status.state == "done" else [headline]
-        )
+        return [headline]
     return [
         headline,
         *describe_next_step(status.plan, status.completed_steps),

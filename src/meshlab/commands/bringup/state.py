@@ -1,0 +1,54 @@
+"""The `meshlab share` command, which moves a cluster's state to the bucket of a team."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from meshlab.commands.bringup import options
+from meshlab.commands.output import Json, Spec, TargetName, load_topology, print_result, show_activity
+
+
+def share(
+    spec: Spec,
+    target: TargetName = "embedded",
+    source: Annotated[
+        str | None,
+        typer.Option(
+            "--from", metavar="DIR", help="state directory, `live` or `bound`; default: the target's"
+        ),
+    ] = None,
+    discard_local: Annotated[
+        bool, typer.Option("--discard-local", help="if the two have diverged, continue from the bucket")
+    ] = False,
+    new_key: Annotated[
+        bool, typer.Option("--new-key", help="encrypt with a new data key, passphrase or KMS key")
+    ] = False,
+    as_json: Json = False,
+    kubeconfig: options.Kubeconfig = None,
+    context: options.KubeContext = None,
+) -> None:
+    """Upload this computer's state to the target's bucket. Example: `meshlab share cluster.yaml --target team.json`
+
+    Afterwards, every command with this target uses the bucket. A newer version in the bucket is never overwritten.
+    """
+    from meshlab.live.target import state_root
+    from meshlab.provision.run.handover import share_state
+
+    topology = load_topology(spec)
+    live_target = options.select_target(topology, target, kubeconfig, context)
+    if source is not None:
+        directory = state_root() / source if source in ("live", "bound") else Path(source).expanduser()
+        live_target = replace(live_target, directory=directory)
+    with show_activity("uploading the state"):
+        revision = share_state(topology, live_target, discard_local=discard_local, new_key=new_key)
+    assert live_target.state is not None
+    url = live_target.state.url
+    text = (
+        f"{url} now has {revision} of {topology.name}. Other operators need the spec, the target file and their"
+        " own credentials. Snapshots stay on this computer"
+    )
+    print_result({"state": url, "revision": revision.serial}, as_json, text)
