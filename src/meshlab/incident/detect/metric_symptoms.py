@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import build_finding, get_subject, group_by, group_overlapping
-from meshlab.incident.detect.formatting import join_names, summarize_names
+from meshlab.incident.detect.formatting import format_time_suffix, join_names, summarize_names
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, get_time_span
 from meshlab.incident.store.rows import EvidenceRow, sort_rows
 from meshlab.model.states import State
@@ -37,7 +37,10 @@ def detect_metric_symptoms(evidence: Evidence) -> Iterator[IncidentFinding]:
         ]:
             start, end = get_time_span(rows)
             fault = "full-disk" if kind == "nospace" else kind
-            text = f"metrics show: {rows[0].text}"
+            text = f"metrics show: {rows[0].text}{format_time_suffix(rows[0], 'since')}"
+            before = rows[0].keys.get("first")
+            if before is not None and before < rows[0].keys["low"] < rows[0].keys["high"]:
+                text += f"; it was {before:.3g} before"
             yield build_finding(
                 fault, component, text, rows, start=start, end=end, state=_STATE_BY_KIND[kind]
             )

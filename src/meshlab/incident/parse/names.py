@@ -59,7 +59,7 @@ _COMPONENT_BY_PROGRAM = {
 """The fallback component for records whose machine is unknown."""
 _PROGRAM_NAME_PATTERN = re.compile(
     r"(?<![a-z])(kube-apiserver|kube-controller-manager|kube-scheduler|kube-proxy|kubelet|etcd|vault|openbao|omni|coredns"
-    r"|(?:kube-)?flannel|cilium(?:-operator)?|containerd|prometheus)(?![a-z])"
+    r"|(?:kube-)?flannel|cilium(?:-operator)?|containerd|prometheus|reth|teku)(?![a-z])"
 )
 """Program names to look for in a file name, if the lines do not identify their program."""
 

@@ -77,14 +77,18 @@ def _summarize_records(folder: Path, lines: dict[str, str]) -> dict[str, str]:
         ("file", "line", "lines", "offset", "length", "program", "form", "level", "text"),
     ):
         is_compound = (batch["lines"].to_numpy() > 1) | is_in(batch["form"], OBJECT)
+        is_compound |= is_in(batch["program"], "prometheus")
         for row in batch.filter(is_compound & np.isin(batch["line"], numbers)).to_pylist():
             location = f"{row['file']}:{row['line']}"
             line = lines.get(location)
             if line is None:
                 continue
             is_object = row["form"] == OBJECT and (row["lines"] > 1 or line.startswith(("{", "[{")))
+            is_object |= row["program"] == "prometheus" and '"metric"' in line
             if is_object or line in ("{", "metadata:"):  # stores of earlier releases have no form
                 texts[location].setdefault(SEVERITY_RANKS.get(row["level"], 0), []).append(row["text"])
+            elif value := _join_multiline_value(_read_continuation(folder, row)):
+                texts[location][0] = [f"{line} {value}"]
             elif line.endswith((":", "=", "=<")):  # the error is on the following lines
                 texts[location][0] = [
                     " ".join((line, *_read_continuation(folder, row)[:_MAX_CONTINUATION_LINES]))
@@ -94,6 +98,14 @@ def _summarize_records(folder: Path, lines: dict[str, str]) -> dict[str, str]:
             elif exception := _find_last_exception(_read_continuation(folder, row)):
                 texts[location][0] = [f"{line} … {exception}"]
     return {location: "; ".join(dict.fromkeys(levels[max(levels)])) for location, levels in texts.items()}
+
+
+def _join_multiline_value(lines: list[str]) -> str:
+    """Return the rest of a record in which hclog wrote a value as lines that start with a bar; else an empty string."""
+    lines = [strip_timestamp(f"{line} ").strip() for line in lines]
+    if not any(line.startswith("|") for line in lines):
+        return ""
+    return " ".join(filter(None, (line.lstrip("| ") for line in lines)))
 
 
 def _find_last_exception(lines: list[str]) -> str:

@@ -18,7 +18,8 @@ _TIMESTAMP_PREFIX_PATTERN = re.compile(r'(?:\[?|\{.{0,2000}?"@?(?:time|timestamp
 _RUNTIME_PREFIX_PATTERN = re.compile(r"\d{4}-\S+ (?:std(?:out|err) [FP] )?")
 _LOG_LEVEL_PATTERN = re.compile(
     r"\b(TRACE|DEBUG|INFO|NOTICE|WARN|ERR|FATAL|CRIT|PANIC)(?:ING|OR?|ICAL)?\b"
-    r'|(?:\[|"(?:level|severity)": ?"|\blevel=)(trace|debug|info|notice|warn|err|fatal|crit|panic)'
+    r'|(?:\[|"(?:level|severity)": ?"|\blevel=)(trace|debug|info|notice|warn|err|fatal|crit|emerg|panic)'
+    r"(?:rmation(?:al)?|ing|or?|ical|ency)?(?![\w-])"
 )
 _ERROR_WORD_PATTERN = re.compile(
     r"(?<![\w/.-])(?<!no )(?<!\b0 )(?<!without )(?:error|fail(?:ed|ure)|fatal|panic(?:ked)?|cannot|can't"

@@ -188,7 +188,7 @@ def _parse_dated_line(text: str) -> LogRecord | None:
         if "{" in message and (spans := _TRACING_SPANS_PATTERN.match(message)):
             target = spans[1]
             message = message[spans.end() :]
-        program = "reth" if target is None or _RETH_TARGET_PATTERN.match(target) else target.split("::")[0]
+        program = _identify_rust_program(target, message)
         return _make_record(
             program, parse_iso_timestamp(match[1]), normalize_level(match[2].strip()), message
         )
@@ -208,6 +208,17 @@ def _parse_dated_line(text: str) -> LogRecord | None:
     return _parse_teku_or_nethermind(text)
 
 
+def _identify_rust_program(target: str | None, message: str) -> str:
+    if not target:
+        return _identify_by_message("reth", message)
+    return "reth" if _RETH_TARGET_PATTERN.match(target) else target.split("::")[0]
+
+
+def _identify_by_message(client: str, message: str) -> str:
+    """Return a client whose format other programs share, if the message is known. Otherwise the file name decides."""
+    return client if MESSAGE_CLASSIFIER.classify(_PADDING.sub(" ", message).strip()).kind else ""
+
+
 def _parse_teku_or_nethermind(text: str) -> LogRecord | None:
     match = _TEKU_LINE_PATTERN.match(text)
     if match:
@@ -216,7 +227,7 @@ def _parse_teku_or_nethermind(text: str) -> LogRecord | None:
         timestamp = (
             parse_iso_timestamp(text[:23]) if day else make_dateless_timestamp(time_of_day_s, fraction)
         )
-        return _make_record("teku", timestamp, normalize_level(level), message)
+        return _make_record(_identify_by_message("teku", message), timestamp, normalize_level(level), message)
     match = _NETHERMIND_CONSOLE.match(text)
     if match:
         timestamp = make_yearless_timestamp(
@@ -331,7 +342,8 @@ def _parse_lighthouse_fields(text: str) -> Mapping[str, Any]:
 def _parse_json_log(item: Item) -> LogRecord | None:
     fields = item.get("fields")
     if "timestamp" in item and isinstance(fields, dict) and "message" in fields:
-        program = "reth"
+        pairs = (str(value) if key == "message" else f"{key}={value}" for key, value in fields.items())
+        program = _identify_rust_program(str(item.get("target") or ""), " ".join(pairs))
         timestamp = item["timestamp"]
         level = item.get("level")
         text = fields["message"]

@@ -149,7 +149,7 @@ def parse_traceroute(text: str) -> LogRecord | None:
     hops = [(int(line[1]), line[2]) for line in _TRACEROUTE_HOP_PATTERN.finditer(text)]
     responding_hops = [(number, hop) for number, hop in hops if re.search(r"\d ms", hop)]
     number, last_hop = responding_hops[-1] if responding_hops else (0, "nobody")
-    reached = match[2] in last_hop
+    reached = match[2] in re.split(r"[\s()]+", last_hop)
     fields = {"target": match[2], "hops": number, "passed": reached}
     if not hops:
         return LogRecord(
