@@ -277,6 +277,61 @@ chain-stands:
   injection:
     effect: halt solana
 
+chain-lags:
+  title: the {component} node is behind its chain
+  kind: chain-stands
+  role: intermediate
+  severity: major
+  subject: chain
+  state: syncing
+  leads-to: [unhealthy]
+  check:
+    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl get pods -A -o wide
+  advice:
+    do: keep clients away from it until it has caught up; if the lag does not shrink, check its disk latency, CPU and peers
+    why: it serves old state, and catches up only while it processes blocks faster than the chain produces them
+    never: 'do not restart a node that is catching up: it loses more time'
+  injection:
+    effect: halt solana
+    limitation: reproduces the effect only, without the fault's log lines
+
+chain-no-peers:
+  title: the {component} node has no peers
+  kind: chain-stands
+  role: intermediate
+  severity: major
+  subject: chain
+  state: syncing
+  leads-to: [chain-stands, unhealthy]
+  check:
+    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl get pods -A -o wide
+  advice:
+    do: check its site's uplink, its peer-to-peer ports for TCP and UDP, and its clock
+    why: it receives blocks only from peers
+  injection:
+    effect: halt solana
+    limitation: reproduces the effect only, without the fault's log lines
+
+chain-client-missing:
+  title: the consensus and execution clients of {component} are not connected
+  kind: chain-stands
+  role: intermediate
+  severity: major
+  subject: chain
+  state: syncing
+  leads-to: [chain-stands, unhealthy]
+  check:
+    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl get pods -A -o wide
+  advice:
+    do: check that the other client runs and is synced, and that both use the same Engine API address and JWT secret
+    why: neither client can follow the chain alone
+  injection:
+    effect: kill ethereum --machine worker-2
+    limitation: reproduces the effect only, without the fault's log lines
+
 chain-network:
   title: '{component} is configured for a different network than its data or peers'
   kind: config

@@ -16,7 +16,7 @@ from meshlab.incident.detect import (
     network_latency,
     paths,
 )
-from meshlab.incident.detect.chains import heights, limits, missing_peers, rejected_blocks, rewinds
+from meshlab.incident.detect.chains import heights, lag, limits, missing_peers, rejected_blocks, rewinds
 from meshlab.incident.detect.etcd import disk, leaders, learners, members, peers, storage
 from meshlab.incident.detect.interface import (
     UNNAMED_MACHINE,
@@ -113,6 +113,7 @@ DETECTORS: tuple[Detector, ...] = (
     rejected_blocks.detect_rejected_blocks,
     limits.detect_full_disks,
     heights.detect_stalled_heights,
+    lag.detect_lag,
     limits.detect_system_limits,
     missing_peers.detect_missing_peers,
 )

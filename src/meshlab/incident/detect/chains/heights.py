@@ -47,7 +47,12 @@ def detect_stalled_heights(evidence: Evidence) -> Iterator[IncidentFinding]:
             head = max(get_int(row, "head") for row in rows)
             text += f"; the network is at {head}" if head > int(rows[0].text.split()[1]) else ""
             yield build_finding(
-                "chain-stands", get_workload_name(evidence, node), text, rows, end=rows.open_end
+                "chain-stands",
+                get_workload_name(evidence, node),
+                text,
+                rows,
+                end=rows.open_end,
+                count=len(rows),
             )
 
 

@@ -65,13 +65,14 @@ def detect_missing_peers(evidence: Evidence) -> Iterator[IncidentFinding]:
                 else ""
             )
             yield build_finding(
-                "chain-stands",
+                "chain-no-peers" if dependency == "peers" else "chain-client-missing",
                 get_workload_name(evidence, node),
                 text,
                 burst,
                 burst[0],
                 exit_row,
                 end=burst.open_end,
+                count=len(burst),
             )
 
 

@@ -80,7 +80,10 @@ def detect_missed_upgrades(evidence: Evidence) -> Iterator[IncidentFinding]:
         unsupported_rows = [row for row in rows if row.keys.get("too_old")]
         lag_rows = [row for row in rows if row.kind in _LAG_KINDS]
         rejection = max(_find_rejections(rows), key=lambda candidate: candidate.rows[-1].t_lo, default=None)
-        if not unsupported_rows or not (lag_rows or (rejection and rejection.is_repeated)):
+        # Only the node's own consensus client calls the Engine API.
+        engine_errors = RowBurst(row for row in unsupported_rows if "engine_" in row.text)
+        is_stalled = bool(lag_rows) or engine_errors.seconds >= MIN_RETRY_GAP_S
+        if not unsupported_rows or not (is_stalled or (rejection and rejection.is_repeated)):
             continue
         is_fork = unsupported_rows[0].keys["too_old"] == "fork"
         feature = "the network's current fork" if is_fork else "an active protocol rule"
