@@ -258,6 +258,20 @@ dependency-fails:
     why: different workloads fail on the same address
     never: do not roll back the clients because of this error alone
 
+lookups-fail:
+  title: DNS lookups of existing Services fail on {component}
+  kind: dns
+  role: intermediate
+  severity: major
+  subject: pod
+  persistent: true
+  leads-to: [crash, dns, refused, timeout, unhealthy]
+  check: kubectl -n kube-system get configmap coredns -o yaml
+  advice:
+    do: check the cluster domain in the Corefile, the log of CoreDNS, and network policies for port 53
+    why: the probes of CoreDNS do not test a lookup
+    never: do not roll back the clients because of this error alone
+
 pod-not-ready:
   title: '{component} is not ready'
   kind: unhealthy

@@ -14,6 +14,7 @@ from kubernetes import config
 import meshlab
 from fakes import user_clients
 from fakes.running_objects import make_shop_objects, running, servers
+from meshlab.incident.graph.objects import guess_workload_name
 from meshlab.live import kubernetes
 from meshlab.live.kube_context import load_context
 from meshlab.live.kubernetes_bound import BoundKubernetesApi
@@ -186,7 +187,7 @@ def test_analyses_use_the_current_node_conditions(api_server):
     assert broken.fail("node-1").to_frame().state["etcd"] == "degraded"
 
 
-def test_triage_asks_only_for_the_log_of_the_failing_pod(api_server, monkeypatch):
+def test_triage_asks_for_the_failing_pod_and_one_pod_per_workload(api_server, monkeypatch):
     def triage_json():
         return json.loads(run("triage", "--from-cluster", "--kubeconfig", api_server.reader, "--json"))
 
@@ -196,10 +197,12 @@ def test_triage_asks_only_for_the_log_of_the_failing_pod(api_server, monkeypatch
         return {item["name"] for item in objects if item.get("subresource") == "log"}
 
     def serve_log(api, method, path, request=BoundKubernetesApi.text, **options):
-        is_previous_log = path.endswith("/log") and options["query"]["previous"]
+        is_previous_log = path.endswith("/log") and options["query"].get("previous")
         return "FATAL no such table\n" if is_previous_log else request(api, method, path, **options)
 
-    assert (triage_json()["failing"], list_log_requests()) == ([], set())
+    assert triage_json()["failing"] == []
+    workloads = [guess_workload_name(name) for name in list_log_requests()]
+    assert len(workloads) == len(set(workloads))
     pod = api_server.call("GET", "namespaces/shop/pods")["items"][0]
     path = f"namespaces/shop/pods/{pod['metadata']['name']}/status"
     container = {
@@ -221,6 +224,6 @@ def test_triage_asks_only_for_the_log_of_the_failing_pod(api_server, monkeypatch
     (cause,) = document["causes"]
     assert (cause["object"], cause["fault"]) == (f"Pod shop/{pod['metadata']['name']}", "ends-again")
     assert incident.ongoing and "FATAL no such table" in set(incident.logs(cause=1).text)
-    assert list_log_requests() == {pod["metadata"]["name"]}
+    assert pod["metadata"]["name"] in list_log_requests()
     # The printed role cannot read logs.
     assert any(pod["metadata"]["name"] in text for text in document["capture"]["coverage"]["not_covered"])

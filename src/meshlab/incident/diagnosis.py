@@ -11,6 +11,7 @@ import math
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from meshlab.incident.advise.actions import build_advice, build_check_command
@@ -23,6 +24,7 @@ from meshlab.incident.episodes.baseline import GAP_S, Baseline, Burst
 from meshlab.incident.episodes.grouping import NOTABLE, Episode, uncited
 from meshlab.incident.episodes.selection import MAX_ERRORS
 from meshlab.incident.episodes.signals import RETRY_S, Signal, midpoint, signals
+from meshlab.incident.graph.alerts import Alert
 from meshlab.incident.graph.focus import Focus
 from meshlab.incident.graph.interface import ObjectDiagnosis, RootCause
 from meshlab.incident.graph.subjects import Subjects
@@ -31,12 +33,15 @@ from meshlab.incident.rank.hypotheses import EpisodeRanking, Hypothesis, rank_ep
 from meshlab.incident.rank.ranking import SURE, nothing_failed
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
+from meshlab.model.snapshot.health import unix_time
 
 MAX_ERRORS_PER_LOG = 3
 """Errors of one log beyond this number are listed after those of all other logs."""
 MAX_ANOMALIES = 10
 MAX_CHANGES = 5
 MAX_LINES = 6
+ALERT_DELAY_S = 1800.0
+"""How long a fault can precede its alert. Rules often wait 15 minutes, and average over several more."""
 Json = dict[str, Any]
 
 
@@ -49,6 +54,7 @@ def diagnose(
     read_lines: Callable[[Iterable[str]], Mapping[str, str]],
     within: tuple[float, float] = UNBOUNDED_WINDOW,
     focus: Focus | None = None,
+    alert: Alert | None = None,
 ) -> Json:
     """Run the episode, rank and advise stages. `episodes.selection.select` completes the result.
 
@@ -62,6 +68,8 @@ def diagnose(
         The period that `findings` was limited to, in Unix seconds.
     focus
         The objects that `failing` was limited to.
+    alert
+        A symptom that counts as real, even if every check passes.
     """
     bursts = uncited(findings, baseline, within)
     capture = subjects.capture
@@ -69,6 +77,9 @@ def diagnose(
     if focus:
         classified_signals = select_in_focus(classified_signals, failing, focus)
         bursts = [burst for burst in bursts if subjects.find_object(burst.place) in focus.records]
+    alerted_at = unix_time(alert["at"]) if alert and alert["firing"] else None
+    if alerted_at is not None:
+        classified_signals = [_reopen(signal, alerted_at, capture) for signal in classified_signals]
     current, others = separate_current(classified_signals, failing, evidence)
     all_episodes = sorted(
         filter(None, (*others, current)),
@@ -85,6 +96,8 @@ def diagnose(
     checks_pass = capture.passing and not capture.scope.gaps
     has_errors = not checks_pass and any(burst.template.level != "warning" for burst in bursts)
     no_fault_probability = nothing_failed(findings, complaints=has_errors, healthy=checks_pass)
+    if alerted_at is not None:
+        no_fault_probability = 0.0
     # Errors logged shortly before the capture that are unusual, or recur more than once per `GAP_S` on average.
     active_errors = (
         burst
@@ -118,8 +131,28 @@ def diagnose(
     }
     if focus:
         document |= _describe_focus(focus, failing, all_episodes, capture)
+    if alert:
+        document["alert"] = alert
+    if alerted_at is not None:
+        document["ongoing"] = True
     writer.fill_quotes(read_lines)
     return document
+
+
+def _reopen(signal: Signal, alerted_at: float, capture: Capture) -> Signal:
+    """Return a signal as ongoing if it accompanies a firing alert, and only passing checks speak against it."""
+    has_recovered = signal.outdated or (signal.finding is not None and signal.finding.recovery)
+    is_current = signal.last >= max(alerted_at, capture.at) - RETRY_S
+    if (
+        signal.resolved is False
+        or has_recovered
+        or not is_current
+        or signal.start < alerted_at - ALERT_DELAY_S
+    ):
+        return signal
+    return replace(
+        signal, resolved=False, resolution="the alert is still firing", background="", refuted=False
+    )
 
 
 def _describe_focus(
@@ -199,6 +232,8 @@ class _DiagnosisWriter:
         self._events = sorted(event for event in events if math.isfinite(event[0]))
         self._findings = findings
         self._texts = {row.evidence: row.text for row in reversed(evidence.rows)}
+        series_counts = Counter(row.evidence for row in evidence.rows if "series" in row.keys)
+        self._metric_places = {place for place, count in series_counts.items() if count > 1}
         # (JSON object, key to fill in, file:line) for each original line that `fill_quotes` must read.
         self._quotes: list[tuple[Json, str, str]] = []
 
@@ -336,7 +371,10 @@ class _DiagnosisWriter:
             "components": list(dict.fromkeys(filter(None, (*components, *pods)))),
             "probability": cause.probability,
             "confidence": cause.confidence,
-            "confidence_evidence": list(cause.confidence_evidence),
+            "confidence_evidence": [
+                *cause.confidence_evidence,
+                *filter(None, (finding.details.get("trend") for finding in findings[:1])),
+            ],
             "resolved": all(signal.resolved for signal in cause.signals),
             "at": format_rfc3339(
                 min((signal.start for signal in cause.signals if signal.dated), default=math.nan)
@@ -361,6 +399,11 @@ class _DiagnosisWriter:
                 if other is not cause and abs(other.probability - cause.probability) < 0.1 * cause.probability
             ],
         }
+        if findings and locations and locations[0] in self._metric_places:
+            # One line holds every series of a response, so only the finding tells which one it means.
+            document["quote"] = quote = serialize_citation(locations[0], findings[0].text)
+            others = (location for location in locations if location not in self._metric_places)
+            document["for"] = [{**quote, "raw": quote["text"]}, *self._cite_lines(others)]
         return document | self._serialize_root(cause, cause.root, document) if cause.root else document
 
     def _serialize_root(self, cause: Hypothesis, root: RootCause, document: Json) -> Json:

@@ -75,6 +75,7 @@ def get_stored_options(incident: Incident) -> dict[str, Any]:
         "zone": options.get("zone", ""),
         "year": options.get("year"),
         "about": options.get("about"),
+        "alert": options.get("alert"),
         "baseline": load_baseline(incident.folder) if incident.folder else None,
         "period": get_requested_period(incident),
     }

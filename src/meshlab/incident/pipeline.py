@@ -35,9 +35,9 @@ from meshlab.incident.diagnosis import diagnose
 from meshlab.incident.edits.applying import apply_saved_edits
 from meshlab.incident.episodes.baseline import Baseline
 from meshlab.incident.episodes.selection import select, with_episodes
+from meshlab.incident.graph.alerts import Alert, select_focus
 from meshlab.incident.graph.causes import add_findings, diagnose_objects
 from meshlab.incident.graph.clients import Clients
-from meshlab.incident.graph.focus import Focus
 from meshlab.incident.graph.interface import ObjectDiagnosis
 from meshlab.incident.graph.logs import LogIndex, LogStore
 from meshlab.incident.graph.objects import ObjectIndex
@@ -124,6 +124,7 @@ def analyse_files(
     rules: str | Path | Sequence[str | Path] | None = None,
     about: str | None = None,
     baseline: Snapshot | None = None,
+    alert: Alert | None = None,
 ) -> PipelineResult:
     """Diagnose files, folders, archives or standard input, and store the incident in `folder`.
 
@@ -144,6 +145,8 @@ def analyse_files(
         Diagnose only this namespace or object, and what it depends on.
     baseline
         An earlier snapshot, with which the capture is compared. The folder keeps a copy.
+    alert
+        The symptom to explain. It supplies the defaults of `about` and `at`.
 
     Raises
     ------
@@ -180,6 +183,8 @@ def analyse_files(
         options["within"] = [end if math.isfinite(end) else None for end in period]
     if about is not None:
         options["about"] = about
+    if alert is not None:
+        options["alert"] = alert
     base_incident = Incident(
         name or folder.name,
         topology or build_provisional_topology(ingested.names, name or folder.name),
@@ -353,8 +358,8 @@ def _analyse(
     ]
     objects = ObjectIndex(capture)
     logs = LogIndex(objects, all_evidence, LogStore(folder, ingested.sources, messages))
-    about = base_incident.about.get("asked", {}).get("about")
-    focus = None if about is None else Focus(about, Clients(objects, logs))
+    options = base_incident.about.get("asked", {})
+    focus = select_focus(options.get("about"), options.get("alert"), Clients(objects, logs))
     failing = ObjectDiagnosis()
     if not samples and not within[1] < capture.at:
         failing = diagnose_objects(objects, logs, all_evidence, catalogue)
@@ -376,6 +381,7 @@ def _analyse(
         partial(read_original_lines, folder),
         within,
         focus,
+        options.get("alert"),
     )
     diagnosis = add_changes(diagnosis, objects, all_evidence, ingested.sources, earlier, focus)
 

@@ -431,13 +431,15 @@ def test_exited_container_fails_unless_another_runs(tmp_path, has_successor):
     )
 
 
-def test_only_the_logs_of_root_causes_are_needed(shop):
-    assert list_needed_logs(shop.to_snapshot(), Topology("shop", ())) == []
+def test_needed_logs_are_those_of_root_causes_and_of_ready_workloads(shop):
+    logs = list_needed_logs(shop.to_snapshot(), Topology("shop", ()), about="shop/stock")
+    assert [log.pod.partition("-")[0] for log in logs] == ["stock", "web", "cart"]
     shop.crash("web")
     shop.fail_node("worker-2")
     assert set(list_needed_logs(shop.to_snapshot(), Topology("shop", ()))) == {
         MachineLog("worker-2", "kubelet"),
         MachineLog("worker-2", "kernel"),
+        ContainerLog("shop", "web-5d9c7b6f48-k2m4x", "app"),
         ContainerLog("shop", "web-5d9c7b6f48-k2m4x", "app", previous=True),
     }
 

@@ -22,6 +22,7 @@ from meshlab.api.incidents.inputs import (
     resolve_source_paths,
 )
 from meshlab.incident.edits.storage import load_edits
+from meshlab.incident.graph.alerts import read_alert
 from meshlab.incident.loading import open_incident
 from meshlab.model import InputError, Topology
 from meshlab.model.snapshot import Snapshot
@@ -56,6 +57,7 @@ def load_incident(
     seed: int = 0,
     baseline: PathArgument | Snapshot | None = None,
     about: str | None = None,
+    alert: PathArgument | None = None,
 ) -> Incident:
     """Parse saved logs, or open a recorded incident. The input is never modified.
 
@@ -89,6 +91,9 @@ def load_incident(
         An earlier snapshot of the cluster, or its path. Its differences from the capture become `Incident.changes`.
     about
         Diagnose only this namespace or object, such as ``"shop"`` or ``"shop/api"``, and what it depends on.
+    alert
+        A JSON file from Alertmanager or Prometheus. Its alert sets the subject and the onset, and counts as real
+        even if every pod is Ready.
 
     Raises
     ------
@@ -115,6 +120,7 @@ def load_incident(
         "rules": None if rules is None else resolve_source_paths(rules, "rules"),
         "baseline": None if baseline is None else resolve_snapshot("baseline", baseline),
         "about": about,
+        "alert": None if alert is None else read_alert(resolve_source_paths(alert, "alert")[0]),
         "at": None if at is None else parse_timestamp("at", at),
     }
     with ExitStack() as cleanup, ExitStack() as inputs, NotebookProgressBar("Reading logs") as bar:

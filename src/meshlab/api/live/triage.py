@@ -13,6 +13,7 @@ from meshlab.api.live.capture.parallel import ParallelReads, Progress
 from meshlab.importers.from_snapshot import topology_of
 from meshlab.incident.collect.files.names import sanitize_path
 from meshlab.incident.detect.coverage import LOG_KIND
+from meshlab.incident.graph.alerts import read_alert
 from meshlab.incident.graph.needed_logs import ContainerLog, MachineLog, list_needed_logs
 from meshlab.model import LiveError, Machine, Topology
 from meshlab.model.snapshot import Record, Snapshot
@@ -34,17 +35,26 @@ class _LogRead(NamedTuple):
 
 
 def save_evidence(
-    topology: Topology, binding: Binding, folder: Path, timeout_s: float, progress: Progress | None = None
+    topology: Topology,
+    binding: Binding,
+    folder: Path,
+    timeout_s: float,
+    progress: Progress | None = None,
+    *,
+    about: str | None = None,
+    alert: Path | str | None = None,
 ) -> Path:
     """Write a snapshot and the logs that can explain it into a new `folder`, and return that.
 
     A topology without machines is completed from the Nodes, or from the talosconfig if the API server is down.
+    The logs of `about`, or of the subject of the `alert` file, are read first.
 
     Raises
     ------
     LiveError
         No system could be read.
     """
+    symptom = None if alert is None else read_alert(Path(alert).expanduser())
     if not topology.machines and binding.systems != ("kubernetes",):
         topology = _discover_machines(topology, binding, timeout_s)
     snapshot = binding.snapshot(topology, timeout=timeout_s, progress=progress)
@@ -65,7 +75,9 @@ def save_evidence(
 
     with open_connections(binding.target, topology.name, timeout_s) as connections:
         reads = ParallelReads(timeout_s)
-        for read in _plan_reads(snapshot, topology, connections):
+        for read in _plan_reads(
+            list_needed_logs(snapshot, topology, about, symptom), snapshot, topology, connections
+        ):
             reads.start(LOG_KIND, read.description, partial(run, read))
         failed_reads = [
             read for result in reads.finish(progress) for read in result.reads if not read.complete
@@ -99,10 +111,12 @@ def _strip_port(endpoint: str) -> str:
     return endpoint.partition(":")[0] if endpoint.count(":") == 1 else endpoint
 
 
-def _plan_reads(snapshot: Snapshot, topology: Topology, connections: Connections) -> Iterator[_LogRead]:
+def _plan_reads(
+    logs: list[ContainerLog | MachineLog], snapshot: Snapshot, topology: Topology, connections: Connections
+) -> Iterator[_LogRead]:
     responding = {service.node for service in snapshot.get_records("TalosService")}
     machines = {machine.name: machine for machine in topology.machines if machine.name in responding}
-    for log in list_needed_logs(snapshot, topology):
+    for log in logs:
         if isinstance(log, ContainerLog):
             yield _LogRead(f"{log.namespace}/{log.pod}", partial(_fetch_container_log, connections, log))
         elif log.machine in machines:
@@ -116,6 +130,8 @@ def _fetch_container_log(connections: Connections, log: ContainerLog) -> dict[st
         query["previous"] = "true"
     path = f"/api/v1/namespaces/{quote(log.namespace, safe='')}/pods/{quote(log.pod, safe='')}/log"
     text = connections.kubernetes.text("GET", path, query=query)
+    if text.startswith("unable to retrieve container logs"):  # The kubelet sends this with status 200.
+        raise LiveError("the container was removed before its log was read")
     name = "previous" if log.previous else "current"
     return {
         f"namespaces/{log.namespace}/v1/pod/{log.pod}/{log.container}/{name}.log": text.encode(

@@ -97,6 +97,12 @@ def triage(
         typer.Option("--about", metavar="NAME", help="diagnose only a namespace or object: shop, shop/api"),
     ] = None,
     baseline: Baseline = None,
+    alert: Annotated[
+        Path | None,
+        typer.Option(
+            "--alert", metavar="FILE", help="start from an alert: Alertmanager's or Prometheus's JSON"
+        ),
+    ] = None,
 ) -> None:
     """Show what is failing and why, keeping no files. Example: `meshlab triage saved`
 
@@ -104,6 +110,7 @@ def triage(
     cluster. If nothing fails at capture, it shows the most severe episode in the logs.
     """
     from meshlab.commands.incidents.screen import print_triage
+    from meshlab.incident.graph.alerts import read_alert
     from meshlab.incident.loading import open_incident
     from meshlab.incident.pipeline import load_summary
 
@@ -111,6 +118,8 @@ def triage(
     time = parse_selection_time(at, episode)
     if about is not None:
         options["about"] = about
+    if alert is not None:
+        options["alert"] = read_alert(alert)
     sources = list(map(Path, paths or ()))
     if from_cluster is None and (kubeconfig or talosconfig):
         raise InputError.single("triage", "--kubeconfig and --talosconfig need --from-cluster")
@@ -128,7 +137,15 @@ def triage(
                 cluster = options.get("topology", cluster)
                 with progress_bar("reading the cluster") as update:
                     sources.append(
-                        save_evidence(cluster, binding, folder.with_name("cluster"), timeout_s, update)
+                        save_evidence(
+                            cluster,
+                            binding,
+                            folder.with_name("cluster"),
+                            timeout_s,
+                            update,
+                            about=about,
+                            alert=alert,
+                        )
                     )
             with _show_file_progress() as progress:
                 _, summary = open_incident(sources, folder, reuse=False, progress=progress, **options)

@@ -71,8 +71,14 @@ def add_changes(
             notes += comparison.notes
     changes.sort(key=lambda change: (-(change.at or 0.0), change.key, change.text))
     selector = _TriggerSelector(objects, changes, baseline)
+    alerted_at = unix_time(dig(diagnosis, "alert", "at"))
     episodes = [
-        {**episode, "causes": [{**cause, "trigger": selector.select(cause)} for cause in episode["causes"]]}
+        {
+            **episode,
+            "causes": [
+                {**cause, "trigger": selector.select(cause, alerted_at)} for cause in episode["causes"]
+            ],
+        }
         for episode in diagnosis["episodes"]
     ]
     history = list(map(_serialize, changes))
@@ -120,7 +126,7 @@ class _TriggerSelector:
         self._keys = {format_object(item.key): item.key for item in (*objects.snapshot, *(baseline or ()))}
         self._keys |= {format_object(change.key): change.key for change in changes}
 
-    def select(self, cause: Mapping[str, Any]) -> Json | None:
+    def select(self, cause: Mapping[str, Any], alerted_at: float | None) -> Json | None:
         """Return the latest change to the cause's own objects, or else to their dependencies."""
         own = {self._keys[label] for label in cause.get("objects", ())[:MAX_OBJECTS] if label in self._keys}
         needed = {("Node", "", name) for name in cause["components"]}
@@ -138,6 +144,10 @@ class _TriggerSelector:
             for user in filter(None, (self._objects.find(*key) for key in users)):
                 needed.update(self._iter_owners(user))
         onset = unix_time(cause["at"]) or self._objects.capture.at
+        if (
+            alerted_at is not None and onset > self._objects.capture.at - 1
+        ):  # The cause has no time of its own.
+            onset = min(onset, alerted_at)
         is_unscheduled = any(
             record.kind == "Pod" and not self._objects.get_node(record) for record in records
         )
@@ -167,14 +177,18 @@ class _TriggerSelector:
                 if change.key in replaced:
                     continue
                 replaced.add(change.key)
-            if not self._was_quiet_after(change, onset) or _is_implicated(change, cause):
+            if not self._was_quiet_after(change, cause, onset) or _is_implicated(change, cause):
                 yield change
 
-    def _was_quiet_after(self, change: ObjectChange, onset: float) -> bool:
+    def _was_quiet_after(self, change: ObjectChange, cause: Mapping[str, Any], onset: float) -> bool:
         if change.at is None or change.key not in self._revisions:
             return False
         quiet_s = self._outcomes.measure_quiet_period(self._revisions[change.key][-1], change.at, onset)
-        return quiet_s >= (KNOWN_TEMPLATE_QUIET_S if _has_known_template(change) else QUIET_S)
+        # The clients of a Ready server take longer to notice that a restart has loaded a bad configuration.
+        is_immediate = change.is_repair or not cause.get("object", "").startswith("Service ")
+        return quiet_s >= (
+            KNOWN_TEMPLATE_QUIET_S if is_immediate and _has_known_template(change) else QUIET_S
+        )
 
     def _precedes(self, change: ObjectChange, onset: float, window_s: float) -> bool:
         if change.at is None:  # With a baseline, every undated change was made after it.

@@ -18,7 +18,7 @@ from meshlab.incident.parse.parsers.state import CHECK_KINDS
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model.parsing.coercion import as_mappings, as_number, dig
 from meshlab.model.snapshot import Health, Record, Snapshot
-from meshlab.model.snapshot.health import unix_time
+from meshlab.model.snapshot.health import find_rollout_blocker, unix_time
 from meshlab.model.snapshot.kinds import SYSTEM_KINDS
 from meshlab.model.snapshot.records import Key
 
@@ -26,7 +26,7 @@ STARTUP_GRACE_S = 300.0
 """A pod that has been starting for less than this is neither healthy nor failing."""
 STUCK_GRACE_S = 30.0
 """The same for a pod that has no node, or that keeps getting one warning."""
-_STUCK_RETRIES = 5
+_STUCK_RETRIES, _STUCK_EVENTS = 5, 3
 _STARTING_REASONS = ("ContainerCreating", "PodInitializing", "Pending")
 CONTROLLER_CHECKS = tuple(CHECK_KINDS[kind] for kind in CONTROLLERS)
 _POD_NAME_PATTERNS = {
@@ -215,7 +215,11 @@ def capture_state(
         health = snapshot.health(record)
         if health.state == "down" and is_shutting_down(record, at):
             continue
-        in_rollout = health.state == "degraded" and record.key in controllers_in_rollout
+        in_rollout = (
+            health.state == "degraded"
+            and not find_rollout_blocker(record.data)
+            and record.key in controllers_in_rollout
+        )
         if health.state == "unknown" or record in starting_pods or in_rollout:
             undecided_records.append(record)
         else:
@@ -289,13 +293,18 @@ def _is_starting(pod: Record, snapshot: Snapshot, at: float) -> bool:
     since = pod.health.since
     if pod.health.reason not in _STARTING_REASONS or restarted or since is None:
         return False
-    warning_counts = (
-        as_number(event.get("count") or event.get("series", "count"))
-        for event in snapshot.events(pod)
-        if event.get("type") == "Warning"
+    # Each failed sandbox has its own ID, and so its own Event.
+    warnings = group_by(
+        (event for event in snapshot.events(pod) if event.get("type") == "Warning"),
+        lambda event: str(event.get("reason")),
     )
-    is_stuck = not pod.node or max(warning_counts, default=0) >= _STUCK_RETRIES
+    is_stuck = not pod.node or any(map(_keeps_recurring, warnings.values()))
     return at - since < (STUCK_GRACE_S if is_stuck else STARTUP_GRACE_S)
+
+
+def _keeps_recurring(events: Sequence[Record]) -> bool:
+    counts = (as_number(event.get("count") or event.get("series", "count")) or 1 for event in events)
+    return len(events) >= _STUCK_EVENTS or sum(counts) >= _STUCK_RETRIES
 
 
 def _drop_implausible_time(time: float | None) -> float | None:

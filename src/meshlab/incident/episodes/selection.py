@@ -48,6 +48,13 @@ def select(
     """
     episodes = diagnosis["episodes"]
     if index is None:
+        alert = diagnosis.get("alert")
+        if (
+            alert
+            and at is None
+            and not (alert["firing"] and any(one["resolved"] is False for one in episodes))
+        ):
+            at = _parse_time(alert["at"])
         index = _choose(episodes, at, within)
     elif isinstance(index, bool) or not isinstance(index, int) or not 0 <= index < len(episodes):
         hint = f"use 0 to {len(episodes) - 1}" if episodes else "this incident has no episodes"
@@ -147,6 +154,10 @@ def _build_headline(diagnosis: Document, episode: Document | None, captured: flo
     # Incomplete coverage qualifies a healthy state, but not a failure.
     opening = state if diagnosis["capture"]["healthy"] is False else f"{state} {coverage}".strip()
     opening = diagnosis.get("about", {}).get("summary", opening)
+    if alert := diagnosis.get("alert"):
+        opening = f"{_describe_alert(alert, captured, 'about' in diagnosis)} {opening}".strip()
+        if alert["firing"] and (episode is None or episode["resolved"]):
+            return f"{opening} The cause of the alert was not found."
     if episode is None:
         return f"{opening} No known failure pattern was found.".strip()
     start = _parse_time(episode["from"])
@@ -167,6 +178,15 @@ def _build_headline(diagnosis: Document, episode: Document | None, captured: flo
         reference = "capture" if state else "the logs end"
         parts.append(f"{last}{_format_duration(captured - end)} before {reference}")
     return f"{opening} {label}: {', '.join(parts)}.".strip()
+
+
+def _describe_alert(alert: Document, captured: float, has_subject: bool) -> str:
+    others = f" (1 of {alert['others'] + 1})" if alert["others"] else ""
+    verb = "has been firing since" if alert["firing"] else "is resolved; it fired at"
+    text = f"Alert {alert['name']}{others} {verb} {datetime.fromisoformat(alert['at']):%Y-%m-%d %H:%M:%S} UTC"
+    if _parse_time(alert["at"]) > captured:
+        text += ", after the evidence ends"
+    return text + ("." if has_subject else "; its labels match no object in the evidence.")
 
 
 def _format_duration(seconds: float) -> str:

@@ -13,6 +13,7 @@ from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, TimeBounds, get_fault_definition
 from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.episodes.baseline import CHRONIC_BURSTS, CHRONIC_S, GAP_S, Baseline, Burst
+from meshlab.incident.graph.logs import ERROR_LEVELS
 from meshlab.incident.graph.subjects import Subjects
 from meshlab.model.snapshot import Record
 from meshlab.model.units import humanize_duration
@@ -21,6 +22,8 @@ RETRY_S = 120.0
 """Kubernetes and Talos components retry a failing operation, and log it again, well within this time."""
 SUSTAINED_LINES = 5
 """An error is sustained if it has this many lines over at least half of `RETRY_S`."""
+FLOOD_INTERVAL_S = 5.0
+"""An error that repeats this often can have pushed the normal lines out of a log's tail."""
 _EXITED_LOG_SUFFIX = "-exited.log"
 """How a Talos support bundle marks the log of a container that is not running."""
 _CONTROL_PLANE = ("etcd", "kube-apiserver", "kubelet")
@@ -234,10 +237,13 @@ class _History:
         return get_float(row, "age") if row and "reason" in row.keys and "object" in row.keys else 0.0
 
     def classify(self, signal: Signal, repeats: bool) -> Signal:
+        current_places = [place for place in signal.places if not self._is_outdated(place)]
+        if current_places and signal.dated:
+            start = min(self._subjects.find_relapse(place, signal.start) for place in current_places)
+            signal = replace(signal, start=min(start, signal.last))
         if check := self._confirming(signal):
             reason = f"{check.label} is still failing at capture"
             return replace(signal, resolved=False, resolution=reason, confirmed=True, check=check)
-        current_places = [place for place in signal.places if not self._is_outdated(place)]
         location = next(iter(current_places or signal.places), "")
         check = self._subjects.find_check(signal.component, signal.service or signal.program, location)
         is_later = not self._capture.checked_at - signal.last < RETRY_S
@@ -254,6 +260,9 @@ class _History:
         if check and not check.healthy and not outdated and self._is_among_last_lines(signal):
             reason = f"{check.label} is still failing at capture"
             return replace(signal, resolved=False, resolution=reason, failing=True)
+        if not repeats and self._outlasts_readiness(signal):
+            reason = "it is still being logged, and the pod's probes do not test it"
+            return replace(signal, resolved=False, resolution=reason, refuted=False)
         chronic = repeats or self._is_routine(signal) or self._is_tolerated(signal)
         resolved, reason = self._decide_status(signal, chronic)
         signal = replace(signal, resolved=resolved, resolution=reason)
@@ -264,6 +273,27 @@ class _History:
         # The occurrences of a serious fault are reported together as one episode.
         is_background = chronic and resolved and not (repeats and signal.serious)
         return replace(signal, background="chronic" if is_background else "")
+
+    def _outlasts_readiness(self, signal: Signal) -> bool:
+        """Return whether a Ready pod is still logging an error that is not a normal part of its log."""
+        check = signal.check
+        if check is None or check.kind != "pod" or signal.outdated or signal.file in self._status_files:
+            return False
+        duration_s = signal.last - signal.start
+        if signal.count < 2 or not duration_s >= RETRY_S / 4 or (signal.finding and signal.finding.recovery):
+            return False
+        interval_s = duration_s / (signal.count - 1)
+        if not self._capture.at - signal.last <= 2 * interval_s + 1:
+            return False
+        if signal.fault and signal.fault.subject == "chain":
+            return True
+        template, _ = self._baseline.locate(next(iter(signal.places), ""))
+        if template is None or template.level not in ERROR_LEVELS or signal.count < SUSTAINED_LINES:
+            return False
+        # System components log errors about other objects, which have checks of their own.
+        if check.namespace == "kube-system" or self._baseline.is_routine(template, signal.start, signal.last):
+            return False
+        return interval_s <= FLOOD_INTERVAL_S or signal.start - self._baseline.span(signal.file)[0] >= RETRY_S
 
     def _is_tolerated(self, signal: Signal) -> bool:
         """Return whether errors that last until capture have coexisted with passing status checks all along."""

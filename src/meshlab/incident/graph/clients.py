@@ -36,7 +36,7 @@ LOOKUP_ERROR_PATTERN = lazy_regex(
     r"|\blookup \S+(?: on|:) |Unknown \w* ?server host|dns error",
     re.IGNORECASE,
 )
-_CONNECTION_ERROR_PATTERN = lazy_regex(
+CONNECTION_ERROR_PATTERN = lazy_regex(
     r"connection ?(?:refused|reset|timed? ?out)|(?:unable|failed) ?to ?connect|(?:not|n't) connect|no route to host"
     r"|i/o timeout|connect timed out|ECONNREFUSED|ETIMEDOUT|EHOSTUNREACH|no endpoints available|dial tcp|"
     + LOOKUP_ERROR_PATTERN.pattern,
@@ -47,7 +47,7 @@ REMOTE_ERROR_PATTERN = lazy_regex(
     r"|timeout (?:expired|exceeded)"
     r"|deadline exceeded|unavailable|unreachable|not (?:reach|respond)|no response|upstream|link failure|broken pipe"
     r"|waiting for|too many clients|number of clients|access denied for|authentication failed|"
-    + _CONNECTION_ERROR_PATTERN.pattern,
+    + CONNECTION_ERROR_PATTERN.pattern,
     re.IGNORECASE,
 )
 """Words which suggest that an error comes from another program, or from the network path to it."""
@@ -202,7 +202,7 @@ class Clients:
             (log, message)
             for log, message in self._iter_recent_messages()
             if message.template.level in ERROR_LEVELS
-            or _CONNECTION_ERROR_PATTERN.search(message.template.text)
+            or CONNECTION_ERROR_PATTERN.search(message.template.text)
         ]
         places = [
             (log, message, f"{log.file}:{number}")
@@ -215,7 +215,7 @@ class Clients:
             assert log.owner is not None
             is_ongoing = self._is_ongoing(log, message)
             line = Line(place, texts.get(place, ""))
-            is_unanswered = bool(_CONNECTION_ERROR_PATTERN.search(line.text))
+            is_unanswered = bool(CONNECTION_ERROR_PATTERN.search(line.text))
             for address, is_unresolved in self.find_addresses(line.text, log.owner):
                 error = ClientError(
                     log.owner, address, line, is_unresolved, is_ongoing, is_unanswered, message.times[-1]

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property
 
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.graph.clients import LOOKUP_ERROR_PATTERN, REMOTE_ERROR_PATTERN, Clients
@@ -40,6 +41,7 @@ _API_PATTERN = lazy_regex(
 _FORBIDDEN_PATTERN = lazy_regex(r"is forbidden: User .* cannot ")
 """An RBAC denial, which shows that the API server works."""
 _APPLICATION_FAULTS = ("container-exits", "ends-again", "job-failed", "pod-not-ready", "service-unreachable")
+_GENERIC_NAMES = {"server", "main", "node", "worker", "master", "data", "config", "service"}
 _PROBE_FAULTS = ("probes-fail", "liveness-fails")
 _NODE_TAINT_PATTERN = lazy_regex(
     r"node\.kubernetes\.io/(?:not-ready|unreachable|[a-z]+-pressure)|untolerated taint\(s\)"
@@ -285,6 +287,8 @@ class Dependencies:
         if LOOKUP_ERROR_PATTERN.search(text):
             yield from self._find_outage(self._clients.dns, client)
         yield from self._find_called_services(client, named)
+        if not named:
+            yield from self._find_named_programs(client, text)
         is_remote = bool(REMOTE_ERROR_PATTERN.search(text))
         if is_remote:
             agents = (*self._proxies.get(client.check.node, ()), *self._cni_pods.get(client.check.node, ()))
@@ -294,6 +298,26 @@ class Dependencies:
         is_external = client.record and self._clients.find_external_hosts(text, client.record)
         if named or (is_remote and not is_external) or client.explanation.role != "cause":
             yield from self.find_needed(client)
+
+    def _find_named_programs(self, client: Failure, text: str) -> Iterator[Failure]:
+        """Yield the failing StatefulSet pods whose program an error names, as that of a Redis client does."""
+        if client.workload is None or client.workload.kind == "StatefulSet":
+            return
+        for word in sorted(set(re.findall(r"[a-z]{4,}", text.lower())) - set(client.check.name.split("-"))):
+            yield from self._stateful_programs.get((client.check.namespace, word), ())
+
+    @cached_property
+    def _stateful_programs(self) -> dict[tuple[str, str], list[Failure]]:
+        """The failing pods of StatefulSets, by their namespace and the container that they are named after."""
+        programs: dict[tuple[str, str], list[Failure]] = {}
+        for pod in self._by_kind.get("pod", ()):
+            if pod.record and pod.workload and pod.workload.kind == "StatefulSet":
+                containers = {
+                    str(container.get("name")) for container in self._objects.get_containers(pod.record)
+                }
+                for name in containers.intersection(pod.check.name.split("-")) - _GENERIC_NAMES:
+                    programs.setdefault((pod.check.namespace, name), []).append(pod)
+        return programs
 
     def _find_outage(self, address: ServiceAddress, client: Failure) -> list[Failure]:
         """Return the failures because of which an address does not serve, unless the client is behind it."""

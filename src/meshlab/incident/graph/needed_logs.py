@@ -10,6 +10,7 @@ from typing import NamedTuple
 from meshlab.incident.catalogue.table import BUILT_IN
 from meshlab.incident.detect.capture import capture_state
 from meshlab.incident.detect.interface import Evidence
+from meshlab.incident.graph.alerts import Alert, select_focus
 from meshlab.incident.graph.causes import diagnose_objects
 from meshlab.incident.graph.clients import Clients
 from meshlab.incident.graph.dependencies import is_application_failure
@@ -41,8 +42,10 @@ class MachineLog(NamedTuple):
     is_static_pod: bool = False
 
 
-def list_needed_logs(snapshot: Snapshot, topology: Topology) -> list[ContainerLog | MachineLog]:
-    """Return the logs of the root causes, and then those of their clients and servers; at most `MAX_LOGS`."""
+def list_needed_logs(
+    snapshot: Snapshot, topology: Topology, about: str | None = None, alert: Alert | None = None
+) -> list[ContainerLog | MachineLog]:
+    """Return the logs of the root causes, of their clients and servers, and of other workloads; at most `MAX_LOGS`."""
     evidence = Evidence((), topology)
     objects = ObjectIndex(capture_state(snapshot, evidence, math.nan))
     no_logs = LogIndex(objects, evidence)
@@ -55,6 +58,11 @@ def list_needed_logs(snapshot: Snapshot, topology: Topology) -> list[ContainerLo
         for failure in cause.failures[:MAX_OBJECTS_PER_CAUSE]:
             logs += _list_own_logs(failure)
     clients = Clients(objects, no_logs)
+    if focus := select_focus(about, alert, clients):
+        in_focus = set(map(objects.get_workload, (*focus.records, *focus.servers)))
+        logs[:0] = islice(
+            _list_ready_logs(sorted(in_focus, key=lambda record: record.key), objects), MAX_LOGS // 2
+        )
     # Only its log shows whether a client fails because of a server or for a reason of its own.
     applications = {one.workload: one for one in reversed(diagnosis.failures) if is_application_failure(one)}
     for failure in applications.values():
@@ -62,7 +70,26 @@ def list_needed_logs(snapshot: Snapshot, topology: Topology) -> list[ContainerLo
     logs += _list_client_logs(diagnosis, objects, clients)
     for failure in applications.values():
         logs += _list_server_logs(failure, clients)
+    logs += _list_ready_logs(_list_applications(objects, diagnosis), objects)
     return list(islice(dict.fromkeys(logs), MAX_LOGS))
+
+
+def _list_applications(objects: ObjectIndex, diagnosis: ObjectDiagnosis) -> list[Record]:
+    """Return the workloads outside kube-system: first those near a failure, and then StatefulSets."""
+    affected = {failure.check.namespace for failure in diagnosis.failures}
+    applications = [workload for workload in objects.controllers if workload.namespace != "kube-system"]
+    applications.sort(
+        key=lambda workload: (workload.namespace not in affected, workload.kind != "StatefulSet")
+    )
+    return applications
+
+
+def _list_ready_logs(workloads: list[Record], objects: ObjectIndex) -> Iterator[ContainerLog]:
+    """Yield the logs of one Ready pod of each workload."""
+    for workload in workloads:
+        ready = (pod for pod in objects.get_pods(workload) if objects.snapshot.health(pod).state == "up")
+        for pod in islice(ready, 1):
+            yield from _list_container_logs(pod, only_failing=False)
 
 
 def _list_own_logs(failure: Failure) -> Iterator[ContainerLog | MachineLog]:
@@ -82,9 +109,9 @@ def _list_container_logs(pod: Record, *, only_failing: bool) -> Iterator[Contain
         if only_failing and status.get("ready") and not has_exited:
             continue
         log = ContainerLog(pod.namespace, pod.name, str(status.get("name")))
-        if dig(status, "state", "running") is not None or (
-            only_failing and dig(status, "state", "terminated")
-        ):
+        # If the container has crashed again since the snapshot, its previous log is gone.
+        has_stopped = has_exited or dig(status, "state", "terminated")
+        if dig(status, "state", "running") is not None or (only_failing and has_stopped):
             yield log
         if only_failing and has_exited:
             yield log._replace(previous=True)

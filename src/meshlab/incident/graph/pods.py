@@ -15,8 +15,9 @@ from meshlab.incident.graph.interface import EVENT, LOG, STATUS, Explanation, Li
 from meshlab.incident.graph.logs import LogIndex, ProgramLog, quote_messages
 from meshlab.incident.graph.naming import refine
 from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses, quote_event
+from meshlab.incident.graph.progress import is_refuted, was_ready
 from meshlab.incident.parse.patterns import lazy_regex
-from meshlab.model.parsing.coercion import as_mapping, as_number, as_string, dig
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number, as_string, dig
 from meshlab.model.snapshot import Record
 
 RESTART_WINDOW_S = 300.0
@@ -65,7 +66,11 @@ class PodExplainer:
 
         The kubelet throttles repeated Events to one in five minutes, so their timestamps can lag.
         """
-        events = self.objects.list_events(self.pod)
+        events = [
+            event
+            for event in self.objects.list_events(self.pod)
+            if not is_refuted(event, self.pod, self.objects)
+        ]
         changed_s = self.objects.get_age(self.pod.condition("Ready").get("lastTransitionTime"))
         if changed_s is None:
             return events
@@ -157,17 +162,36 @@ class PodExplainer:
             return ""
         nodes = self.objects.snapshot.get_records("Node")
         cordoned = [node for node in nodes if self.objects.get(node, "spec", "unschedulable")]
-        cordoned_workers = [node.name for node in cordoned if not self.objects.is_control_plane(node)]
+        cordoned_workers = [node.name for node in cordoned if self._may_be_meant_for(node)]
         reasons = re.split(r", (?=\d)", match[1])
         relevant = []
         for reason in reasons:
             if "were unschedulable" in reason and cordoned_workers:
                 relevant.append(f"{reason} ({summarize_names(cordoned_workers, 3)} cordoned)")
+            elif "untolerated taint(s)" in reason and (taints := self._list_taints(nodes)):
+                relevant.append(f"{reason} ({summarize_names(taints, 2)})")
             elif not (
                 ("were unschedulable" in reason and cordoned) or _CONTROL_PLANE_REASON_PATTERN.search(reason)
             ):
                 relevant.append(reason)
         return ", ".join(relevant or reasons)
+
+    def _may_be_meant_for(self, node: Record) -> bool:
+        """Return whether a node is a worker, or a control plane node that the pod selects."""
+        selector = as_mapping(self.pod.get("spec", "nodeSelector"))
+        is_selected = bool(selector) and selector.items() <= node.labels.items()
+        return is_selected or not self.objects.is_control_plane(node)
+
+    def _list_taints(self, nodes: list[Record]) -> list[str]:
+        """Return the taints whose keys the pod does not tolerate. Newer schedulers do not name them."""
+        tolerated = [toleration.get("key") for toleration in as_mappings(self.pod.get("spec", "tolerations"))]
+        return [
+            f"{taint.get('key')}:{taint.get('effect')} on {node.name}"
+            for node in filter(self._may_be_meant_for, nodes)
+            for taint in as_mappings(node.get("spec", "taints"))
+            if taint.get("effect") != "PreferNoSchedule"
+            if taint.get("key") not in (*tolerated, "node.kubernetes.io/unschedulable")
+        ]
 
     def _explain_image(self) -> Explanation | None:
         if not set(_IMAGE_REASONS).intersection(self._reasons):
@@ -301,7 +325,11 @@ class PodExplainer:
     def _explain_readiness(self) -> Explanation | None:
         probe = next(self._find_events(r"^Unhealthy: (?:Readiness|Startup) probe"), None)
         if probe is not None:
-            role = "cause" if _BAD_PROBE_PATTERN.search(probe.text) else "intermediate"
+            role = (
+                "cause"
+                if _BAD_PROBE_PATTERN.search(probe.text) and not was_ready(self.pod)
+                else "intermediate"
+            )
             return explain("probes-fail", probe, *self._last_errors[:2], source=EVENT, role=role)
         if self._last_errors:
             doubt = "no event shows which probe fails"

@@ -5,15 +5,23 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 from meshlab.incident.detect.capture import StatusCheck
 from meshlab.incident.detect.formatting import summarize_names
-from meshlab.incident.graph.clients import LOOKUP_ERROR_PATTERN, REMOTE_ERROR_PATTERN, Clients
+from meshlab.incident.graph.clients import (
+    CONNECTION_ERROR_PATTERN,
+    LOOKUP_ERROR_PATTERN,
+    REMOTE_ERROR_PATTERN,
+    Clients,
+)
 from meshlab.incident.graph.dependencies import Dependencies, is_application_failure, list_own_errors
 from meshlab.incident.graph.interface import Failure, Line, explain
 from meshlab.incident.graph.logs import ERROR_LEVELS, quote_messages
 from meshlab.incident.graph.objects import guess_workload_name
 from meshlab.model.dependencies.services import ServiceAddress
+
+MIN_SHARED_WORDS = 3
 
 
 @dataclass(frozen=True)
@@ -34,6 +42,9 @@ class ServerChecks:
     def find_shared_servers(self, roots: Sequence[Failure]) -> Iterator[tuple[Failure, list[Failure]]]:
         """Yield a failure for each address that several workloads fail on, with those clients."""
         by_address: dict[ServiceAddress, list[Failure]] = defaultdict(list)
+        unresolving = [root for root in roots if self._find_failed_lookup(root)]
+        if _count_workloads(unresolving) > 1 and not all(root.is_dormant for root in unresolving):
+            yield self._build_failure(self.clients.dns, unresolving, "lookups-fail"), unresolving
         for root in roots:
             if (
                 is_application_failure(root)
@@ -44,8 +55,7 @@ class ServerChecks:
                     by_address[address].append(root)
         explained: set[Failure] = set()
         for address, clients in sorted(by_address.items(), key=lambda pair: (-len(pair[1]), pair[0])):
-            workloads = {(one.check.namespace, guess_workload_name(one.check.name)) for one in clients}
-            if len(workloads) < 2 or explained.issuperset(clients):
+            if _count_workloads(clients) < 2 or explained.issuperset(clients):
                 continue
             # Clients that fail on several addresses point to the network, as do ready clients on a single node.
             is_ambiguous = sum(others == clients for others in by_address.values()) > 1
@@ -67,7 +77,44 @@ class ServerChecks:
                 client.record
             )
             addresses = [address for address in addresses if self._find_server_errors(address)] or addresses
+            addresses = addresses or self._find_servers_with_error(client)
         return list(dict.fromkeys(address._replace(port=0) for address in addresses))
+
+    def _find_failed_lookup(self, client: Failure) -> str:
+        """Return a Service that a client cannot resolve, although it has a cluster IP; else an empty string."""
+        if client.record is None or not is_application_failure(client):
+            return ""
+        for text in filter(LOOKUP_ERROR_PATTERN.search, list_own_errors(client)):
+            for address, _ in self.clients.find_addresses(text, client.record):
+                service = self.clients.find_service(address)
+                if service and service.get("spec", "clusterIP") not in (None, "", "None"):
+                    return service.name
+        return ""
+
+    def _find_servers_with_error(self, client: Failure) -> list[ServiceAddress]:
+        """Return the Ready workloads that log the last clause of a client's error, without the client's own words."""
+        context, _, reason = list_own_errors(client)[0].lower().rstrip(".\"') ").rpartition(": ")
+        if len(reason.split()) < MIN_SHARED_WORDS or CONNECTION_ERROR_PATTERN.search(reason):
+            return []
+        own_words = " ".join(context.split()[-2:])
+        return [
+            address
+            for address, text in self._last_messages_of_ready_pods
+            if reason in text and own_words not in text
+        ]
+
+    @cached_property
+    def _last_messages_of_ready_pods(self) -> list[tuple[ServiceAddress, str]]:
+        logs = self.clients.logs
+        return [
+            (
+                ServiceAddress(log.owner.namespace, guess_workload_name(log.owner.name)),
+                message.template.example.lower(),
+            )
+            for log in logs.logs
+            if log.owner and log.owner.kind == "Pod" and log.owner.health.state == "up"
+            for message in logs.get_messages(log)[-3:]
+        ]
 
     def _find_server_errors(self, address: ServiceAddress) -> tuple[Line, ...]:
         logs = self.clients.logs
@@ -80,13 +127,15 @@ class ServerChecks:
             or REMOTE_ERROR_PATTERN.search(message.template.example)
         )
 
-    def _build_failure(self, address: ServiceAddress, clients: Sequence[Failure]) -> Failure:
+    def _build_failure(
+        self, address: ServiceAddress, clients: Sequence[Failure], fault: str = "dependency-fails"
+    ) -> Failure:
         service = self.clients.find_service(address)
         errors = list_own_errors(clients[0])
         line = min(clients[0].explanation.lines, key=lambda line: line.text not in errors)
         names = sorted({guess_workload_name(client.check.name) for client in clients})
         explanation = explain(
-            "dependency-fails",
+            fault,
             line,
             *self._find_server_errors(address)[:1],
             source="the log of a client",
@@ -110,6 +159,8 @@ class ServerChecks:
         """Return why a dependency may be to blame for a failure that the object's own error appears to explain."""
         if root.explanation.role != "cause" or not is_application_failure(root):
             return ""
+        if name := self._find_failed_lookup(root):
+            return f"Service {name} exists, so the cluster DNS or the pod's DNS settings may be the cause"
         if self.dependencies.fails_on_api(root):
             return "its error is about the API server or etcd, which may be the cause"
         if needed := self.dependencies.find_needed(root):
@@ -125,6 +176,10 @@ class ServerChecks:
             if not is_checked:
                 return f"it needs {address.name}, which was not checked"
         return ""
+
+
+def _count_workloads(failures: Sequence[Failure]) -> int:
+    return len({(failure.check.namespace, guess_workload_name(failure.check.name)) for failure in failures})
 
 
 def _has_remote_error(failure: Failure) -> bool:

@@ -8,7 +8,13 @@ from functools import cached_property
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.capture import POD_CHECKS, Capture, StatusCheck, is_shutting_down
 from meshlab.incident.graph.logs import LogIndex
-from meshlab.incident.graph.objects import ObjectIndex, get_event_subject, get_namespace
+from meshlab.incident.graph.objects import (
+    ObjectIndex,
+    get_event_subject,
+    get_namespace,
+    iter_container_statuses,
+)
+from meshlab.incident.graph.progress import is_refuted
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.snapshot import Record
 from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
@@ -115,11 +121,25 @@ class Subjects:
         is_of_predecessor = is_event and record not in self._objects.list_events(subject)
         if is_of_predecessor or is_shutting_down(subject, self.capture.at):
             return True
+        if is_event and is_refuted(record, subject, self._objects):
+            return True
         if check and not check.healthy:
             return check.kind == "pod" and self._precedes_failure(time, check)
         if subject.kind == "PersistentVolumeClaim" and snapshot.covers("Pod", subject.namespace):
             return True
         return subject.health.state in ("up", "finished")
+
+    def find_relapse(self, place: str, start: float) -> float:
+        """Return when the present failure began, for an Event that may have been repeating since an earlier one."""
+        event = self._records_by_place.get(place)
+        subject = self.find_object(place) if event and event.kind == "Event" else None
+        if subject is None or subject.health.state not in ("down", "degraded"):
+            return start
+        # A pod that restarts is Ready in between without having recovered.
+        if any(status.get("restartCount") for status in iter_container_statuses(subject)):
+            return start
+        since = subject.health.since
+        return since if since and subject.kind != "Node" and start < since - PRECURSOR_S else start
 
     def _precedes_failure(self, time: float, pod: StatusCheck) -> bool:
         node = self._objects.find("Node", "", pod.node)

@@ -144,9 +144,20 @@ def _replica_health(data: Object, kind: str = "") -> Health:
     ready, desired = replica_counts(kind, data)
     condition = find_status_condition(data, "ReplicaFailure") or find_status_condition(data, "Available")
     reason = f"{ready} of {desired} pods Ready"
+    if ready >= desired > 0 and (blocker := find_rollout_blocker(data)):
+        return _health_from_condition(blocker, "degraded", f"{reason}, rollout blocked")
     if ready >= desired:
         return _health_from_condition(condition, "up", reason)
     return _health_from_condition(condition, "degraded" if ready else "down", reason)
+
+
+def find_rollout_blocker(data: Object) -> Object:
+    """Return the condition which shows that a controller cannot replace its pods; empty if there is none."""
+    for name, status in (("ReplicaFailure", "True"), ("Progressing", "False")):
+        condition = find_status_condition(data, name)
+        if _get_condition_status(condition) == status:
+            return condition
+    return {}
 
 
 def _job_health(data: Object) -> Health:

@@ -117,6 +117,8 @@ def list_log_actions(summary: Summary, simulation: CauseSimulation | NotSimulate
 
 def _conclude(summary: Summary) -> tuple[str, Statement]:
     """Return the name of the first cause, and a sentence that includes how certain it is."""
+    if not selected(summary) and (alert := summary.get("alert")):
+        return UNKNOWN_CAUSE, Statement(f"The cause of the alert {alert['name']} is unknown.")
     if not selected(summary):
         text = "No known failure pattern was found. A fault that logs no warning or error is not ruled out."
         return "no known failure found", Statement(text)

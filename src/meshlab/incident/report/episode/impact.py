@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from itertools import combinations
 from typing import Any
 
+from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import group_by, group_overlapping
 from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding, TimeBounds, measure_gap
 from meshlab.incident.rank.scenario import get_service_names, has_topology
@@ -22,7 +23,7 @@ from meshlab.incident.report.from_logs.client_failures import (
     measure_duration,
     select_client_failures,
 )
-from meshlab.incident.report.from_logs.summary import Summary, in_scope
+from meshlab.incident.report.from_logs.summary import Summary, in_scope, seconds, selected
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import State, Topology
 from meshlab.model.states import SERVICES
@@ -158,7 +159,24 @@ def limit_to_episode(incident: Incident, summary: Summary) -> Incident:
 
 def assess_episode_impact(incident: Incident, summary: Summary) -> tuple[Impact, ...]:
     """Return the impact of the selected episode on each service, the longest first."""
+    episode = selected(summary)
+    findings = list(incident.findings)
+    for cause in (episode.get("automatic") or episode).get("causes", ()):
+        for index in () if cause["resolved"] else cause["findings"]:
+            if _ends_with_the_evidence(findings[index], episode):
+                findings[index] = replace(findings[index], end=None)
+    incident = replace(incident, findings=tuple(findings))
     return assess_impact(limit_to_episode(incident, summary), select_client_failures(summary))
+
+
+def _ends_with_the_evidence(finding: IncidentFinding, episode: Summary) -> bool:
+    """Return whether the end of a finding is only its latest line. One that counts its lines has no other end."""
+    if finding.end is None or finding.recovery or episode["resolved"]:
+        return False
+    silence_s = seconds(episode["to"]) - finding.end[1]
+    if finding.count:
+        return silence_s < BURST_GAP_S
+    return episode["resolved"] is False and silence_s < BURST_S
 
 
 def assess_impact(incident: Incident, client_failures: Iterable[Summary] = ()) -> tuple[Impact, ...]:

@@ -28,10 +28,15 @@ def list_milestones(incident: Incident, summary: Summary, impacts: Sequence[Impa
     """Return the milestones of the selected episode. Labels that come first are the last to be left out."""
     outages = list(_list_outage_milestones(impacts))
     symptoms = list(_list_symptoms(incident, summary))
+    alerts = filter(None, [summary.get("alert")])
     end = _find_end(summary, any(milestone.label == "Recovery" for milestone in outages))
     return (
         *symptoms[:1],
         *outages,
+        *(
+            Milestone(seconds(alert["at"]), "Detection", f"the alert {alert['name']} fired")
+            for alert in alerts
+        ),
         *end,
         *_list_history(summary),
         *_list_failing(summary, symptoms),

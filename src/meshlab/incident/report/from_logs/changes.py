@@ -48,6 +48,7 @@ def describe_recent_changes(summary: Summary) -> list[Entry]:
     if not summary.get("has_baseline"):
         episode = selected(summary)
         start = 0.0 if episode.get("resolved") else seconds(episode.get("from"))
+        start = start or seconds(summary.get("alert", {}).get("at"))
         changes = [change for change in changes if start and 0 <= start - seconds(change["at"]) <= RECENT_S]
     return [_describe(summary, change) for change in changes]
 

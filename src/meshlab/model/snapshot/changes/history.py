@@ -27,6 +27,7 @@ _SCALING_PATTERN = re.compile(
 )
 """Kubernetes versions write "to 3", "to 3 from 1" or "from 1 to 3"."""
 _DELETED_POD_PATTERN = re.compile(r"delete Pod \S+-(\d{1,9}) in StatefulSet", re.IGNORECASE)
+_CORDON_TAINT = "node.kubernetes.io/unschedulable"
 _EDITED_KINDS = ("Service", "ResourceQuota", "LimitRange", "HorizontalPodAutoscaler", "CronJob", "Node")
 _CONTROLLERS = ("kube-apiserver", "kube-controller-manager", "kubelet", "machined")
 
@@ -138,8 +139,15 @@ def _iter_node_changes(node: Record, events: Sequence[tuple[float, Record]]) -> 
         if event.get("reason") == "Rebooted":
             yield ObjectChange(node.key, "reboot", at or None, "rebooted", event.source)
         elif event.get("reason") == "NodeNotSchedulable":
+            # The kubelet's Events are throttled, so this one may date an earlier cordon.
+            taints = (
+                taint
+                for taint in as_mappings(node.get("spec", "taints"))
+                if taint.get("key") == _CORDON_TAINT
+            )
+            since = unix_time(next(taints, {}).get("timeAdded")) or at
             undo = build_kubectl("uncordon", node.key) if node.get("spec", "unschedulable") else ""
-            yield ObjectChange(node.key, "cordon", at or None, "was cordoned", event.source, undo)
+            yield ObjectChange(node.key, "cordon", since or None, "was cordoned", event.source, undo)
 
 
 def _iter_edits(record: Record) -> Iterator[ObjectChange]:

@@ -87,7 +87,11 @@ def iter_rollouts(outcomes: Outcomes, workload: Key, revisions: Sequence[Record]
         if number - previous_number > 1:
             text += f", compared with {previous_number}"
         detail = "a restart" if is_restart else describe_differences(differences) or _describe_hidden(unknown)
-        undo = plan_undo(workload, steps, differences, outcomes) if is_current else Undo()
+        undo = (
+            plan_undo(workload, steps, differences, outcomes)
+            if is_current
+            else Undo(note="A later rollout has replaced it.")
+        )
         yield ObjectChange(
             workload,
             "rollout",

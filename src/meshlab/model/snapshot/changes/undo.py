@@ -45,7 +45,9 @@ def plan_undo(
     configuration = _name_configuration(target.revision)
     fields = [difference.field for difference in differences] if target is steps[-2] else []
     if fields == [RESTARTED_AT]:
-        return Undo(note=f"Check {configuration} for edits that the restart loaded." if configuration else "")
+        if not configuration or steps[-1].revision.status.get("replicas") == 0:
+            return Undo()
+        return Undo(note=f"Check {configuration} for edits that the restart loaded.")
     if any(map(_CHECKSUM_PATTERN.fullmatch, fields)):
         configuration = configuration or "the ConfigMap or Secret behind the checksum"
         if all(map(_CHECKSUM_PATTERN.fullmatch, fields)):

@@ -1,0 +1,97 @@
+"""Chain nodes that run but do not follow their chain, and the quotes that show a fault."""
+
+import json
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+import meshlab
+from meshlab.incident.parse.parsers.commands.reachability import parse_traceroute
+from meshlab.incident.parse.parsers.fallback import guess_level
+
+START = datetime(2026, 9, 14, 9, tzinfo=UTC)
+GETH, LIGHTHOUSE = "WARN [%m-%d|%H:%M:%S.000] ", "%b %d %H:%M:%S.000 ERROR "
+AGAVE = "[%Y-%m-%dT%H:%M:%S.000000000Z WARN  solana_rpc::rpc_health] "
+
+
+def load(folder, name, prefix, messages):
+    """Triage a log with one message a minute."""
+    lines = (f"{START + timedelta(minutes=number):{prefix}}{text}\n" for number, text in enumerate(messages))
+    (folder / name).write_text("".join(lines))
+    return meshlab.load_incident(folder / name, year=2026)
+
+
+def get_cause(incident):
+    return incident._summary["ranking"]["causes"][0]
+
+
+@pytest.mark.parametrize(("step", "expected"), [(75, "50% of"), (-75, "in 10 min")])
+def test_lag_has_a_start_and_a_trend(step, expected, tmp_path):
+    # The chain makes 150 slots a minute. The last of the shrinking lags is 750 slots.
+    positions = ((1_500 + step * minute, 90_000 + 150 * minute) for minute in range(11))
+    messages = (
+        f"health check: behind by {lag} slots: me={head - lag}, latest cluster={head}"
+        for lag, head in positions
+    )
+    incident = load(tmp_path, "agave.log", AGAVE, messages)
+    cause = get_cause(incident)
+    assert (incident.ongoing, cause["fault"], cause["at"][11:16]) == (True, "chain-lags", "09:00")
+    assert expected in cause["confidence_evidence"][-1]
+
+
+def test_node_that_has_caught_up_is_resolved(tmp_path):
+    messages = (f"Imported new chain segment number={900 - age} age={age}s" for age in (600, 400, 200, 20))
+    assert get_cause(load(tmp_path, "geth.log", GETH, messages))["resolved"]
+
+
+@pytest.mark.parametrize(
+    ("prefix", "message", "fault"),
+    [
+        (GETH, "Looking for peers peercount=0 tried=9", "chain-no-peers"),
+        (GETH, "Post-merge network, but no beacon client seen.", "chain-client-missing"),
+        (GETH, 'Served engine_newPayloadV4 reqid=1 err="Unsupported fork"', "missed-fork"),
+        (LIGHTHOUSE, "Failed jwt authorization error: InvalidToken", "engine-jwt"),
+    ],
+)
+def test_stall_is_named_and_has_no_recovery(prefix, message, fault, tmp_path):
+    incident = load(tmp_path, "node.log", prefix, [message] * 8)
+    assert (incident.ongoing, get_cause(incident)["fault"]) == (True, fault)
+    assert "Recovery" not in set(incident.timeline()["label"])
+
+
+@pytest.mark.parametrize(("name", "is_reth"), [("app.log", False), ("reth.log", True)])
+def test_shared_log_format_names_no_program(name, is_reth, tmp_path):
+    incident = load(tmp_path, name, "%Y-%m-%dT%H:%M:%S.000000Z ERROR ", ["order rejected"] * 3)
+    assert ("reth" in get_cause(incident)["name"]) is is_reth
+
+
+def test_quote_includes_a_multiline_value(tmp_path):
+    message = (
+        "core: failed to get raft challenge: leader_addr=a\n  error=\n  | Code: 500\n  | \n  | * not active"
+    )
+    incident = load(tmp_path, "vault-2.log", "%Y-%m-%dT%H:%M:%S.000Z [ERROR] ", [message] * 3)
+    assert get_cause(incident)["quote"]["text"].endswith("not active")
+
+
+def test_quote_of_a_metric_is_its_own_series(tmp_path):
+    def build_series(pod, after):
+        values = [
+            [START.timestamp() + 60 * minute, str(after if minute > 9 else 0.125)] for minute in range(20)
+        ]
+        return {"metric": {"__name__": "container_cpu_of_limit", "pod": pod}, "values": values}
+
+    result = [build_series("idle", 0.125), build_series("busy", 0.99)]
+    (tmp_path / "range.json").write_text(json.dumps({"status": "success", "data": {"result": result}}))
+    quote = get_cause(meshlab.load_incident(tmp_path / "range.json"))["quote"]["text"]
+    assert all(part in quote for part in ("busy", "0.125", "0.99", "09:10")) and "idle" not in quote
+
+
+def test_level_in_brackets_is_a_whole_word():
+    lines = ("[tracer] cannot connect", "[errata] loaded", "[warning] late", "[emerg] unknown directive")
+    assert list(map(guess_level, lines)) == ["error", "", "warning", "critical"]
+
+
+@pytest.mark.parametrize(("hop", "passed"), [("10.40.0.254", False), ("10.40.0.2", True)])
+def test_traceroute_compares_whole_addresses(hop, passed):
+    text = f"traceroute to db (10.40.0.2), 30 hops max, 60 byte packets\n 1  gw ({hop})  0.4 ms"
+    assert parse_traceroute(text).fields["passed"] is passed
