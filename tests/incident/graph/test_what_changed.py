@@ -225,7 +225,7 @@ def test_undo_skips_a_revision_that_never_replaced_its_predecessor():
     shop = build_shop()
     add_revision(shop, 2, 600, "bbbbb")
     add_revision(shop, 3, 300, "ccccc")
-    assert get_last_rollout(shop).undo.endswith("--to-revision=1")
+    assert [change.undo.split()[-1] for change in list_history(shop.to_snapshot())] == ["--to-revision=1"] * 2
 
 
 @pytest.mark.parametrize(

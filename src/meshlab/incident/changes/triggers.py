@@ -69,7 +69,7 @@ def add_changes(
             comparison = SnapshotComparison(baseline, snapshot)
             changes = merge_baseline(changes, comparison)
             notes += comparison.notes
-    changes.sort(key=lambda change: (-(change.at or 0.0), change.key, change.text))
+    changes.sort(key=lambda change: (-(change.at or 0.0), change.is_repair, change.key, change.text))
     selector = _TriggerSelector(objects, changes, baseline)
     alerted_at = unix_time(dig(diagnosis, "alert", "at"))
     episodes = [
@@ -183,7 +183,10 @@ class _TriggerSelector:
     def _was_quiet_after(self, change: ObjectChange, cause: Mapping[str, Any], onset: float) -> bool:
         if change.at is None or change.key not in self._revisions:
             return False
-        quiet_s = self._outcomes.measure_quiet_period(self._revisions[change.key][-1], change.at, onset)
+        revision = self._revisions[change.key][-1]
+        if change.is_repair and revision.health.state != "degraded" and self._outcomes.is_serving(revision):
+            return True
+        quiet_s = self._outcomes.measure_quiet_period(revision, change.at, onset)
         # The clients of a Ready server take longer to notice that a restart has loaded a bad configuration.
         is_immediate = change.is_repair or not cause.get("object", "").startswith("Service ")
         return quiet_s >= (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from meshlab.model.parsing.coercion import as_mappings, as_number, as_string, as_strings
 from meshlab.model.sanitize import join_truncated
@@ -66,6 +67,8 @@ def iter_rollouts(outcomes: Outcomes, workload: Key, revisions: Sequence[Record]
     """Yield each step from one of a workload's revisions to the next."""
     snapshot = outcomes.snapshot
     steps = _list_steps(revisions)
+    undo = Undo()
+    changes = []
     for index, (number, revision, is_rollback) in enumerate(steps[1:], 1):
         previous_number, previous, _ = steps[index - 1]
         if previous is revision:  # The revisions in between were deleted.
@@ -87,22 +90,18 @@ def iter_rollouts(outcomes: Outcomes, workload: Key, revisions: Sequence[Record]
         if number - previous_number > 1:
             text += f", compared with {previous_number}"
         detail = "a restart" if is_restart else describe_differences(differences) or _describe_hidden(unknown)
-        undo = (
-            plan_undo(workload, steps, differences, outcomes)
-            if is_current
-            else Undo(note="A later rollout has replaced it.")
+        if is_current:
+            undo = plan_undo(workload, steps, differences, outcomes)
+        change = ObjectChange(
+            workload, "rollout", at, f"{text}: {detail}", revision.source, "", tuple(differences), is_rollback
         )
-        yield ObjectChange(
-            workload,
-            "rollout",
-            at,
-            f"{text}: {detail}",
-            revision.source,
-            undo.command,
-            tuple(differences),
-            is_rollback,
-            undo.note,
-        )
+        changes.append((change, is_current, number))
+    for change, is_current, number in changes:
+        # An undo that skips a failed revision reverts that rollout too.
+        if is_current or 0 < undo.number < number:
+            yield replace(change, undo=undo.command, undo_note=undo.note)
+        else:
+            yield replace(change, undo_note="A later rollout has replaced it.")
 
 
 def _describe_hidden(fields: Sequence[str]) -> str:

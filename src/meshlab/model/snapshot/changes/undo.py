@@ -29,10 +29,11 @@ class RolloutStep(NamedTuple):
 
 
 class Undo(NamedTuple):
-    """A command and its limits, or no command and the reason."""
+    """A command and its limits, or no command and the reason. `number` is the revision that it restores."""
 
     command: str = ""
     note: str = ""
+    number: int = 0
 
 
 def plan_undo(
@@ -55,7 +56,7 @@ def plan_undo(
     if configuration:
         note += f" The undo does not restore {configuration}."
     arguments = [f"--to-revision={target.number}"] if target.number else []
-    return Undo(build_kubectl("rollout undo", workload, *arguments), note.strip())
+    return Undo(build_kubectl("rollout undo", workload, *arguments), note.strip(), target.number)
 
 
 def _select_target(
@@ -95,7 +96,7 @@ def _select_target(
         if target.number:
             return target, f"Revision {target.number} is the last one known to work."
     if proven or previous not in candidates:
-        return None, f"the pods of {name} failed"
+        return None, f"the pods of {name} failed, and are not seen to have recovered"
     lifetime_s = get_creation(current.revision) - get_creation(previous.revision)
     if len(steps) == 2 or previous.is_rollback or lifetime_s >= SHORT_LIFE_S:
         return previous, ""
