@@ -49,7 +49,7 @@ def test_summary_lists_each_assumption_once(tmp_path: Path) -> None:
 )
 def test_current_and_legacy_gap_wording_is_parsed(gap: str, fields: tuple[str, ...]) -> None:
     spec = to_spec_dict(reference())
-    spec["machines"][0]["gaps"] = [gap]
+    spec["machines"][0] |= {"gaps": [gap], "nat": True, "public-address": False, "elastic-ip": False}
     machine = parse(json.dumps(spec))["master-1"]
     assert not any(is_specified(machine, field) for field in fields)
     assert is_specified(machine, "disks")

@@ -340,7 +340,7 @@ SECRET_PATTERNS = (
         "token",
         (b"eyj",),
         rb"[a-z0-9_-]+\.eyj[a-z0-9_-]+\.",
-        re.compile(rb"(?P<secret>eyJ(?:(?!eyJ)[A-Za-z0-9_-])++\.eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_-]*)"),
+        re.compile(rb"(?P<secret>eyJ(?>(?!eyJ)[A-Za-z0-9_-])++\.eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_-]*)"),
     ),
     SecretPattern(
         "token",
