@@ -209,7 +209,8 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
             reason,
             "no public-address on one side, nat: true or no public-address on the other, and no `routed` link",
             "Set public-address: true and open UDP 51820, or connect the sites privately and set `routed: true` "
-            "on their link.",
+            "on their link. EC2 instances without a public address also need your own VPC (`vpc-id`) with a NAT "
+            "gateway.",
         )
     if unreachable_pairs:
         return
