@@ -81,6 +81,13 @@ def make_cron_job(name: str, rng: random.Random) -> Object:
     return make_object("CronJob", name, schedule="0 3 * * *", jobTemplate={"spec": {"template": template}})
 
 
+def make_system_deployment() -> Object:
+    """Return a Deployment in kube-system. An export without pods there counts as incomplete."""
+    name = "kube-system"
+    template = _make_template(name, containers=[{"name": "dns", "image": "dns"}])
+    return make_object("Deployment", name, selector={"matchLabels": {"app": name}}, template=template)
+
+
 def make_case(number: int, rng: random.Random) -> Case:
     """Return a workload with one feature by its number, and a second one at random."""
     name = f"app{number}"

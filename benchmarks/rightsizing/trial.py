@@ -61,6 +61,9 @@ class _Trial:
             for item in self._plane.call("GET", _get_path(kind))["items"]
         ]
 
+    def _list_case_pods(self) -> list[Object]:
+        return [pod for pod in self._list("Pod") if pod["metadata"]["namespace"] in self._cases]
+
     def _start_pod(self, pod: Object) -> None:
         namespace = pod["metadata"]["namespace"]
         status: Object = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
@@ -116,6 +119,7 @@ class _Trial:
                 )
         for name in (*self._cases, self._job_name):
             self._plane.create({"kind": "Namespace", "metadata": {"name": name}})
+        self._plane.create(clusters.make_system_deployment())
         cases = self._cases.values()
         for item in (
             *(p for case in cases for p in case.policies),
@@ -132,7 +136,7 @@ class _Trial:
     def advise(self, folder: Path) -> Any:
         series = [
             entry
-            for pod in self._list("Pod")
+            for pod in self._list_case_pods()
             for entry in clusters.iter_series(
                 self._cases[pod["metadata"]["namespace"]], pod["metadata"]["name"]
             )
@@ -166,7 +170,7 @@ class _Trial:
             except RuntimeError as error:
                 self._outcome.failures.append(f"{patch['metadata']['name']}: rejected: {error}")
         is_running = self._settle("the patch")
-        for name, pod in {pod["metadata"]["namespace"]: pod for pod in self._list("Pod")}.items():
+        for name, pod in {pod["metadata"]["namespace"]: pod for pod in self._list_case_pods()}.items():
             old_pod, features, workload = (
                 old_pods[name],
                 self._cases[name].features,
@@ -193,6 +197,8 @@ class _Trial:
                 self._plane.call("DELETE", _get_path("LimitRange", case.name, "range-newer"))
         unchanged = {m.name for m in advice.fixed.machines if m.instance_type == _INSTANCE_TYPE}
         changed = {node["metadata"]["name"] for node in self._list("Node")} - unchanged
+        if not changed:
+            self._outcome.failures.append(f"the oversized cluster was not changed: {advice.title}")
         for name in sorted(changed):
             self._plane.call("DELETE", f"nodes/{name}")
             if name in advice.fixed:

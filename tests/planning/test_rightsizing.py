@@ -8,7 +8,7 @@ import pytest
 
 import meshlab
 from fakes.priced_clusters import DAY, make_cloud, make_lab
-from meshlab.model.scheduling import n_plus_one
+from meshlab.model.scheduling import n_plus_one, survives
 from meshlab.planning.purchasing.requests import build_patch, iter_recommendations
 from meshlab.planning.usage.series import Series, Usage
 from meshlab.planning.usage.trend import fit_load_trend
@@ -254,6 +254,18 @@ def test_an_export_at_night_counts_the_pods_of_the_day(load, day_pods, is_short)
     series = [s for n in range(day_pods) for s in make_series(0.7, pod=n, times=TIMES if n < 2 else by_day)]
     headroom = load([*PLAIN, make_hpa(maximum=day_pods)], series).capacity(on=DAY, samples=100).headroom
     assert (headroom.status == "lost") == is_short
+
+
+def test_the_nodes_keep_room_for_a_single_measured_peak(load):
+    series = [s for n in range(12) for s in make_series(1.0, pod=n, times=TIMES if n < 2 else TIMES[-40:-34])]
+    fixed = load(PLAIN, series).rightsize(on=DAY).fixed
+    assert len(fixed.workers) < 9 and survives(fixed.update("web", replicas=12, machines=[]))
+
+
+@pytest.mark.parametrize(("cores", "mib", "is_withheld"), [(0, 0, True), (1.02, 1800, False)])
+def test_no_rollout_for_an_empty_series_or_a_tiny_change(load, cores, mib, is_withheld):
+    advice, requests = advise(load(PLAIN, make_series(cores, mib)))
+    assert (requests, bool(advice.withheld)) == ({}, is_withheld)
 
 
 def test_an_impossible_series_is_named_and_the_rest_is_used(load):

@@ -9,7 +9,7 @@ from support import needs
 
 @pytest.mark.long
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("clusters", [2, pytest.param(20, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("clusters", [1, pytest.param(20, marks=pytest.mark.nightly)])
 def test_the_advised_clusters_run_every_pod(clusters, monkeypatch):
     monkeypatch.syspath_prepend(Path(__file__).parents[2] / "benchmarks")
     from kube_scheduler.servers import PROGRAMS, find

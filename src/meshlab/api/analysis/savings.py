@@ -22,7 +22,7 @@ from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.progress import Progress
 from meshlab.planning.purchasing.patches import explain_missing_patch
 from meshlab.planning.purchasing.requests import MEMORY_MARGIN, RequestAdvice, build_patch
-from meshlab.planning.purchasing.savings import find_savings, list_scalable
+from meshlab.planning.purchasing.savings import find_replica_maxima, find_savings
 from meshlab.planning.usage.trend import MIN_DAYS
 from meshlab.views.progress_bar import NotebookProgressBar
 
@@ -66,13 +66,14 @@ class Rightsizing(Table):
         savings = self._savings
         if savings.change:
             yield f"The changed pools keep N+1 capacity through {savings.end}; later growth may need the nodes again."
-        if savings.change and (scalable := list_scalable(self.fixed)):
-            names = format_name_list([f"{w.name} ({w.max_replicas})" for w in scalable], 4)
-            yield f"They keep room for the maximum replicas of all autoscalers and CronJobs at once: {names}."
+        if savings.change and (maxima := find_replica_maxima(self.fixed)):
+            names = format_name_list([f"{name} ({count})" for name, count in maxima.items()], 4)
+            yield f"They hold the maximum replicas of autoscalers, CronJobs and the usage history at once: {names}."
         names_by_note: dict[str, list[str]] = {}
-        for name, reasons in self.withheld.items():
-            for reason in reasons:
-                names_by_note.setdefault(f"Withheld ({reason})", []).append(name)
+        for advice in savings.advice:
+            label = "Partly withheld" if advice.changed_resources else "Withheld"
+            for reason in advice.withheld:
+                names_by_note.setdefault(f"{label} ({reason})", []).append(advice.current.name)
         for advice in savings.advice:
             for note in _iter_caveats(advice):
                 names_by_note.setdefault(note, []).append(advice.current.name)

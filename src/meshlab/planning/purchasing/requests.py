@@ -36,6 +36,8 @@ _MINIMUMS = {"cores": 0.01, "memory": 100 * MIB}
 _STEPS = {"cores": 0.001, "memory": MIB}
 _LABELS = {"cores": "CPU", "memory": "memory"}
 _MAX_SCHEDULING_TRIALS = 32
+_MIN_CHANGE = 0.05
+"""If no request changes by this share, a rollout is not worth it."""
 
 
 @dataclass(frozen=True)
@@ -136,7 +138,7 @@ class _Proposal:
                 self._current = replace(workload, request_rules=(*workload.request_rules, rule))
             workload = replace(workload, containers=(Container(name, workload.cores, workload.memory),))
         self._workload = workload
-        self._unmeasured: list[str] = []
+        self._left_alone: list[str] = []
         self._withheld: list[str] = []
         self._caveats: list[str] = []
         self._requests = {
@@ -147,7 +149,15 @@ class _Proposal:
         """Apply the patch and check the result. If it fails, try memory alone and then CPU alone."""
         workload = self._workload
         changed = [resource for resource in RESOURCES if self._requests[resource]]
-        for resources in (changed, ["memory"], ["cores"]) if len(changed) > 1 else [changed] * len(changed):
+        if changed and all(
+            math.isclose(amount, getattr(container, r), rel_tol=_MIN_CHANGE)
+            for r in changed
+            for container, amount in self._requests[r].items()
+        ):
+            self._left_alone.append(f"within {_MIN_CHANGE:.0%} of the recommendation")
+            changed = []
+        attempts = [changed, ["memory"], ["cores"]] if len(changed) > 1 else [[r] for r in changed]
+        for resources in attempts:
             patch = build_pod_patch(
                 {
                     c: {r: self._requests[r][c] for r in resources if c in self._requests[r]}
@@ -173,7 +183,7 @@ class _Proposal:
             self._caveats.append("An init container, which is not resized, sets the pod's request")
         reasons, withheld, caveats = (
             tuple(dict.fromkeys(texts))
-            for texts in (self._withheld + self._unmeasured, self._withheld, self._caveats)
+            for texts in (self._withheld + self._left_alone, self._withheld, self._caveats)
         )
         recommended = patched if self._current.containers else replace(patched, containers=())
         return RequestAdvice(
@@ -183,7 +193,7 @@ class _Proposal:
     def _size_containers(self, resource: str, vendor_minimum: float) -> dict[Container, float]:
         """Return the requests that should change. Init containers run too briefly to be measured."""
         if resource not in self._measurements:
-            self._unmeasured.append(f"no {_LABELS[resource]} series")
+            self._left_alone.append(f"no {_LABELS[resource]} series")
             return {}
         containers = [container for container in self._workload.containers if container.type != "pod"]
         pod = next(
@@ -219,11 +229,14 @@ class _Proposal:
         current: float = getattr(container, resource)
         use = self._find_use(container, self._measurements[resource])
         if use is None or use.history_days * 24 < MIN_HISTORY_HOURS:
-            self._unmeasured.append(
+            self._left_alone.append(
                 f"under {MIN_HISTORY_HOURS} hours of history"
                 if use
                 else "a container has no series of its own"
             )
+            return current
+        if not use.maximum:
+            self._withheld.append("a series is always 0, which is implausible")
             return current
         if reason := self._explain_autoscaler(container, resource):
             self._withheld.append(reason)
@@ -235,7 +248,9 @@ class _Proposal:
         amount = amount if amount == current else _round_up(amount, resource)
         limit = container.get_limit(resource) or math.inf
         if need > limit:
-            self._caveats.append(f"The {_LABELS[resource]} limit is below the recommendation; raise it")
+            self._caveats.append(
+                f"The {_LABELS[resource]} limit of container {container.name} is below the recommendation"
+            )
         members = self._workload.containers if container.type == "pod" else (container,)
         if resource == "memory" and amount < (current or math.inf) and any(c.oom_killed for c in members):
             self._withheld.append("a container was OOMKilled, so the samples miss its peak memory")

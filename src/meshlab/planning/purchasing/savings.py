@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass, replace
 from datetime import date, timedelta
 
-from meshlab.model import Machine, Topology, Workload
+from meshlab.model import Machine, Topology
 from meshlab.model.scheduling import Placement
 from meshlab.model.scheduling.excepted_pods import list_irreplaceable_workloads, selects_by_hostname
 from meshlab.model.scheduling.redundancy import DOMAINS, first_few
 from meshlab.planning.capacity.chain_machines import list_unplaced_chains
 from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
-from meshlab.planning.capacity.dated_demand import without_workloads
+from meshlab.planning.capacity.dated_demand import scales_by_replicas, without_workloads
 from meshlab.planning.capacity.projection import count_horizon_days, find_headroom
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore.fix_search import FixSearch, Goal
@@ -69,7 +70,7 @@ def find_savings(
     seed: int = 0,
     progress: Progress | None = None,
 ) -> Savings:
-    """Return the savings that keep N+1 capacity for `horizon` seconds, also at the workloads' `max-replicas`."""
+    """Return the savings that keep N+1 capacity for `horizon` seconds, also at the workloads' maximum replicas."""
     advice = tuple(iter_recommendations(topology, day))
     topology = with_workloads(topology, (item.counted for item in advice))
     last_day = count_horizon_days(horizon, day)
@@ -80,7 +81,7 @@ def find_savings(
     if obstacle := _find_obstacle(demand):
         return Savings(advice, None, topology, end, obstacle)
     demands = [demand]
-    if scalable := list_scalable(topology):
+    if maxima := find_replica_maxima(topology):
         demands.append(demand := ClusterDemand(_scale_to_maximum(demand.design), day, growth))
     sampler = PriceSampler(PRICE_SAMPLES, seed, topology=topology)
     search = FixSearch(demand, last_day, sampler, progress)
@@ -95,23 +96,34 @@ def find_savings(
         obstacle = "every worker is needed for N+1 capacity or holds local data"
         if shortfalls:
             obstacle = f"pool {shortfalls[0].pool} needs more capacity by {end}"
-        if scalable:
-            obstacle += f", with {first_few([workload.name for workload in scalable])} at maximum replicas"
+        if maxima:
+            obstacle += f", with {first_few(list(maxima))} at maximum replicas"
         return Savings(advice, None, topology, end, obstacle)
     [change] = price_changes(topology, [search.accepted_change], sampler)
     return Savings(advice, change, change.apply(topology), end)
 
 
-def list_scalable(topology: Topology) -> list[Workload]:
-    """Return the workloads to which an autoscaler or a CronJob can add pods."""
-    return [workload for workload in topology.all_workloads if workload.max_replicas > workload.replicas]
+def find_replica_maxima(topology: Topology) -> dict[str, int]:
+    """Return the replicas that an autoscaler or CronJob allows, or that were measured, where they exceed today's."""
+    measured: Counter[str] = Counter()
+    for measurement in topology.inputs.measurements:
+        measured[measurement.subject] = max(measured[measurement.subject], measurement.pod_count)
+    for workload in topology.all_workloads:
+        measured[workload.part_of] -= workload.replicas  # Its pods are in the series of the main workload.
+    maxima = {}
+    for workload in topology.all_workloads:
+        maximum = workload.max_replicas or (measured[workload.name] if scales_by_replicas(workload) else 0)
+        if maximum > workload.replicas:
+            maxima[workload.name] = maximum
+    return maxima
 
 
 def _scale_to_maximum(topology: Topology) -> Topology:
     max_pods = sum(machine.max_pods for machine in topology.machines)
     scaled = []
-    for workload in list_scalable(topology):
-        added = min(workload.max_replicas - workload.replicas, max_pods)
+    for name, maximum in find_replica_maxima(topology).items():
+        workload = topology.workload(name)
+        added = min(maximum - workload.replicas, max_pods)
         scaled.append(
             replace(workload, replicas=workload.replicas + added, unscheduled=workload.unscheduled + added)
         )
