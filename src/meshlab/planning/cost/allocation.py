@@ -98,9 +98,10 @@ def _weigh_resources(machine: Machine) -> dict[str, float]:
     }
     # With time slicing, a node advertises each GPU several times.
     label = dict(machine.labels).get("nvidia.com/gpu.count", "")
-    gpu_usd = _HOURLY_USD["gpu"] * ((label.isdecimal() and int(label)) or sum(gpus.values()))
+    advertised = sum(gpus.values())
+    gpu_usd = _HOURLY_USD["gpu"] * ((int(label) if label.isdecimal() else 0) or advertised)
     node_usd = gpu_usd + _HOURLY_USD["cores"] * machine.cores + _HOURLY_USD["memory"] * machine.memory
-    weights = {name: gpu_usd / node_usd * count / sum(gpus.values()) for name, count in gpus.items()}
+    weights = {name: gpu_usd / node_usd * count / advertised for name, count in gpus.items()}
     return weights | dict.fromkeys(("cores", "memory"), (1 - sum(weights.values())) / 2)
 
 

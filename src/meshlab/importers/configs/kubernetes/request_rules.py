@@ -121,7 +121,7 @@ def _iter_quotas(index: Index, draft: WorkloadDraft) -> Iterator[RequestRule]:
 
 def _matches_scope(scope: dict[str, Any], spec: pod_spec.Spec) -> bool:
     """Return whether a quota's scope covers a pod that has requests. An unknown scope is assumed to."""
-    name = scope.get("scopeName")
+    name = as_string(scope.get("scopeName"))
     if name in ("Terminating", "NotTerminating"):
         return (name == "Terminating") == (spec.get("activeDeadlineSeconds") is not None)
     if name == "PriorityClass":
@@ -174,6 +174,9 @@ def _iter_reasons_to_keep(
     for kind in ("LimitRange", "ResourceQuota", "HorizontalPodAutoscaler"):
         if not index.snapshot.covers(kind, group.namespace) and read_failed(index.snapshot, kind):
             yield f"{kind} objects could not be read"
+    for kind in ("LimitRange", "ResourceQuota"):
+        if any(record.detail < Detail.FULL for record in index.get_records(kind, group.namespace)):
+            yield f"a {kind} was not read in full; export it with `-o json`"
     for record in index.get_records("VerticalPodAutoscaler", group.namespace):
         target = tuple(record.get("spec", "targetRef", key) for key in ("kind", "name"))
         if target == (group.kind, group.name) and record.get("spec", "updatePolicy", "updateMode") not in (
