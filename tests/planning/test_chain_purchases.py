@@ -108,7 +108,40 @@ def test_traffic_through_aws_is_billed_grows_and_fills_the_link():
         1.25 * egress * HORIZON_DAYS / MONTH_DAYS, rel=1e-3
     )
     assert (after.budget_date - DAY).days == pytest.approx(365.25 * 0.1 / 0.25, abs=1)
+    assert "us-east-1--dc-1" in after.schedule()["change"].iloc[0]
     assert after.fixed.size_workers(on=DAY).status == "holds"
+
+
+def test_bundled_egress_has_volume_tiers():
+    direct = (
+        meshlab.reference()
+        .remove("solana", "ethereum")
+        .with_inputs(growth=state_growth(("tron", "traffic", "800 Mbps")))
+    )
+    gigabytes = 800 / 8 / 1_000 * 86_400 * MONTH_DAYS
+    usd = 10_000 * 0.09 + 40_000 * 0.085 + 100_000 * 0.07 + (gigabytes - 150_000) * 0.05
+    assert get_bill(direct.update("dc-1", internet_via="us-east-1")) - get_bill(direct) == pytest.approx(
+        usd, abs=2
+    )
+
+
+def test_replicas_resync_in_turn_and_a_slow_backup_uplink_is_named(small_disks):
+    uplinks = [{"name": "fibre", "bandwidth": "1Gbps"}, {"name": "radio", "bandwidth": "10Mbps"}]
+    cluster = (
+        small_disks.remove("solana", "tron")
+        .add_machine("worker-4", like="worker-2")
+        .update("dc-1", uplinks=uplinks)
+    )
+    result = cluster.update("ethereum", replicas=2, machines=["worker-2", "worker-4"]).size_workers(on=DAY)
+    first, second = result.schedule()["needed_by"]
+    assert second - first == timedelta(1)
+    assert any("radio" in note for note in result.to_dict()["omissions"])
+
+
+def test_a_new_chain_server_has_a_price():
+    cluster = meshlab.reference().add_workload("archive", role="ethereum", starts="2027-06-01")
+    [order] = cluster.size_workers("12mo", on=DAY).to_dict()["schedule"]["orders"]
+    assert order["purchase_usd"] > 7_500 and order["usd_per_month"] is not None
 
 
 def test_every_view_gives_the_same_date_and_orders(small_disks):

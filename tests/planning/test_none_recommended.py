@@ -49,7 +49,7 @@ def test_output_lines_stay_short(infeasible: Exploration) -> None:
     assert infeasible.recommendation.why in lines[0] and all(
         name in lines[1] for name in ("today", "horizon", "n+1")
     )
-    assert "worker-1's memory" in lines[2] and "within 23." in lines[2]
+    assert "worker-1's memory" in lines[2] and "within 22." in lines[2]
     assert max(len(line) for line in [*lines, *format_rejections(infeasible)]) <= MAX_LINE_LENGTH
 
 

@@ -21,7 +21,7 @@ def build_order_frame(schedule: Schedule) -> pd.DataFrame:
             order.needed_by,
             order.description,
             order.usd_per_month,
-            order.change.purchase,
+            order.purchase_usd,
         )
         for number, order in enumerate(schedule.orders, 1)
     )

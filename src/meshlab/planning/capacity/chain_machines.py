@@ -57,6 +57,8 @@ def size_chain_machine(
     needed_cores = max(sizes.cores[index], cores) + _SYSTEM_CORES
     needed_memory = max(sizes.memory[index], memory) + _SYSTEM_MEMORY_BYTES
     instance = None
+    if get_billing_category(template, topology) == "rack":  # no smaller server has a bundled price
+        needed_cores, needed_memory = max(needed_cores, 16), max(needed_memory, 64 * GIB)
     if get_billing_category(template, topology) == "aws":
         instance = instance_type(find_smallest_aws_instance(math.ceil(needed_cores), needed_memory))
         data_disk = replace(

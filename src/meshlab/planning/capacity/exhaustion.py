@@ -11,6 +11,7 @@ import numpy as np
 
 from meshlab.model import Topology
 from meshlab.model.components import is_specified
+from meshlab.model.internet import get_internet_routes
 from meshlab.model.scheduling.redundancy import first_few
 from meshlab.model.units import humanize_bandwidth, humanize_bytes
 from meshlab.planning.capacity.chain_machines import list_unplaced_chains
@@ -43,7 +44,7 @@ def find_first_limit(demand: ClusterDemand, horizon: float, progress: Progress |
     headroom = replace(
         headroom,
         exhaustions=exhaustions,
-        omissions=tuple(_iter_omissions(demand.design, exhaustions)),
+        omissions=(*_iter_omissions(demand.design, exhaustions), *_iter_slow_backups(demand, last_day)),
         pools=tuple(sorted(pools, key=lambda pool: pool.date or date.max)),
         earliest=min(
             filter(None, (headroom.earliest, *(item.earliest for item in exhaustions))), default=None
@@ -211,3 +212,18 @@ def _iter_omissions(design: Topology, exhaustions: Sequence[Exhaustion]) -> Iter
             unknown.setdefault("endurance", []).append(name)
     for field, names in unknown.items():
         yield f"The disk {field} of {first_few(names)} is unknown and not planned for; set `{field}` on the data disk"
+
+
+def _iter_slow_backups(demand: ClusterDemand, last_day: int) -> Iterator[str]:
+    """Name the sites whose second uplink cannot carry the traffic while the fastest is down."""
+    for site, uplinks in get_internet_routes(demand.design).stated_uplinks.items():
+        if len(uplinks) < 2:
+            continue
+        *_, backup, fastest = sorted(uplinks, key=lambda uplink: uplink.bandwidth)
+        design = demand.design.with_component(replace(fastest, bandwidth=backup.bandwidth))
+        for item in list_exhaustions(design, demand.day, last_day, demand.growth_factor):
+            if item.subject == site and item.needed_by and item.limit == backup.bandwidth < fastest.bandwidth:
+                yield (
+                    f"While {fastest.name} is down, {backup.name} is too slow for {first_few(item.users)} "
+                    f"from {item.needed_by} on; as a backup it needs {humanize_bandwidth(item.needed)}"
+                )

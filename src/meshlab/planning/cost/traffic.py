@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from meshlab.model import Machine, RaftGroup, Topology, Workload
@@ -24,6 +24,13 @@ if TYPE_CHECKING:
 
 MONTH_S = 2_629_800.0
 """Seconds in a month: a twelfth of a Julian year."""
+_EGRESS_TIERS = (
+    (0.0, 10e12, 1.0),
+    (10e12, 50e12, 85 / 90),
+    (50e12, 150e12, 70 / 90),
+    (150e12, float("inf"), 50 / 90),
+)
+"""AWS's ranges of bytes per month, each with its price as a share of the first; see ``egress`` in ``prices.csv``."""
 
 
 @dataclass(frozen=True)
@@ -38,6 +45,8 @@ class Flow:
     crosses: str
     bytes: NDArray[np.float64]
     source: str
+    price_share: NDArray[np.float64] | float = 1.0
+    """The mean price of these bytes after volume discounts, as a share of the listed price."""
 
 
 def list_billable_flows(topology: Topology, sampler: PriceSampler) -> tuple[Flow, ...]:
@@ -56,7 +65,13 @@ def list_billable_flows(topology: Topology, sampler: PriceSampler) -> tuple[Flow
     flows += list(_estimate_watches(topology, sampler))
     flows += list(_estimate_idle_tunnels(topology, sampler))
     flows += list(_estimate_blockchain_egress(topology, sampler))
-    return tuple(flows)
+    if sampler.has_user_price("egress"):
+        return tuple(flows)
+    total = sum((flow.bytes for flow in flows if flow.crosses == "internet"), start=sampler.zeros()).clip(
+        min=1.0
+    )
+    share = sum((total - start).clip(0.0, end - start) * part for start, end, part in _EGRESS_TIERS) / total
+    return tuple(replace(flow, price_share=share) if flow.crosses == "internet" else flow for flow in flows)
 
 
 def _estimate_consensus(topology: Topology, group: RaftGroup, sampler: PriceSampler) -> Iterator[Flow]:

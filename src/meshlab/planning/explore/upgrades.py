@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from datetime import date
+from datetime import date, timedelta
 from typing import Literal
 
 from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
-from meshlab.model.components import is_specified
+from meshlab.model.components import Link, Uplink, is_specified
 from meshlab.model.inputs import Measurement
 from meshlab.model.scheduling import place
 from meshlab.model.units import humanize_bandwidth, humanize_bytes
@@ -68,10 +68,14 @@ class Upgrade:
             return topology.with_component(
                 carry_cost(component, self._change_machine(component), topology, sampler)
             )
-        for link in list_internet_links(topology, self.subject):
-            if 0 < link.bandwidth < self.size:
-                topology = topology.with_component(replace(link, bandwidth=self.size))
+        for link in self._list_slow_links(topology):
+            topology = topology.with_component(replace(link, bandwidth=self.size))
         return topology
+
+    def _list_slow_links(self, topology: Topology) -> list[Uplink | Link]:
+        return [
+            link for link in list_internet_links(topology, self.subject) if 0 < link.bandwidth < self.size
+        ]
 
     def _change_machine(self, machine: Machine) -> Machine:
         if self.kind == "network":
@@ -91,9 +95,11 @@ class Upgrade:
 
     def describe(self, topology: Topology) -> str:
         """Return the order. That for a new disk says how long its blockchain nodes resync."""
-        if self.kind in ("uplink", "network"):
-            noun = "uplink" if self.kind == "uplink" else "network interface"
-            return f"upgrade the {noun} of {self.subject} to {humanize_bandwidth(self.size)}"
+        if self.kind == "network":
+            return f"upgrade the network interface of {self.subject} to {humanize_bandwidth(self.size)}"
+        if self.kind == "uplink":
+            names = ", ".join(link.name for link in self._list_slow_links(topology))
+            return f"upgrade the uplink of {self.subject}{names and f' ({names})'} to {humanize_bandwidth(self.size)}"
         size = humanize_bytes(self.size)
         if self.kind == "quota":
             warning = (
@@ -110,7 +116,8 @@ class Upgrade:
         phrases = [f"replace the disk {self.part} of {self.subject} with {self.size / 1e12:g} TB{rating}"]
         phrases += ["on an instance type that has it"] if machine.instance_type else []
         phrases += [
-            f"then {workload.name} resyncs for {estimate_resync(workload.role, Parameters.for_topology(topology))}"
+            f"{'one replica at a time, ' if workload.replicas > 1 else ''}then {workload.name} resyncs "
+            f"for {estimate_resync(workload.role, Parameters.for_topology(topology))}"
             for workload in topology.workloads
             if workload.is_blockchain
             and self.subject in workload.machines
@@ -157,7 +164,21 @@ def plan_upgrades(topology: Topology, exhaustions: Sequence[Exhaustion], day: da
         if item.needed_by
     ]
     volumes = [upgrade for upgrade in _choose_sizes(topology, needs) if upgrade.kind == "volume"]
-    return _choose_sizes(topology, [*needs, *_iter_needs_of_claims(topology, volumes, day)])
+    upgrades = _choose_sizes(topology, [*needs, *_iter_needs_of_claims(topology, volumes, day)])
+    return _stagger_resyncs(topology, upgrades, day)
+
+
+def _stagger_resyncs(topology: Topology, upgrades: Sequence[Upgrade], day: date) -> tuple[Upgrade, ...]:
+    """Bring disks forward, so that each replica of a blockchain node is in sync before the next one stops."""
+    staggered = list(upgrades)
+    for workload in (w for w in topology.workloads if w.is_blockchain and w.replicas > 1):
+        seconds = estimate_resync(workload.role, Parameters.for_topology(topology)).seconds.quantile(0.95)
+        latest = date.max
+        for index, upgrade in reversed(list(enumerate(staggered))):
+            if upgrade.kind == "disk" and upgrade.subject in workload.machines:
+                staggered[index] = replace(upgrade, needed_by=max(min(upgrade.needed_by, latest), day))
+                latest = staggered[index].needed_by - timedelta(math.ceil(seconds / 86_400))
+    return tuple(sorted(staggered, key=lambda upgrade: upgrade.needed_by))
 
 
 def _state_need(

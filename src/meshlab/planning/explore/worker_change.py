@@ -315,7 +315,10 @@ def _describe_change(change: WorkerChange, before: Topology, after: Topology) ->
     ]
     if hosts := [host.name for host in after.hosts if host.name not in before]:
         phrases.append(f"add the host{'s' if len(hosts) > 1 else ''} {first_few(hosts)}")
-    phrases += [upgrade.describe(after) for upgrade in change.upgrades[:_MAX_NAMED_UPGRADES]]
+    phrases += [
+        upgrade.describe(before if upgrade.subject in before else after)
+        for upgrade in change.upgrades[:_MAX_NAMED_UPGRADES]
+    ]
     if others := change.upgrades[_MAX_NAMED_UPGRADES:]:
         phrases.append(f"make {len(others)} more such upgrades, for {first_few([u.subject for u in others])}")
     return "; ".join(phrases)

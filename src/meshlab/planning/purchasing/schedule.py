@@ -52,13 +52,18 @@ class Order:
         """The change, and whether an autoscaler makes it."""
         return self.change.description + (" (by the autoscaler)" if self.is_automatic else "")
 
+    @property
+    def purchase_usd(self) -> float | None:
+        """The estimated price of the hardware; None if the change has no price at all."""
+        return self.change.purchase or (None if self.change.monthly is None else 0.0)
+
     def __str__(self) -> str:
         return f"By {self.order_by}: {self.description} ({self.change.price})"
 
     def to_dict(self) -> dict[str, Any]:
         """Return JSON data."""
         dates = {"order_by": str(self.order_by), "needed_by": str(self.needed_by)}
-        return vars(self) | dates | {"change": self.description, "purchase_usd": self.change.purchase}
+        return vars(self) | dates | {"change": self.description, "purchase_usd": self.purchase_usd}
 
 
 @dataclass(frozen=True)
@@ -141,13 +146,18 @@ class Schedule:
         """The total, how long the budget lasts, and the orders that arrive too late."""
         notes = self.money_lines
         if late := [order for order in self.orders if order.is_late and order.needed_by > self.day]:
-            notes.append(f"The lead time is too long for the change that is needed by {late[0].needed_by}")
+            notes.append(
+                f"The lead time is too long for the change that is needed by {late[0].needed_by}, "
+                "so capacity may be short until it arrives"
+            )
         return notes
 
     def _describe_budget(self) -> str:
         budget = f"The budget of {self.budget:,.0f} USD per month"
         if day := self.budget_date:
             bound = " at the latest" if self.has_unpriced_items else ""
+            if any(increase for _, _, increase in self.bills):
+                bound += ", with the growth of peer traffic, which the orders' bills leave out"
             return (
                 f"{budget} is not enough today" if day == self.day else f"{budget} runs out on {day}{bound}"
             )

@@ -46,11 +46,12 @@ RULES_BY_CONSEQUENCE = {
         "pods-pending-after-loss",
         "replicas-share-failure-domain",
         "shamir-seal-needs-people",
+        "single-uplink",
         "tolerates-lost-node",
     ),
     Consequence.EXHAUSTION: ("disk-too-small", "etcd-quota", "host-overcommitted"),
     Consequence.BLOCKED_MAINTENANCE: ("budget-blocks-drain",),
-    Consequence.SITE_OUTAGE: ("quorum-in-one-site", "single-uplink"),
+    Consequence.SITE_OUTAGE: ("quorum-in-one-site",),
 }
 
 

@@ -127,7 +127,7 @@ def build_sections(summary: Summary, results: Answers, sources: Sources) -> tupl
     ]
     appendix: list[Block] = [ItemList(summary.details)] if summary.details else []
     closing: list[Block] = []
-    lines = results.schedule.money_lines if results.schedule else []
+    lines = results.schedule.notes if results.schedule else []
     if SAMPLE_USAGE_NOTE in results.topology.inputs.notes:
         lines.append(SAMPLE_USAGE_NOTE)
     total_basis = sources.basis(basis.method, *basis.sources, *cost.get_total_basis(results, sources).sources)
