@@ -97,6 +97,16 @@ def test_rejection_does_not_raise_the_other_causes(example: meshlab.Incident) ->
     assert edited.with_cause("slow-disk=cp-1").rejected_causes == ()
 
 
+def test_actions_can_be_removed_and_reordered(example: meshlab.Incident, tmp_path: Path) -> None:
+    first, *others = example.actions().to_frame()["action"]
+    edited = example.with_actions("Buy disks", "Call the vendor").without_action(1, "call the vendor")
+    loaded = meshlab.load_incident(edited.with_action_order("buy disks").save(tmp_path / "night"))
+    assert list(loaded.actions().to_frame()["action"]) == ["Buy disks", *others]
+    assert first not in [action.text for action in loaded._build_report().actions]
+    with pytest.raises(meshlab.InputError):
+        example.without_action(99)
+
+
 def test_edits_can_be_undone(example: meshlab.Incident) -> None:
     edited = example.without_cause(1).with_cause(WRITTEN).with_actions("Page the storage team")
     assert edited.without_edits()._summary == example._summary

@@ -165,7 +165,7 @@ def test_markdown_links_are_relative_to_report(files):
 def test_report_leads_with_cause_and_actions(analysis):
     assert analysis.report.title == "Post-mortem of hybrid: master-1 lost"
     assert any(
-        "bring back or replace master-1" in block.text for block in get_blocks(analysis.report, "actions")
+        "bring back or replace master-1" in row[1] for row in get_blocks(analysis.report, "actions")[0].rows
     )
 
 

@@ -77,7 +77,7 @@ def report_page(browser: Any, report: Path) -> Iterator[Any]:
 
 
 def test_impact_and_actions_are_above_the_fold(report_page: Any) -> None:
-    for pattern in (re.compile("error budget|downtime is unknown"), re.compile("^(Now|If it recurs): ")):
+    for pattern in (re.compile("error budget|downtime is unknown"), re.compile("^(Now|If it recurs)")):
         box = report_page.locator(".first :is(li, tr)", has_text=pattern).first.bounding_box()
         assert box["y"] + box["height"] <= 800
 

@@ -15,6 +15,7 @@ from meshlab.api.arguments import check_integer
 from meshlab.api.incidents import frames
 from meshlab.api.incidents.events import find_event, parse_event_time
 from meshlab.api.incidents.inputs import PathArgument
+from meshlab.api.result import Table
 from meshlab.incident.edits.editing import EpisodeEditor
 from meshlab.incident.edits.model import Edits, TimelineEvent
 from meshlab.incident.loading import save_incident
@@ -42,6 +43,10 @@ class Corrections(ABC):
     @abstractmethod
     def _list_timeline(self) -> list[Milestone]:
         """Return the entries of the report's timeline."""
+
+    @abstractmethod
+    def actions(self) -> Table:
+        """Return the actions of the report."""
 
     @property
     def details(self) -> dict[str, str]:
@@ -121,6 +126,32 @@ class Corrections(ABC):
     def with_actions(self, *actions: str) -> Self:
         """Return a copy with these follow-up actions of your own, in place of any earlier ones."""
         return self._with_edits(self._editor.set_actions(actions))
+
+    def without_action(self, *actions: int | str) -> Self:
+        """Return a copy without these actions, each given by its number in `actions` or by words from its text."""
+        if not actions:
+            raise InputError.single(
+                "action", "is missing", "pass a number in .actions(), such as without_action(1)"
+            )
+        return self._with_edits(self._editor.remove_actions(self._find_actions(actions)))
+
+    def with_action_order(self, *actions: int | str) -> Self:
+        """Return a copy that lists these actions first. Name them as for `without_action`."""
+        return self._with_edits(self._editor.order_actions(self._find_actions(actions)))
+
+    def _find_actions(self, references: Iterable[int | str]) -> list[str]:
+        texts = list(self.actions().to_frame()["action"])
+        found = []
+        for reference in references:
+            if isinstance(reference, str):
+                matches = [text for text in texts if reference.lower() in text.lower()]
+            else:
+                matches = texts[check_integer("action", reference, 1) - 1 :][:1]
+            if len(matches) != 1:
+                hint = f"use a number from 1 to {len(texts)}" if texts else "this incident has no actions"
+                raise InputError.single("action", f"{reference!r} matches {len(matches)} actions", hint)
+            found += matches
+        return list(dict.fromkeys(found))
 
     def with_details(
         self,

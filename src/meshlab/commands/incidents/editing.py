@@ -35,6 +35,14 @@ def edit(
     ] = None,
     episode: Episode = None,
     as_json: Json = False,
+    removed_actions: Annotated[
+        list[str] | None,
+        typer.Option("--remove-action", metavar="WORDS", help="remove an action by its words (repeatable)"),
+    ] = None,
+    first_actions: Annotated[
+        list[str] | None,
+        typer.Option("--first-action", metavar="WORDS", help="list these actions first (repeatable)"),
+    ] = None,
 ) -> None:
     """Write the details and timeline of the report. Example: `meshlab incident edit incident --owner Platform`
 
@@ -53,6 +61,10 @@ def edit(
         edited = incident = loaded.select(episode) if episode else loaded
         for reference in references:
             edited = edited.without_event(reference)
+        if first_actions:
+            edited = edited.with_action_order(*first_actions)
+        if removed_actions:
+            edited = edited.without_action(*removed_actions)
         for event in events or ():
             if not (match := _EVENT_PATTERN.fullmatch(event)):
                 raise InputError.single(

@@ -125,6 +125,8 @@ def edit_ranking(
             **asdict(edit.details),
             "added_events": list(map(asdict, edit.added_events)),
             "removed_events": list(map(asdict, edit.removed_events)),
+            "removed_actions": list(edit.removed_actions),
+            "first_actions": list(edit.first_actions),
         },
         "advice": advice,
         "decide_by": [] if confirmed else checks,

@@ -119,6 +119,17 @@ class EpisodeEditor:
         cleaned = tuple(_clean_text(action, "actions") for action in actions)
         return self._replace_current(replace(self.current, actions=cleaned))
 
+    def remove_actions(self, texts: Sequence[str]) -> Edits:
+        """Withdraw the operator's own actions, and hide recommended ones."""
+        current = self.current
+        kept = tuple(text for text in current.actions if text not in texts)
+        hidden = (*current.removed_actions, *(text for text in texts if text not in current.actions))
+        return self._replace_current(replace(current, actions=kept, removed_actions=hidden))
+
+    def order_actions(self, texts: Sequence[str]) -> Edits:
+        """List these actions first."""
+        return self._replace_current(replace(self.current, first_actions=tuple(texts)))
+
     def set_details(self, details: Mapping[str, str | None]) -> Edits:
         """Set fields of `ReportDetails`. None keeps a field, and an empty text clears it."""
         self._require_episode("details")

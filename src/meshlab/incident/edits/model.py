@@ -143,6 +143,8 @@ class EpisodeEdits:
         Identifies the files that had been analysed.
     actions
         Follow-up actions in the operator's words.
+    removed_actions, first_actions
+        The texts of the recommendations to leave out, and of the actions to list first.
     """
 
     start: str | None = None
@@ -155,6 +157,8 @@ class EpisodeEdits:
     details: ReportDetails = ReportDetails()
     added_events: tuple[TimelineEvent, ...] = ()
     removed_events: tuple[TimelineEvent, ...] = ()
+    removed_actions: tuple[str, ...] = ()
+    first_actions: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         _check_timestamps(self.start, self.end)
@@ -167,6 +171,8 @@ class EpisodeEdits:
         parts += [f"{name}: {text}" for name, text in asdict(self.details).items() if text]
         parts += [f"event: {event.text}" for event in self.added_events]
         parts += [f"removed event: {event.text}" for event in self.removed_events]
+        parts += [f"removed action: {text}" for text in self.removed_actions]
+        parts += [f"first action: {text}" for text in self.first_actions]
         return "; ".join(parts)
 
 

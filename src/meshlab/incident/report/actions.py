@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -47,3 +47,11 @@ def list_advice_actions(ranking: Mapping[str, Any], *, is_resolved: bool = False
         if advice["never"]:
             actions.append(Action("never", "if it recurs, " * is_resolved + advice["never"]))
     return actions
+
+
+def arrange_actions(actions: Iterable[Action], written: Mapping[str, Any]) -> tuple[Action, ...]:
+    """Return the actions that the operator has not removed, in the operator's order."""
+    positions = {text: position for position, text in enumerate(written.get("first_actions", ()))}
+    removed = written.get("removed_actions", ())
+    kept = (action for action in actions if action.kind == "follow-up" or action.text not in removed)
+    return tuple(sorted(kept, key=lambda action: positions.get(action.text, len(positions))))

@@ -7,7 +7,7 @@ from typing import Any
 
 from meshlab.incident.detect.formatting import format_count, join_names, shorten_text, summarize_names
 from meshlab.incident.report.actions import Action
-from meshlab.incident.report.blocks import COUNTERFACTUALS
+from meshlab.incident.report.blocks import COUNTERFACTUALS, build_table
 from meshlab.incident.report.counterfactuals import select_worthwhile
 from meshlab.incident.report.facts import ReportFacts
 from meshlab.incident.report.from_logs import content
@@ -55,8 +55,8 @@ def get_cause_name(facts: ReportFacts) -> str:
 def split_actions(actions: Sequence[Action]) -> tuple[list[Action], list[Action]]:
     """Return the actions of the first page, and the rest. The operator's own are always on the first page."""
     recommended = [action for action in actions if action.kind != "follow-up"]
-    written = [action for action in actions if action.kind == "follow-up"]
-    return [*recommended[:MAX_ACTIONS], *written], recommended[MAX_ACTIONS:]
+    rest = recommended[MAX_ACTIONS:]
+    return [action for action in actions if action not in rest], rest
 
 
 def _limit(statements: Sequence[Statement], limit: int, section: str) -> tuple[Statement, ...]:
@@ -83,20 +83,23 @@ def _summarize(facts: ReportFacts) -> Iterator[Block]:
         yield Statement(f"Most effective change: {change}, which {saving}.", (COUNTERFACTUALS,))
 
 
-def _list_timeline(facts: ReportFacts) -> tuple[Statement, ...]:
+def _list_timeline(facts: ReportFacts) -> tuple[Block, ...]:
     milestones, omitted = select_milestones(facts)
-    statements = [
-        Statement(
-            f"{facts.format_time(milestone.time)} {format_milestone(milestone)}", milestone.evidence[:1]
+    rows = (
+        (
+            facts.format_time(milestone.time),
+            milestone.label,
+            format_milestone(milestone),
+            milestone.evidence[:1],
         )
         for milestone in milestones
-    ]
-    if not statements:
+    )
+    if not milestones:
         return (Statement("No symptom with a known time was found."),)
     notes = [f"{format_count(omitted, 'further event')} on the following pages."] if omitted else []
     if not any(milestone.label in ("Detection", "Later change", WRITTEN) for milestone in milestones):
         notes.append("No alert or later change was logged.")
-    return (*statements, Statement(" ".join(notes))) if notes else tuple(statements)
+    return build_table(" ".join(notes), ("time", "kind", "event"), rows)
 
 
 def _explain_cause(facts: ReportFacts) -> Iterator[Block]:
@@ -142,15 +145,12 @@ def _show_evidence(cause: Mapping[str, Any]) -> Iterator[Block]:
 
 def _list_actions(facts: ReportFacts) -> Iterator[Block]:
     shown, rest = split_actions(facts.actions)
-    for action in shown:
-        is_prohibition = action.text.startswith(("do not ", "never ", "if it recurs, "))
-        text = (
-            f"{action.text[0].upper()}{action.text[1:]}"
-            if is_prohibition
-            else f"{ACTION_LABELS[action.kind]}: {action.text}"
-        )
-        yield Statement(text + f" ({action.why})" * bool(action.why), action.evidence[:1])
-        yield from map(Code, action.commands[:MAX_COMMANDS])
+    rows = ((ACTION_LABELS[action.kind], action.text, action.why, action.evidence[:1]) for action in shown)
+    yield from build_table("", ("kind", "action", "reason"), rows)
+    for number, action in enumerate(shown, 1):
+        if action.commands:
+            yield Statement(f"For action {number}:")
+            yield from map(Code, action.commands[:MAX_COMMANDS])
     if rest:
         yield Statement(f"{len(rest)} more under All actions.")
     if not shown:

@@ -165,7 +165,7 @@ def describe_outages(outages: Sequence[Outage], *, is_predicted: bool = True) ->
             continue
         services = (outage.service,)
         if outage.observed or outage.late >= 0.05:
-            verdict = "" if outage.inside is None else "as expected" if outage.inside else "not as expected"
+            verdict = "" if outage.agrees is None else "as expected" if outage.agrees else "not as expected"
             prefix = "unavailable for " if outage.observed else ""
             comparison = f"; expected {format_expected(outage)} ({verdict})" if is_predicted else ""
             more = ", ongoing when the recording ended" * outage.is_ongoing
@@ -184,7 +184,7 @@ def describe_outages(outages: Sequence[Outage], *, is_predicted: bool = True) ->
             lines.append(OutageLine(f"{outage.service}: {unseen}; otherwise available", services))
         elif outage.unseen and outage.note:
             lines.append(OutageLine(f"{outage.service}: no outage observed; {outage.note}", services))
-        elif is_predicted and outage.inside is False:
+        elif is_predicted and outage.agrees is False:
             text = f"{outage.service}: no outage; expected {format_expected(outage)} (not as expected)"
             lines.append(OutageLine(text, services, compared=True))
         else:

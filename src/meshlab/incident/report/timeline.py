@@ -69,9 +69,8 @@ def _is_removed(milestone: Milestone, milestones: Sequence[Milestone], facts: Re
 
 
 def format_milestone(milestone: Milestone) -> str:
-    """Return an entry without its time. The operator's words are never shortened."""
-    text = milestone.text if milestone.label == WRITTEN else shorten_text(milestone.text, MAX_TEXT_LENGTH)
-    return f"{milestone.label}: {text}"
+    """Return an entry without its time and label. The operator's words are never shortened."""
+    return milestone.text if milestone.label == WRITTEN else shorten_text(milestone.text, MAX_TEXT_LENGTH)
 
 
 def list_dated_changes(findings: Sequence[IncidentFinding]) -> list[tuple[float, IncidentFinding]]:

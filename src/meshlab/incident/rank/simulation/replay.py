@@ -21,6 +21,8 @@ from meshlab.simulate.tracks import Track
 
 OBSERVED_REPLICATES = 20
 """The number of replicates that are converted to what the observer would record."""
+TOLERANCE_S, TOLERANCE_SHARE = 5.0, 0.1
+"""A prediction that is off by less than either makes no practical difference."""
 
 
 @dataclass(frozen=True)
@@ -68,6 +70,15 @@ class Outage:
             return None
         longest = self.observed + self.late + self.unseen + self.uncertainty
         return max(0.0, self.observed - self.uncertainty), longest
+
+    @property
+    def agrees(self) -> bool | None:
+        """Whether the observation is within the tolerance of the prediction. Stalled writes count as an outage."""
+        if self.inside is None or self.measured_range is None:
+            return None
+        shortest, longest = self.measured_range
+        error_s = max(shortest + self.late - self.expected.high, self.expected.low - longest)
+        return error_s <= max(TOLERANCE_S, TOLERANCE_SHARE * self.expected.mid)
 
     def to_dict(self) -> dict[str, Any]:
         return {

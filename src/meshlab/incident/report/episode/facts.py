@@ -8,7 +8,7 @@ from meshlab.incident.detect.formatting import join_names, summarize_names
 from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.rank.scenario import has_topology
 from meshlab.incident.record import Incident
-from meshlab.incident.report.actions import Action, list_advice_actions
+from meshlab.incident.report.actions import Action, arrange_actions, list_advice_actions
 from meshlab.incident.report.counterfactuals import list_preventive_actions
 from meshlab.incident.report.episode.details import list_detail_sections
 from meshlab.incident.report.episode.impact import Impact, assess_episode_impact, limit_to_episode
@@ -112,7 +112,7 @@ def list_log_actions(summary: Summary, simulation: CauseSimulation | NotSimulate
         text = f"undo the {trigger['action']} of {trigger['object']}"
         undo = [Action("now", text, "it is the likely trigger", tuple(trigger["proof"]), (trigger["undo"],))]
     advice = list_advice_actions(summary["ranking"], is_resolved=bool(selected(summary).get("resolved")))
-    return *undo, *advice, *list_preventive_actions(simulation.tried or ())
+    return arrange_actions((*undo, *advice, *list_preventive_actions(simulation.tried or ())), written)
 
 
 def _conclude(summary: Summary) -> tuple[str, Statement]:

@@ -22,7 +22,7 @@ from meshlab.incident.rank.simulation.explain import Explanation
 from meshlab.incident.rank.simulation.replay import Outage
 from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.incident.record import Incident
-from meshlab.incident.report.actions import Action, list_advice_actions
+from meshlab.incident.report.actions import Action, arrange_actions, list_advice_actions
 from meshlab.incident.report.blocks import RANKING, REPLAY
 from meshlab.incident.report.counterfactuals import (
     KMS_UNSEAL,
@@ -75,7 +75,8 @@ def recommend_actions(
         proposed += _list_model_errors(outages)
     groups = group_by(proposed, lambda action: (action.kind, action.text))
     merged = tuple(map(_merge_actions, groups.values()))
-    return merged or (Action("detect", "keep monitoring", "the observations call for no other action"),)
+    actions = merged or (Action("detect", "keep monitoring", "the observations call for no other action"),)
+    return arrange_actions(actions, (ranking or {}).get("written") or {})
 
 
 def _merge_actions(actions: Sequence[Action]) -> Action:
@@ -267,7 +268,7 @@ def _was_vault_machine_lost(incident: Incident) -> bool:
 
 
 def _list_model_errors(outages: Sequence[Outage]) -> list[Action]:
-    wrong = [outage for outage in outages if outage.inside is False]
+    wrong = [outage for outage in outages if outage.agrees is False]
     return [
         Action(
             "model",

@@ -10,7 +10,7 @@ from meshlab.incident.collect.observe.margin import compute_quorum_margins
 from meshlab.incident.collect.observe.timeline_builder import SPARE_VOTERS_SERIES
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.rank.simulation.explain import Explanation
-from meshlab.incident.rank.simulation.replay import Outage
+from meshlab.incident.rank.simulation.replay import TOLERANCE_S, TOLERANCE_SHARE, Outage
 from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import RANKING, REPLAY, build_table
@@ -67,14 +67,14 @@ def tabulate_downtime(outages: Sequence[Outage], sampling: str) -> Section:
             format_expected(outage),
             humanize_duration(outage.expected.mid),
             format_measured(outage),
-            "" if outage.inside is None else "yes" if outage.inside else "no",
+            "" if outage.agrees is None else "yes" if outage.agrees else "no",
             format_budget_share(outage.observed) if outage.observed else "",
             outage.note,
         )
         for outage in outages
     )
-    compared = [outage for outage in outages if outage.inside is not None]
-    inside = sum(bool(outage.inside) for outage in compared)
+    compared = [outage for outage in outages if outage.agrees is not None]
+    agreeing = sum(bool(outage.agrees) for outage in compared)
     headings = (
         "service",
         "predicted outage (90 %)",
@@ -94,7 +94,8 @@ def tabulate_downtime(outages: Sequence[Outage], sampling: str) -> Section:
                 source=(REPLAY,),
             ),
             Statement(
-                f"{inside} of {len(compared)} observed outages overlap their predicted 90 % interval. The observed"
+                f"{agreeing} of {len(compared)} observed outages are within {TOLERANCE_S:g} s or"
+                f" {TOLERANCE_SHARE:.0%} of their predicted 90 % interval. The observed"
                 " range allows for probe timing, stalled writes and unobserved time. A mismatch points to an error in"
                 " the model or to a second fault.",
                 (REPLAY,),

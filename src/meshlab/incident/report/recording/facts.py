@@ -88,7 +88,7 @@ def check_replay(explanation: Explanation, outages: Sequence[Outage], *, is_conf
         f"{outage.service}: observed {formatting.format_measured(outage)},"
         f" predicted {formatting.format_expected(outage)}."
         for outage in outages
-        if outage.inside is False
+        if outage.agrees is False
     ]
     symptoms = (interval for interval in explanation.deviations if interval.length > BLIP_S)
     if missed := [interval for interval in symptoms if not explanation.best.why.accounts_for(interval)]:
@@ -98,9 +98,7 @@ def check_replay(explanation: Explanation, outages: Sequence[Outage], *, is_conf
         differences.append(f"Not predicted: {longest.component} {longest.state} for {duration}{others}.")
     if differences:
         return ReplayCheck(False, tuple(Statement(text, (REPLAY,)) for text in differences))
-    return ReplayCheck(
-        True, (Statement("Each observed downtime overlaps its predicted 90 % interval.", (REPLAY,)),)
-    )
+    return ReplayCheck(True, (Statement("Each observed downtime is close to its prediction.", (REPLAY,)),))
 
 
 def describe_final_state(observed: Timeline) -> Statement:
