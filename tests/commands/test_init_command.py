@@ -47,7 +47,8 @@ def test_init_creates_a_valid_starter_project(meshlab: Run) -> None:
     result = meshlab("init", "a b/prod", "--json").document
     folder = Path("a b/prod")
     assert {folder / name for name in result["created"]} == set(folder.rglob("*.*"))
-    assert list(result["skipped_scenarios"]) == ["solana-halt"] and result["next"][0] == "cd 'a b/prod'"
+    assert list(result["skipped_scenarios"]) == ["asg-replaces-master", "solana-halt"]
+    assert result["next"][0] == "cd 'a b/prod'"
     cluster = load(folder / "cluster.yaml")
     assert "error" not in {finding.severity for finding in review(cluster)}
     rated = (*cluster.sites, *cluster.zones, *cluster.machines, *cluster.links, cluster.orchestrator)

@@ -9,6 +9,7 @@ import pytest
 
 import meshlab
 from meshlab.model import InputError, State
+from meshlab.model.omissions import list_omissions
 from meshlab.model.spec import dump, parse
 from meshlab.parameters import Parameters
 from meshlab.review import review
@@ -151,3 +152,17 @@ def test_the_review_quotes_the_risk_of_two_replacements() -> None:
     p = 1 - math.exp(-0.5)
     assert f"{3 * p**2 - 2 * p**3:.0%}" in finding.why
     assert f"{3 * 0.5 * 2 * 0.5 / 365:.2%}" in finding.why
+
+
+def test_limits_of_the_internet_model_are_noted() -> None:
+    https = {"protocol": "tcp", "ports": 443, "destinations": ["0.0.0.0/0"]}
+    filtered = STATED.update("control-plane-firewall", machines=["worker-1"], egress=[https])
+    assert list_omissions(STATED, "simulate") == ()
+    for cluster, name in (
+        (STATED.update("isp-b", bandwidth="100Mbps"), "isp-b"),
+        (REFERENCE.update(WAN, bandwidth="100Mbps"), "dc-1"),
+        (filtered, "control-plane-firewall"),
+    ):
+        [note] = list_omissions(cluster, "simulate")
+        assert name in note
+    assert any("dc-1--dc-1" in note for note in STATED.fail("dc-1--dc-1").notes)

@@ -73,7 +73,7 @@ def init_project(directory: str | Path, *sources: str | Path) -> Project:
     >>> with TemporaryDirectory() as folder:
     ...     project = init_project(folder)
     >>> project.created[0], list(project.skipped_scenarios)
-    ('cluster.yaml', ['solana-halt'])
+    ('cluster.yaml', ['asg-replaces-master', 'solana-halt'])
     """
     folder = Path(directory).expanduser()
     text, topology = _choose_spec(folder / SPEC_FILE, sources)

@@ -133,6 +133,11 @@ def list_uplink_assumptions(topology: Topology, failed: Collection[str] | None =
     chain_sites = list_chain_sites(topology)
     notes = []
     for site in (site for site in topology.sites if site.name in chain_sites):
+        if failed and (local := topology.link_between(site.name, site.name)) and local.name in failed:
+            notes.append(
+                f"{local.name} carries only traffic within {site.name}. For a switch that also carries its "
+                "internet traffic, add a group with `technology: switch`."
+            )
         if failed is not None and not any(
             part.name in failed for hop in routes.hops[site.name] for part in hop
         ):

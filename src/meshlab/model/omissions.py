@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Literal
 
-from meshlab.model.components import Link, Uplink
+from meshlab.model.components import Firewall, Link, Uplink
+from meshlab.model.internet import get_internet_routes, list_chain_sites
 from meshlab.model.reachability import assumes_private_route, find_pairs
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
@@ -26,6 +27,7 @@ _DEFAULT_ETCD_QUOTA = 2 * 2**30
 _MIN_CONTROL_PLANE_MEMORY = 2 * 2**30
 _MIN_CONTROL_PLANE_CORES = 2
 _VXLAN_OVERHEAD = 50
+_SLOW_DOWNLOAD_S = 12 * 3600
 
 
 @dataclass(frozen=True)
@@ -49,6 +51,28 @@ def _find_slow_links(topology: Topology) -> Iterable[str]:
 def _find_narrow_links(topology: Topology) -> Iterable[str]:
     links: list[Link | Uplink] = [*topology.links, *topology.get_components(Uplink)]
     return (link.name for link in links if 0 < link.bandwidth < _LOW_BANDWIDTH_BPS)
+
+
+def _find_slow_downloads(topology: Topology) -> Iterable[str]:
+    for site, chains in list_chain_sites(topology).items():
+        bits = 8 * max(topology.workload(name).storage for name in chains)
+        if 0 < get_internet_routes(topology).compute_bandwidth(site) * _SLOW_DOWNLOAD_S < bits:
+            yield f"the uplink of {site}"
+
+
+def _find_slower_uplinks(topology: Topology) -> Iterable[str]:
+    for uplinks in get_internet_routes(topology).stated_uplinks.values():
+        fastest = max((uplink.bandwidth for uplink in uplinks), default=0.0)
+        yield from (uplink.name for uplink in uplinks if 0 < uplink.bandwidth < fastest)
+
+
+def _find_chain_egress_rules(topology: Topology) -> Iterable[str]:
+    machines = {
+        name for workload in topology.workloads if workload.is_blockchain for name in workload.machines
+    }
+    return (
+        f.name for f in topology.get_components(Firewall) if f.egress and machines.intersection(f.machines)
+    )
 
 
 def _find_narrow_interfaces(topology: Topology) -> Iterable[str]:
@@ -136,6 +160,16 @@ OMISSIONS = (
     Omission("`latency`", _STEADY, _find_slow_links, "no request or heartbeat times out; see `latency`"),
     Omission("`latency`", ("simulate",), _find_slow_links, "it delays only Raft messages; see `latency`"),
     Omission("`bandwidth`", _ALL, _find_narrow_links, _SEE_LATENCY),
+    Omission(
+        "`bandwidth`",
+        ("simulate", "availability"),
+        _find_slow_downloads,
+        "downloading a full volume takes over 12 h, so a resync may take longer than shown",
+    ),
+    Omission(
+        "`bandwidth`", _ALL, _find_slower_uplinks, "a slower uplink is assumed to carry all traffic alone"
+    ),
+    Omission("`egress`", _ALL, _find_chain_egress_rules, "blockchain nodes are assumed to reach their peers"),
     Omission("`network-rate`", _ALL, _find_narrow_interfaces, _SEE_LATENCY),
     Omission(
         "`public-address`",

@@ -63,7 +63,7 @@ def check_single_uplink(topology: Topology) -> Iterator[Finding]:
                 if is_assumed
                 else "one entry in `uplinks`"
             ),
-            f"Give {site} two `uplinks` from independent providers"
+            f"Give {site} two `uplinks` from independent providers, each fast enough for all traffic"
             + (", and remove `internet-via`." if gateway else "."),
             lacks_input=is_assumed,
         )

@@ -208,9 +208,8 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
             f"{join_names(sorted(name for name, m in machines.items() if not m.nat))}: no public address",
             reason,
             "no public-address on one side, nat: true or no public-address on the other, and no `routed` link",
-            "Set public-address: true and open UDP 51820, or connect the sites privately and set `routed: true` "
-            "on their link. EC2 instances without a public address also need your own VPC (`vpc-id`) with a NAT "
-            "gateway.",
+            "Set public-address: true and open UDP 51820. If the cluster already runs over a private route, "
+            "record that with `routed: true` on the link; `plan` cannot build such a cluster.",
         )
     if unreachable_pairs:
         return
