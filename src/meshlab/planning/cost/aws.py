@@ -199,7 +199,7 @@ def _price_transfer(flow: Flow, sampler: PriceSampler) -> BillLine:
         "regions": ("inter-region", "between regions"),
         "internet": ("egress", "out of the region"),
     }[flow.crosses]
-    monthly_usd = flow.bytes / GB * sampler.sample_price(item)
+    monthly_usd = flow.bytes / GB * sampler.sample_price(item) * flow.price_share
     source = f"{flow.source}; {sampler.format_sources('price', item)}"
     return BillLine(
         f"{flow.name}, {boundary_label}", float(np.median(flow.bytes)) / GB, "GB", monthly_usd, source
