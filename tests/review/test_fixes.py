@@ -7,6 +7,7 @@ also removes a key. A rule whose fix is not a change to the spec has the reason 
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 
@@ -108,3 +109,19 @@ def test_a_replica_is_advised_only_if_it_unblocks_the_drain(budget: dict[str, An
         return [finding.fix for finding in review(topology) if finding.rule == "budget-blocks-drain"]
 
     assert ("replica" in list_fixes(3)[0]) == (not list_fixes(4))
+
+
+@pytest.mark.parametrize("kubernetes", ["v1.28.0", "v1.30.0"])
+def test_only_talos_versions_that_a_plan_accepts_are_advised(kubernetes: str, tmp_path: Path) -> None:
+    cluster = meshlab.reference().update("versions", kubernetes=kubernetes)
+    (finding,) = (f for f in review(cluster.topology) if f.rule == "kubernetes-talos-mismatch")
+    for_kubernetes, _, for_talos = finding.fix.partition("Talos")
+
+    for key, text in (("kubernetes", for_kubernetes), ("talos", for_talos)):
+        for minor in re.findall(r"\d+\.\d+", text):
+            check_fix(
+                finding.rule,
+                cluster.topology,
+                cluster.update("versions", **{key: f"v{minor}.0"}).topology,
+                tmp_path,
+            )

@@ -142,9 +142,17 @@ def check_kubernetes_talos_mismatch(topology: Topology) -> Iterator[Finding]:
             for component in topology
             for key in ("talos", "kubernetes", "versions")
         )
+        managed = find_compatibility_range("meshlab", "talos")
+        assert managed is not None
         compatible_versions = [
-            format_version(version) for version, other in sorted(rows.items()) if other.includes(kubernetes)
+            format_version(version)
+            for version, other in sorted(rows.items())
+            if other.includes(kubernetes) and managed.includes(version)
         ]
+        fix = f"Use Kubernetes {format_version(row.highest)}"
+        fix += f", or Talos {' or '.join(compatible_versions)}." if compatible_versions else "."
+        if not managed.includes(talos):
+            fix += f" `meshlab plan` needs Talos {format_version(managed.lowest)} to {format_version(managed.highest)}."
         yield Finding(
             "kubernetes-talos-mismatch",
             "info" if is_assumed else "error",
@@ -154,12 +162,7 @@ def check_kubernetes_talos_mismatch(topology: Topology) -> Iterator[Finding]:
             f"{format_version(row.highest)}" + ("; one of the two versions is assumed" if is_assumed else ""),
             reason,
             evidence + f"data/versions.csv: {row.source}",
-            f"Use Kubernetes {format_version(row.highest)}"
-            + (
-                f", or Talos {compatible_versions[0]} to {compatible_versions[-1]}."
-                if compatible_versions
-                else "."
-            ),
+            fix,
         )
 
 

@@ -1,4 +1,4 @@
-"""Locate the values of Kubernetes Secrets by parsing the YAML and JSON documents in a text.
+"""Locate the values of Kubernetes Secrets and credential fields by parsing the YAML and JSON documents in a text.
 
 A parser does not depend on key order, comments or style. What it cannot read, such as a template or a document inside
 a JSON string, is a fragment for the scanner in `kubernetes`.
@@ -12,11 +12,19 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from meshlab.model.masking.kubernetes import Span
+from meshlab.model.masking.kubernetes import KUBERNETES_SECRET, Span
 
 _MAX_DEPTH = 64
 """libyaml's time grows with the square of the nesting depth."""
-_KIND_PATTERN = re.compile(rb"kind[\"']?\s*+:\s*+(?:[&!]\S{1,64} +)?[\"']?Secret(?:List)?\b")
+_HINT_PATTERNS = (
+    re.compile(rb"kind[\"']?\s*+:\s*+(?:[&!]\S{1,64} +)?[\"']?secret(?:list)?\b"),
+    re.compile(rb"passwords?[\"']?:\s*+(?:[\[{]|- |value:|\*\w|[&!]\S{1,64} )"),
+    re.compile(rb"secret: +(?:\*\w|[&!]\S{1,64} )"),
+    re.compile(rb"token: +(?:\*\w|[&!]\S{1,64} )"),
+    re.compile(rb"_keys_(?:b64|hex)[\"']?:"),
+)
+"""Lowercase text that makes its document worth parsing. Separate patterns with literal starts are searched faster."""
+_CREDENTIAL_KEY_PATTERN = re.compile(r"(?:passwords?|secret|token|_keys_b64|_keys_hex)$", re.IGNORECASE)
 _INNER_LINE_PATTERN = re.compile(rb"[\s#]|-\s|[\"']?[A-Za-z<][\w.</\"'-]* *:\s")
 """The start of a line that continues a document, unlike ``---``, ``{`` or a log line."""
 _SCALAR_PREFIX_PATTERN = re.compile(rb"(?:[&!]\S*\s+)*(?:[|>][^\n]*\s*|[\"'])?")
@@ -31,23 +39,32 @@ class _Node:
     text: str = ""
     span: Span = (0, 0)
     children: list[_Node] = field(default_factory=list)
+    is_mapping: bool = False
+    has_anchor_or_tag: bool = False
 
 
-def iter_document_secrets(data: bytes) -> Iterator[list[Span]]:
-    """Yield the byte ranges of the values of each Secret, in linear time."""
-    if b"Secret" not in data or not _KIND_PATTERN.search(data):
+def iter_document_secrets(data: bytes) -> Iterator[tuple[str, list[Span]]]:
+    """Yield the type of each secret and the byte ranges of its values, in linear time."""
+    lowercase = data.lower()
+    hints = sorted(match.start() for pattern in _HINT_PATTERNS for match in pattern.finditer(lowercase))
+    if not hints:
         return
     # A byte order mark becomes blank lines. libyaml rejects the escaped surrogate pairs of JSON.
     text = re.sub(rb"\\u[dD]", rb"\\u0", data.replace(b"\xef\xbb\xbf", b"\n\n\n")).translate(_TO_ASCII)
     position = 0
-    while kind := _KIND_PATTERN.search(text, position):
-        mappings, end = _parse_document(text, _find_document_start(text, position, kind.start()))
+    for offset in hints:
+        if offset < position:
+            continue
+        mappings, end = _parse_document(text, _find_document_start(text, position, offset))
         visited: set[_Node] = set()
         for mapping in mappings:
             for secret in _iter_secrets(mapping, visited):
                 if spans := _list_value_spans(secret, visited):
-                    yield spans
-        position = max(end, kind.end())
+                    yield KUBERNETES_SECRET, spans
+        for mapping in mappings:
+            if spans := [node.span for node in _iter_credentials(mapping, visited) if node.text]:
+                yield "secret", spans
+        position = max(end, offset + 1)
 
 
 def _find_document_start(text: bytes, earliest: int, offset: int) -> int:
@@ -80,14 +97,15 @@ def _parse_document(text: bytes, start: int) -> tuple[list[_Node], int]:
             if isinstance(event, yaml.AliasEvent):
                 open_nodes[-1].children.append(anchors.get(event.anchor, _Node()))
             elif isinstance(event, yaml.NodeEvent):
-                node = anchors[event.anchor] = _Node()
+                node = anchors[event.anchor] = _Node(is_mapping=isinstance(event, yaml.MappingStartEvent))
                 open_nodes[-1].children.append(node)
                 if isinstance(event, yaml.ScalarEvent):
                     node.text = event.value
+                    node.has_anchor_or_tag = bool(event.anchor or event.tag)
                     node.span = _strip_scalar_syntax(text, begin, end)
                 else:
                     open_nodes.append(node)
-                if isinstance(event, yaml.MappingStartEvent):
+                if node.is_mapping:
                     mappings.append(node)
             elif isinstance(event, yaml.CollectionEndEvent):
                 open_nodes.pop()
@@ -129,6 +147,21 @@ def _iter_secrets(mapping: _Node, visited: set[_Node]) -> Iterator[dict[str, _No
             visited.update((items, *new_items))
             for item in new_items:
                 yield from _iter_objects(item)
+
+
+def _iter_credentials(mapping: _Node, visited: set[_Node]) -> Iterator[_Node]:
+    """Yield the credentials that do not directly follow their key. The patterns find those that do."""
+    for key, value in zip(mapping.children[::2], mapping.children[1::2], strict=False):
+        match = _CREDENTIAL_KEY_PATTERN.search(key.text[-20:])
+        if not match or value in visited:
+            continue
+        visited.add(value)
+        if value.has_anchor_or_tag:
+            yield value
+        elif value.is_mapping:  # its other keys, such as `secretKeyRef`, are references
+            yield from (entries["value"] for entries in _iter_objects(value) if "value" in entries)
+        else:
+            yield from value.children
 
 
 def _list_value_spans(secret: dict[str, _Node], visited: set[_Node]) -> list[Span]:

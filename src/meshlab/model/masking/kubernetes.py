@@ -12,6 +12,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 Span = tuple[int, int]
+KUBERNETES_SECRET = "Kubernetes Secret"
 NEEDS_MORE_INPUT: list[Span] = [(-1, -1)]
 """Sentinel result: the buffer ended before the secret could be delimited."""
 

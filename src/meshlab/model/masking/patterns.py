@@ -7,7 +7,7 @@ They cover:
 - password, token and secret fields, as in Talos (siderolabs/talos pkg/machinery/config/types, `Redact`);
 - join tokens on kernel command lines, and passwords in URLs and pod environments;
 - credentials in connection strings, image names, URLs and quoted commands;
-- Solana key pairs, as a JSON array of 64 bytes or in base58;
+- Solana key pairs, as a list of 64 bytes or in base58;
 - unseal key shares and the data of Kubernetes Secrets.
 """
 
@@ -27,6 +27,7 @@ from meshlab.model.masking.commands import (
 )
 from meshlab.model.masking.kubernetes import (
     BLOCK_SCALAR_HEADER,
+    KUBERNETES_SECRET,
     NEEDS_MORE_INPUT,
     Span,
     find_secret_value_spans,
@@ -43,7 +44,6 @@ __all__ = [
 ]
 
 Match = re.Match[bytes]
-KUBERNETES_SECRET = "Kubernetes Secret"
 
 
 class SecretPattern(NamedTuple):
@@ -113,6 +113,7 @@ _USER = rb"[^\s:\"']{1,200}:(?!//)"
 _DSN_HOST = rb"(?:(?:tcp[46]?|unix|cloudsql)?\(|/[a-z])"
 _BARE_HOST = rb"(?:[a-uw-z0-9]|v[a-z])[a-z0-9.-]*(?:/|:[0-9]{2,5}\b)"
 """A host with a path or port. This excludes mail addresses, and Go modules such as ``client@v3.5.9/retry.go``."""
+_LIST_NUMBER_PATTERN = re.compile(rb"(?<=[\s,\[])\d{1,3}(?![^\s,])")
 _SIGNATURE_LABEL_PATTERN = re.compile(rb"(?i)(?<![a-z])(?:sig|signatures?|tx|txid|transaction)\W{1,8}$")
 _FLAG_PREFIX_PATTERN = re.compile(rb"(?:^|[\s\"'\[])(?:-[\w.-]*)?(?<!-initial-cluster)$")
 _YAML_KEY_PREFIX_PATTERN = re.compile(rb"[ \t-]*[\w.-]*$")
@@ -216,12 +217,17 @@ def _is_secret(match: Match) -> bool:
     )
 
 
+def _find_key_bytes(match: Match) -> list[Span]:
+    """Return the numbers of a list if they are varied bytes. 64 random bytes have about 56 distinct values."""
+    numbers = list(_LIST_NUMBER_PATTERN.finditer(match.string, *match.span("secret")))
+    values = {int(number[0]) for number in numbers}
+    return [number.span() for number in numbers] if len(values) >= 24 and max(values) < 256 else []
+
+
 def _is_key_array(match: Match) -> bool:
-    """Return whether a whole array has 64 varied bytes. Random bytes have about 56 distinct values."""
-    values = set(map(int, match["secret"].split(b",")))
+    """Return whether the match is a whole array of key bytes."""
     start = match.start("secret")
-    is_whole_array = match.string[max(0, start - 200) : start].rstrip().endswith(b"[")
-    return is_whole_array and max(values) < 256 and len(values) >= 24
+    return match.string[max(0, start - 200) : start].rstrip().endswith(b"[") and bool(_find_key_bytes(match))
 
 
 def _is_base58_key(match: Match) -> bool:
@@ -236,6 +242,26 @@ SECRET_PATTERNS = (
         rb"(?:\[|^)[ \t]*[0-9]{1,3},(?:(?: ?[0-9]{1,3},){4}|\r?$)",
         re.compile(rb"\[?[ \t]*(?P<secret>\d{1,3}(?:,\s*\d{1,3}){63})\s*\]"),
         _is_key_array,
+    ),
+    SecretPattern(
+        "private key",  # as Go prints it, as a YAML list, and as indented JSON in a container's log
+        (),
+        rb"(?:\[(?:[0-9]{1,3} ){5}|- [0-9]{1,3}\r?$|f +[0-9]{1,3},\r?$)",
+        re.compile(
+            rb"(?P<secret>\[\d{1,3}(?: \d{1,3}){63}(?=\])"
+            rb"|- \d{1,3}(?>\r?\n *- \d{1,3}){63}(?!\S|\s+- \d)"
+            rb"|F +\d{1,3}(?>,\r?\n\S{20,40} std(?:out|err) F +\d{1,3}){63}(?!\S))"
+        ),
+        narrow=_find_key_bytes,
+    ),
+    SecretPattern(
+        "password",  # in a pod's environment, with the value before the name
+        (b'"value',),
+        rb"\\*\": *\\*\"[^\"]*\", *\\*\"name",
+        re.compile(
+            rb"\"value\\*\": *\\*\"(?P<secret>[^\"\n]*[^\"\\\n])\\*\", *\\*\"name\\*\": *\\*\""
+            rb"[\w.-]{0,80}(?i:passw|passphrase|secret|token|_key)"
+        ),
     ),
     SecretPattern(
         "private key",
@@ -445,6 +471,7 @@ SECRET_PATTERNS = (
         re.compile(
             rb"keys\w{0,20}\\*\": *\[(?P<secret>(?:[\s,]*\\*\"(?:[0-9a-f]{64,66}|[A-Za-z0-9+/=]{44})\\*\")+)"
         ),
+        lambda match: bool(match["secret"].strip(b'x", \t\r\n')),  # not yet masked in a parsed document
     ),
     SecretPattern(KUBERNETES_SECRET, (b'"data', b'"stringdata'), rb"\\*\"[ \t]*:[ \t]*\{"),
     SecretPattern(KUBERNETES_SECRET, (b'"kind',), rb"\\*\"[ \t]*:[ \t]*\\*\"secret\\*\""),

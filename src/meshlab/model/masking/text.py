@@ -40,7 +40,7 @@ def mask_text(text: str) -> str:
     data = text.encode(errors="replace")
     masked = bytearray(data)
     # NUL bytes preserve the offsets of other spans. Each run of them becomes one mask below.
-    for spans in iter_document_secrets(data):
+    for _, spans in iter_document_secrets(data):
         for start, end in spans:
             masked[start:end] = bytes(end - start)
     for offset, pattern in find_secret_candidates(data.lower()):

@@ -17,7 +17,7 @@ from meshlab.model.topology import Topology
 
 _LEGACY_MAX_LOSS = 0.01
 """An import assumed less packet loss than this."""
-_LEGACY_FIELD_LIST = re.compile(r"gives no ([^;]*)(.*)", re.IGNORECASE)
+_LEGACY_FIELD_LIST = re.compile(r": the design gives no ([^;]*)(.*)", re.IGNORECASE)
 _LEGACY_VALUE = re.compile(
     r"; (?:(?:assuming (?:version |the CIDR )?|a plan would launch (?!none))([^\s,]+)(?:,|$)|(\S+/\d+) is assumed$)"
 )

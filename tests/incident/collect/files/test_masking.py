@@ -75,6 +75,7 @@ SECRETS = {
     "Secret in a template": "{{- if a }}\ndata:\n  pin: «1234»\nmetadata:\n  name: {{ a }}-b\nkind: Secret # shop\n",
     "item of a SecretList that is cut": '"a"},"data":{"pin":"«MTIzNA==»"},"type":"Opaque"},{"meta',
     "Solana key pair": f'cannot load «{BASE58_KEY}»: {{"msg":"bad key\\n«{BASE58_KEY}»"}}',
+    "value before its name": 'env [{"value": "«hunter»", "name": "DB_PASSWORD"}, {"value": "a", "name": "MODE"}]',
     "short name of a password": '{"user":"a","pw":"«hunter»"}',
     "Secret in JSON": json.dumps(SECRET, indent=4).replace("MTIzNA==", "«MTIzNA==»"),
     "Secret in an audit log": '{"responseObject":{"kind":"Secret","metadata":{"managedFields":[{"a":"b"},{"c":1}]},'
@@ -168,6 +169,24 @@ def test_solana_key_array_is_masked(layout: dict[str, object], padding: int) -> 
         assert not re.search(r"\d", mask_argument(script))
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "common: &a «one»\ndb:\n  secret: !!str «two»\n  passwords: [*a, «three»]\n",
+        '{"password": {"value": "«one»", "from": "db"}, "unseal_keys_b64": ["«two»"]}',
+        "unseal_keys_hex:\n- «0a1b»\nunseal_shares: 1\n",
+        "stringData: {a: «one», b: '«two»'}\nkind: Secret\n",
+        "[" + " ".join(f"«{byte}»" for byte in KEY_BYTES) + "]",
+        "identity:\n" + "".join(f"- «{byte}»\n" for byte in KEY_BYTES),
+        ",\n".join(f"2026-01-12T16:40:33.1+01:00 stdout F   «{byte}»" for byte in KEY_BYTES),
+    ],
+    ids=lambda text: text[:20],
+)
+@pytest.mark.parametrize("padding", ["", "\n" * 40_000], ids=["short", "prefiltered"])
+def test_values_apart_from_their_key_are_masked(text: str, padding: str) -> None:
+    assert mask(re.sub("[«»]", "", text) + padding).strip() == build_expected(text).strip()
+
+
 def test_masking_is_idempotent() -> None:
     plain = "".join(text.replace("«", "").replace("»", "") + "\n" for text in SECRETS.values())
     once = mask(plain)
@@ -245,6 +264,7 @@ REPEATED_PIECES = [
     b"-token",
     b"token=$(",
     b"auth=",
+    b"password: [",
 ]
 
 

@@ -5,6 +5,7 @@ Whitespace and line endings are preserved. The mask character has no special mea
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from functools import cache
@@ -34,6 +35,8 @@ _PARSED_BYTES = 8 << 20
 """Documents are parsed in this much of a stream. The rest is only scanned."""
 _MIN_PREFILTER_BYTES = 1 << 15
 """Shorter texts are not worth compiling the RE2 prefilter for."""
+_MASKED_PATTERN = re.compile(rb"[x\"'\s]*+|\{(?> *[\w.\"'-]+: [x\"' ]+[,}])++\s*")
+"""A masked value, or a flow mapping of such values."""
 _MASK_TABLE = bytes(byte if byte in b" \t\r\n" else MASK[0] for byte in range(256))
 
 
@@ -72,8 +75,8 @@ def _mask_documents(chunks: Iterator[bytes], counts: Counter[str]) -> Iterator[b
     while len(head) < _PARSED_BYTES and (chunk := next(chunks, None)) is not None:
         head += chunk
         ends.append(len(head))
-    for spans in iter_document_secrets(bytes(head[:_PARSED_BYTES])):
-        counts[KUBERNETES_SECRET] += 1
+    for label, spans in iter_document_secrets(bytes(head[:_PARSED_BYTES])):
+        counts[label] += 1
         for start, end in spans:
             head[start:end] = head[start:end].translate(_MASK_TABLE)
     yield from (bytes(head[start:end]) for start, end in pairwise(ends))
@@ -120,7 +123,7 @@ def _find_secrets(data: bytes, begin: int, counts: Counter[str], *, ended: bool)
             resolved_end = offset
             break
         if pattern.label == KUBERNETES_SECRET:  # skip the values that were masked in a parsed document
-            spans = [(start, end) for start, end in spans if data[start:end].strip(MASK + b"\"' \t\r")]
+            spans = [(start, end) for start, end in spans if not _MASKED_PATTERN.fullmatch(data, start, end)]
         if spans and not all(
             any(outer_start <= span_start and span_end <= outer_end for outer_start, outer_end in open_spans)
             for span_start, span_end in spans
