@@ -53,7 +53,7 @@ EXAMPLES = (
 )
 LIVE_COMMANDS = {
     *("doctor", "plan", "apply", "destroy", "status", "pause", "drift", "media", "export", "credentials"),
-    *("backup", "restore", "journal", "snapshot", "triage", "diff", "observe", "demo", "lab"),
+    *("backup", "restore", "share", "journal", "snapshot", "triage", "diff", "observe", "demo", "lab"),
     *(f"incident {name}" for name in ("explain", "cause", "edit", "watch", "collect", "ingest")),
     *(f"incident {name}" for name in ("events", "serve", "keep", "recheck")),
     *(f"emulate {name}" for name in ("up", "status", "etcd", "down", "kill", "restart")),

@@ -69,7 +69,7 @@ class Laptop:
         return result
 
     @contextmanager
-    def open_panel(self, kubeconfig=None):
+    def open_panel(self, kubeconfig=None, browser=None):
         """Run notebook 02 and yield its panel. Afterwards, kill the kernel and the runner."""
         with pytest.MonkeyPatch.context() as patch:
             patch.syspath_prepend(ROOT / "tests/notebooks")
@@ -85,7 +85,7 @@ class Laptop:
             notebook.parent, self.home / "jupyter", self.environment, str(self.python)
         )
         try:
-            with lab.open_notebook(server, NOTEBOOK) as tab:
+            with lab.open_notebook(server, NOTEBOOK, browser=browser) as tab:
                 lab.run_all(tab)
                 yield PlanPanel(tab)
             runners = [int(path.read_text()) for path in self.home.glob("clusters/*/runs/*/runner.pid")]

@@ -41,7 +41,18 @@ pytestmark = pytest.mark.timeout(900)
 LANGUAGES = {"sh", "dockerfile", "python", "yaml", "json", "toml", "diff", "mermaid", "text"}
 NEEDS_SYSTEMS = {
     *("emulate", "plan", "doctor", "apply", "destroy", "drift", "status", "pause", "media", "snapshot"),
-    *("credentials", "backup", "restore", "journal", "observe", "calibrate", "demo", "lab", "validate"),
+    *(
+        "credentials",
+        "backup",
+        "restore",
+        "share",
+        "journal",
+        "observe",
+        "calibrate",
+        "demo",
+        "lab",
+        "validate",
+    ),
     *("incident collect", "incident watch", "incident serve", "incident incident"),
     *("--from-cluster", "--live", "--scheduler"),
 }

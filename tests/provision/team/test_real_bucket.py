@@ -110,7 +110,12 @@ def test_either_key_decrypts_and_the_policy_names_each_call(lab, cluster, monkey
     location = StateLocation.parse(json.loads(find_block("json", "acme-meshlab").text)["state"], Path())
     calls = []
     with closing(
-        AwsSession("us-east-1", endpoint_url=lab.ec2.meta.endpoint_url, on_call=calls.append)
+        AwsSession(
+            "us-east-1",
+            endpoint_url=lab.cloud.endpoint,
+            credentials=lab.cloud.credentials,
+            on_call=calls.append,
+        )
     ) as aws:
         doomed_key = keys.create_key(aws, "a bring-up's key", {"meshlab:cluster": "hybrid"}).id
         aws.call(

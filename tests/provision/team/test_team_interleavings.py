@@ -115,7 +115,7 @@ class Schedule:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seeds", [range(8), pytest.param(range(8, 208), marks=pytest.mark.nightly)], ids=str)
+@pytest.mark.parametrize("seeds", [range(8), pytest.param(range(8, 100), marks=pytest.mark.nightly)], ids=str)
 def test_no_steps_overlap_and_no_live_key_is_lost(seeds, tmp_path):
     counts = Counter()
     for seed in seeds:

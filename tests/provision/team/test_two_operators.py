@@ -48,7 +48,7 @@ def test_second_operator_finishes_the_bring_up_of_a_lost_laptop(make_laptops, tm
             run = bob.run("status")["run"]
             assert run["state"] == "paused" and run["remote_runner"].startswith("alice@")
             assert bob.call("apply").returncode == 3
-            with bob.open_panel() as bobs_panel:
+            with bob.open_panel(browser=panel.page.context.browser) as bobs_panel:
                 assert run["remote_runner"] in bobs_panel.status()
                 bobs_panel.node.screenshot(path=tmp_path / "second-operator.png")
             panel.button("Run all").click()

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import asdict, fields
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -31,7 +32,7 @@ from meshlab.commands.output import (
     update_status_line,
     write_output,
 )
-from meshlab.model.errors import InputError
+from meshlab.model.errors import InputError, MeshlabError
 from meshlab.model.sanitize import join_truncated
 
 if TYPE_CHECKING:
@@ -391,6 +392,8 @@ def _execute_plan(
     from meshlab.provision.run.approval_summary import format_cautions, format_changes, format_verdicts
     from meshlab.provision.run.attach import RunHandle
     from meshlab.provision.run.interactive import run_interactively
+    from meshlab.provision.state.backups import describe_outdated_backup
+    from meshlab.provision.state.workspace import Workspace
 
     def print_lines(*lines: str) -> None:
         for line in lines:
@@ -398,20 +401,27 @@ def _execute_plan(
 
     has_started = RunHandle(run_plan, topology, target).started
     print_lines(*([] if has_started or run_plan.empty else format_changes(run_plan)), *notices)
-    return run_interactively(
-        run_plan,
-        topology,
-        target,
-        lambda phrase: _ask_for_approval(target, yes, phrase),
-        print_notice,
-        override=override,
-        show_verdicts=lambda verdicts: print_lines(*format_verdicts(verdicts), *format_cautions(run_plan)),
-        pause_options=pause_options,
-        draw_status=None if verbose else update_status_line,
-        offered_phrase=given_phrase,
-        skip_checks=skip_checks,
-        show_activity=show_activity,
-    )
+    try:
+        return run_interactively(
+            run_plan,
+            topology,
+            target,
+            lambda phrase: _ask_for_approval(target, yes, phrase),
+            print_notice,
+            override=override,
+            show_verdicts=lambda verdicts: print_lines(
+                *format_verdicts(verdicts), *format_cautions(run_plan)
+            ),
+            pause_options=pause_options,
+            draw_status=None if verbose else update_status_line,
+            offered_phrase=given_phrase,
+            skip_checks=skip_checks,
+            show_activity=show_activity,
+        )
+    finally:  # A run that fails may also have created keys.
+        with suppress(MeshlabError):
+            if reminder := describe_outdated_backup(Workspace.locate(target, run_plan.cluster)):
+                print_notice(reminder)
 
 
 def _ask_for_approval(target: Target, yes: bool, required_phrase: str) -> str:
@@ -465,6 +475,4 @@ def _print_outcome(run: RunHandle, command: str, as_json: bool, success_message:
     ]
     reminder = describe_outdated_backup(run_status.workspace) if run_status.workspace else ""
     document["outdated_backup"] = reminder or None
-    if reminder:
-        print_notice(reminder)
     print_result(document, as_json, "\n".join(pause_lines if run_status.open else done_lines))
