@@ -421,7 +421,7 @@ class _DiagnosisWriter:
             for place in places
             if place not in cited and not (message and message in self._texts.get(place, ""))
         )
-        keys = {
+        keys: Json = {
             "object": root.lead.label,
             "objects": [failure.label for failure in root.failures],
             "consequences": [failure.label for failure in root.consequences],
@@ -435,6 +435,9 @@ class _DiagnosisWriter:
                 "consequences": [*keys["objects"], *keys["consequences"]],
             }
         if cause.lead.finding is not root.finding:
+            # The log of a restarted container covers only its last run.
+            if cause.lead.failing and cause.lead.truncated and (since := root.lead.check.since):
+                keys["at"] = format_rfc3339(min(since, cause.lead.start))
             return {**keys, "for": [*other_lines[:1], *own_lines, *other_lines[1:]][:MAX_LINES]}
         names = (
             name for failure in root.failures[:MAX_LINES] for name in (failure.check.name, failure.check.node)

@@ -282,3 +282,12 @@ def test_quiet_rollout_is_the_trigger_only_if_the_error_names_it(error, is_trigg
     shop.add_event("Pod", "cart", "BackOff", "Back-off restarting failed container", count=29)
     shop.log("cart", f"FATAL {error}")
     assert bool(shop.triage(tmp_path)["ranking"]["causes"][0]["trigger"]) is is_trigger
+
+
+@pytest.mark.parametrize(("restarts", "is_trigger"), [(7, False), (12, True)])
+def test_restart_count_dates_a_crash_loop_without_events(restarts, is_trigger, tmp_path):
+    shop = build_shop()
+    roll_out(shop, "cart", 2_400, image="cart:2")
+    shop.crash("cart")
+    shop.pod("cart")["status"]["containerStatuses"][0]["restartCount"] = restarts
+    assert bool(shop.triage(tmp_path)["ranking"]["causes"][0]["trigger"]) is is_trigger

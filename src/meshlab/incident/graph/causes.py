@@ -12,7 +12,13 @@ from meshlab.incident.detect.bursts import build_finding
 from meshlab.incident.detect.capture import CHECK_LABELS, CONTROLLER_CHECKS, POD_CHECKS, StatusCheck
 from meshlab.incident.detect.coverage import CONTROLLERS
 from meshlab.incident.detect.formatting import shorten_text, summarize_names
-from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding, get_fault_definition
+from meshlab.incident.detect.interface import (
+    UNKNOWN_TIME,
+    UNNAMED_MACHINE,
+    Evidence,
+    IncidentFinding,
+    get_fault_definition,
+)
 from meshlab.incident.detect.subjects import identify
 from meshlab.incident.graph.clients import Clients
 from meshlab.incident.graph.dependencies import Dependencies
@@ -329,6 +335,20 @@ def _identify(check: StatusCheck, evidence: Evidence) -> tuple[str, dict[str, st
     return component, {**identify(component, evidence), **program}
 
 
+def _locate(finding: IncidentFinding, pods: Mapping[str, StatusCheck], evidence: Evidence) -> IncidentFinding:
+    """Give a finding without a component the node or name of the failing pod that logged it."""
+    pod = next(filter(None, map(pods.get, finding.proof)), None)
+    fault = get_fault_definition(finding)
+    if pod is None or fault is None or finding.component != UNNAMED_MACHINE:
+        return finding
+    name, details = _identify(pod, evidence)
+    return replace(
+        finding,
+        component=pod.node if fault.subject == "node" else name,
+        details={**details, **finding.details},
+    )
+
+
 def add_findings(
     diagnosis: ObjectDiagnosis, log_findings: Sequence[IncidentFinding], at: float, evidence: Evidence
 ) -> Iterator[IncidentFinding]:
@@ -341,11 +361,17 @@ def add_findings(
         for cause in diagnosis.causes
         for place in cause.finding.proof
     }
+    pods = {
+        line.place: cause.lead.check
+        for cause in diagnosis.causes
+        for line in cause.explanation.lines
+        if cause.lead.kind == "Pod" and cause.lead.check.node
+    }
     for finding in log_findings:
         if not finding.proof or not all(
             (finding.fault, finding.kind, place) in quoted for place in finding.proof
         ):
-            yield finding
+            yield _locate(finding, pods, evidence)
     yield from (cause.finding for cause in diagnosis.causes)
     cited = {place for finding in log_findings if get_fault_definition(finding) for place in finding.proof}
     leads = {cause.lead.check for cause in diagnosis.causes}

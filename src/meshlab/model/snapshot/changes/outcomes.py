@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections import defaultdict
 from functools import cached_property
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number, as_string, dig
 from meshlab.model.snapshot.health import unix_time
@@ -97,11 +97,9 @@ class Outcomes:
             for status in as_mappings(pod.status.get("containerStatuses")):
                 exited = unix_time(dig(status, "lastState", "terminated", "finishedAt")) or 0.0
                 if exited >= start:
-                    # Only the last exit is dated. BackOff Events date the earlier ones.
-                    is_dated = as_number(status.get("restartCount")) < 2 or any(
-                        event.reason == "BackOff" for event in failures
-                    )
-                    failures.append(_EventSeries("BackOff", exited if is_dated else start, exited, 1))
+                    is_dated = any(event.reason == "BackOff" for event in failures)
+                    first = exited if is_dated else _estimate_first_exit(status, exited)
+                    failures.append(_EventSeries("BackOff", first, exited, 1))
         ready = max(map(_estimate_ready_time, pods), default=math.inf)
         workload = self.snapshot.find(*revision.owners[0])
         progressing = workload.condition("Progressing") if workload else {}
@@ -160,6 +158,15 @@ class Outcomes:
                 _EventSeries(as_string(event.get("reason")), first, last, repeats)
             )
         return events
+
+
+def _estimate_first_exit(status: dict[str, Any], last_exit: float) -> float:
+    """Assume that each run was as long as the last. The kubelet's back-off doubles from 10 s up to five minutes."""
+    run_s = last_exit - (unix_time(dig(status, "lastState", "terminated", "startedAt")) or 0.0)
+    earlier_exits = int(as_number(status.get("restartCount"))) - bool(dig(status, "state", "running"))
+    doublings = min(earlier_exits, 5)
+    back_off_s = 10 * (math.pow(2, doublings) - 1) + 300 * (earlier_exits - doublings)
+    return last_exit - back_off_s - earlier_exits * (run_s + SYNC_S)
 
 
 def _estimate_ready_time(pod: Record) -> float:
