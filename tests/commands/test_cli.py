@@ -250,7 +250,7 @@ def test_report_writes_files_and_prints_verdicts(meshlab: Callable[..., CliResul
     assert "36 months" in page.read_text(encoding="utf-8")
     result = meshlab("report", REFERENCE, "-o", str(text), "--samples", "200", "--growth", "2", "--json")
     document = json.loads(result.stdout)
-    assert [Path(name).name for name in document["files"]][:2] == ["plan.md", "plan-design.png"]
+    assert [Path(name).name for name in document["files"]][:2] == ["plan.md", "plan-purchases.png"]
     assert document["numbers"] > 200 and document["sources"] > 50
     assert all(Path(name).stat().st_size for name in document["files"])
 

@@ -177,8 +177,8 @@ def test_background_export_writes_current_design(
         "reference.yaml, changed: growth x 2, 1 more worker, "
     )
     assert "worker-4" in shown
-    assert shown.count("data:image/png;base64,") == 5
-    assert [path.suffix for path in text.files] == [".md", *[".png"] * 5]
+    assert shown.count("data:image/png;base64,") == 6
+    assert [path.suffix for path in text.files] == [".md", *[".png"] * 6]
     assert all(path.name in text.files[0].read_text(encoding="utf-8") for path in text.files[1:])
 
 
@@ -193,7 +193,7 @@ def test_invalid_output_path_is_rejected(plan_results: Answers, tmp_path: Path) 
 def test_plan_figures_are_reproducible(plan_results: Answers) -> None:
     first = render_plan_figures(plan_results, dpi=60)
     again = render_plan_figures(plan_results, dpi=60)
-    assert set(first) == {"design", "availability", "latency", "runout", "cost"}
+    assert set(first) == {"design", "availability", "latency", "runout", "purchases", "cost"}
     assert first == again
 
 
