@@ -20,7 +20,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      # .ci/run uses micromamba to install Kubernetes, talosctl, Vault and Prometheus.
+      # .ci/run uses micromamba to install Kubernetes, talosctl, Vault, Prometheus and SeaweedFS.
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
