@@ -8,8 +8,8 @@ from datetime import date
 from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
-from meshlab.api.analysis.orders import build_order_frame
 from meshlab.api.arguments import Duration
+from meshlab.api.orders import build_order_frame
 from meshlab.api.result import Result, build_frame, format_name_list
 from meshlab.model import InputError, Topology
 from meshlab.model.scope import compute_scope

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
-from meshlab.api.analysis.orders import build_order_frame
 from meshlab.api.design import Design, get_topology_fields
+from meshlab.api.orders import build_order_frame
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import Topology
 from meshlab.model.scheduling.excepted_pods import PINNED

@@ -13,8 +13,8 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, cast
 
 from meshlab.api import arguments
-from meshlab.api.analysis.orders import build_order_frame
 from meshlab.api.arguments import Duration
+from meshlab.api.orders import build_order_frame
 from meshlab.api.result import Result, Table, build_frame, finish_plot
 from meshlab.model import InputError, Topology, UnknownComponent
 from meshlab.planning.capacity.checks import ClusterDemand
