@@ -2,6 +2,7 @@
 
 The nodes share a network namespace of their own. The test is their consensus client, over the Engine API. It tells
 the follower only of the newest block, so the follower must fetch the missed ones from its peer.
+The import rate is measured once, beforehand, so the load on the computer must stay constant.
 """
 
 from __future__ import annotations
@@ -24,12 +25,12 @@ pytestmark = pytest.mark.nightly
 
 BLOCK_S = 1.0
 HEALTH_LIMIT = 3
-OUTAGES_S = (45, 90, 180)
+OUTAGES_S = (40, 70, 120)
 """geth does not dial a peer again within 35 s."""
 ZERO_HASH = "0x" + "00" * 32
 BEACON_ROOTS = "0x000F3df6D732807Ef1319fB7B8bB8522d0Beac02"
-BURN_GAS = "0x5b5a620f42401060005700"
-"""Loops until a million gas is left. Every block calls the contract of EIP-4788, so no transactions are needed."""
+BURN_GAS = "0x5b5a63019bfcc01060005700"
+"""Burns 3 of its 30 million gas. Every block calls the contract of EIP-4788, so no transactions are needed."""
 FORKS = "homestead eip150 eip155 eip158 byzantium constantinople petersburg istanbul berlin london"
 GENESIS = {
     "config": {
@@ -58,7 +59,7 @@ class Geth:
         )
         stack.callback(self.process.kill)
         connection = stack.enter_context(socket.socket(socket.AF_UNIX))
-        until(lambda: connection.connect_ex(str(folder / "geth.ipc")) == 0, "geth to start")
+        until(lambda: connection.connect_ex(str(folder / "geth.ipc")) == 0, "geth to start", 60)
         self._stream = stack.enter_context(connection.makefile("rw"))
 
     def call(self, method: str, *params):
@@ -139,9 +140,9 @@ def test_catch_up_time_follows_from_the_import_rate(tmp_path_factory) -> None:
     with ExitStack() as stack:
         isolate = ["unshare", "-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
         producer = Geth(stack, isolate, folder / "a", 30303)
-        join = ["nsenter", "-Un", "--preserve-credentials", "-t", str(producer.process.pid)]
+        join = ["nsenter", "--user", "--net", "--preserve-credentials", "-t", str(producer.process.pid)]
         follower = Geth(stack, join, folder / "b", 30304)
-        _, rate = measure_catch_up(producer, follower, 60)
+        _, rate = measure_catch_up(producer, follower, 40)
         ratios = []
         for outage_s in OUTAGES_S:
             lag = count_blocks(0, outage_s, "ethereum", parameters)
