@@ -237,12 +237,22 @@ class PlanRequest:
         compare_live
             Whether a new plan is compared with the live systems.
         """
+        from meshlab.provision.ownership import NotOwned
         from meshlab.provision.protection.running_pods import with_running_pods
         from meshlab.provision.run.handover import catch_up
+        from meshlab.provision.state.workspace import Workspace
 
         if compare_live:
             catch_up(topology, target)
-        plan = self._build_plan(topology, target, mode, compare_live)
+        try:
+            plan = self._build_plan(topology, target, mode, compare_live)
+        except NotOwned as error:
+            if target.state is not None and not Workspace.locate(target, topology.name).sync_record.exists():
+                error.args = (
+                    f"{target.state.url} has no state of {topology.name}. If meshlab manages this cluster, correct"
+                    f" that URL, or run `meshlab share` where its state is; do not adopt it.\n{error}",
+                )
+            raise
         return with_running_pods(plan, topology, target) if compare_live else plan
 
     def _build_plan(self, topology: Topology, target: Target, mode: Mode | None, compare_live: bool) -> Plan:

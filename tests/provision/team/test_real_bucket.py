@@ -28,6 +28,7 @@ from meshlab.provision.run.status import read_run_status
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.seal import verify
 from meshlab.provision.state.shared.encryption import Envelope
+from meshlab.provision.state.shared.sync import BucketUnavailable, SharedState
 from meshlab.provision.systems.session import open_context
 from support.doc_snippets import find_block, read_example
 from support.s3_server import PASSPHRASE, make_environment, run_s3_server
@@ -69,10 +70,21 @@ def test_killed_runner_is_taken_over(
     run = attach(target, "hybrid", plan.run, runner=fake_runner)
     run.resume()
     assert run.wait() is Outcome.DONE
+    operators = [record.data["run_by"] for record in run.records() if "run_by" in record.data]
+    assert [operator.partition("@")[0] for operator in operators] == ["alice", "bob"]
     assert [fake_cloud.count_creations(step.id) for step in steps] == [1, 1]
     with open_context(target, "hybrid") as context:
         assert context.secret_store.require("kept").reveal_text() == CANARY
     assert CANARY.encode() not in b"".join(server.read_all_versions("killed/"))
+
+
+@pytest.mark.long
+def test_mistyped_bucket_is_not_created(server, log_in, target):
+    log_in("admin")
+    target = replace(target, state=StateLocation("s3://mistyped/prod", endpoint=server.url))
+    with closing(SharedState(target, "hybrid")) as shared, pytest.raises(BucketUnavailable):
+        shared.prepare_uploads()
+    assert len(server.client.list_buckets()["Buckets"]) == 1
 
 
 @pytest.mark.long

@@ -12,6 +12,8 @@ from meshlab.live.aws.bucket import ConditionsIgnored
 from meshlab.live.state_location import PASSPHRASE_VARIABLE
 from meshlab.model import InputError
 from meshlab.model.formats import NewerFormat
+from meshlab.provision.ownership import NotOwned
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.run import handover
 from meshlab.provision.run.status import read_run_status
 from meshlab.provision.state.journal import Fenced, JournalError
@@ -97,6 +99,7 @@ def test_diverged_copy_is_not_uploaded_and_its_keys_are_kept(team):
     old_store = team.alice.workspace.secret_store.read_bytes()
     handover.share_state(TOPOLOGY, team.alice.target, discard_local=True)
     assert [path.read_bytes() for path in team.alice.workspace.directory.glob("strongbox-*")] == [old_store]
+    assert len(list(team.alice.workspace.directory.glob("journal-*.sqlite"))) == 1
     assert team.alice.apply("reboot").outcome is Outcome.DONE
 
 
@@ -176,6 +179,15 @@ def test_local_state_moves_once_and_is_then_unusable_without_the_bucket(team):
         handover.catch_up(TOPOLOGY, local_target)
     shutil.rmtree(local_target.directory)
     assert team.bob.apply("reboot").outcome is Outcome.DONE
+
+
+def test_empty_prefix_is_named_before_adoption_is_offered(team, monkeypatch):
+    def find_running_cluster(*_):
+        raise NotOwned([])
+
+    monkeypatch.setattr(PlanRequest, "_build_plan", find_running_cluster)
+    with pytest.raises(NotOwned, match=f"^{team.bob.target.state.url}"):
+        PlanRequest().plan(TOPOLOGY, team.bob.target)
 
 
 def test_new_key_locks_out_the_old_passphrase(team):

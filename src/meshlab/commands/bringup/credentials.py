@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -118,9 +119,11 @@ def backup(
     copy = SecretStore(output, passphrase=_read_passphrase(passphrase_file, is_new=True))
     store.copy_to(copy)
     record_backup(store, copy)
-    print_result(
-        {"file": str(output)}, as_json, f"wrote {output}; restore it with `meshlab restore {spec} {output}`"
-    )
+    command = ["meshlab", "restore", str(spec), str(output)]
+    command += [] if target == "embedded" else ["--target", target]
+    command += ["--kubeconfig", str(kubeconfig)] if kubeconfig else []
+    command += ["--context", context] if context else []
+    print_result({"file": str(output)}, as_json, f"wrote {output}; restore it with `{shlex.join(command)}`")
 
 
 def restore(

@@ -89,7 +89,17 @@ def _print_runs(directory: Path, as_json: bool) -> None:
                 }
                 for purpose, person, time in log.list_approvals(run.run)
             ]
-            runs.append({"run": run.run, "plan": name, "outcome": run.outcome.value, "approvals": approvals})
+            operators = [row.data["run_by"] for row in log.records(run.run) if "run_by" in row.data]
+            runs.append(
+                {
+                    "run": run.run,
+                    "plan": name,
+                    "outcome": run.outcome.value,
+                    "approvals": approvals,
+                    "run_by": operators,
+                }
+            )
             lines.append(f"{name}: {run.outcome} ({run.run})")
             lines += ["  {purpose}: approved by {by} at {time}".format_map(entry) for entry in approvals]
+            lines += [f"  run by {', '.join(dict.fromkeys(operators))}"] if operators else []
     print_result({"runs": runs}, as_json, "\n".join(lines))

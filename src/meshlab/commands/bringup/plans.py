@@ -262,6 +262,8 @@ def apply(
         )
     elif adopt:
         message += "; now run `meshlab plan` to see what the spec would change"
+    if offline:
+        message += "; run `meshlab share` when the bucket is reachable again"
     _print_outcome(run, command, as_json, message)
 
 

@@ -43,12 +43,20 @@ def share(
     if source is not None:
         directory = state_root() / source if source in ("live", "bound") else Path(source).expanduser()
         live_target = replace(live_target, directory=directory)
+    folder = live_target.cluster_directory(topology.name)
+    old_stores = set(folder.glob("strongbox-*.bin"))
     with show_activity("uploading the state"):
         revision = share_state(topology, live_target, discard_local=discard_local, new_key=new_key)
     assert live_target.state is not None
     url = live_target.state.url
     text = (
         f"{url} now has {revision} of {topology.name}. Other operators need the spec, the target file and their"
-        " own credentials. Snapshots stay on this computer"
+        " own credentials. Snapshots stay on this computer."
     )
+    for path in set(folder.glob("strongbox-*.bin")) - old_stores:
+        text += f"\nThe bucket's keys replaced this computer's, which are kept in {path}."
+    if new_key:
+        text += (
+            "\nIt has a new data key: tell the other operators if the passphrase or the KMS key has changed."
+        )
     print_result({"state": url, "revision": revision.serial}, as_json, text)

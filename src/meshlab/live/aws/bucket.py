@@ -115,7 +115,9 @@ class Bucket:
 
     def require_conditional_writes(self) -> None:
         """Raise `ConditionsIgnored` unless the server rejects a false If-None-Match and a false If-Match."""
-        self.write("probe", os.urandom(16), "")
+        # The read comes first, because a write makes SeaweedFS create a bucket whose name was mistyped.
+        if not self.read("probe").etag:
+            self.write("probe", os.urandom(16), "")
         for header, etag in (("If-None-Match", ""), ("If-Match", f'"{"0" * 32}"')):
             if self.write("probe", os.urandom(16), etag):
                 raise ConditionsIgnored(

@@ -175,7 +175,10 @@ class DistributedLease:
             if self._lag:
                 raise Busy(self._lag)
             if self.other_holder:
-                raise Busy(f"{self.other_holder}. Follow its progress with `meshlab status --follow`")
+                raise Busy(
+                    f"{self.other_holder}. Only they can pause or stop it."
+                    " Follow its progress with `meshlab status --follow`"
+                )
             self._stop_event.wait(self._lease_s / 10)
         if isinstance(self._error, LeaseForbidden):
             raise Busy(f"cannot check whether another run is active on this cluster: {self._error}")

@@ -43,6 +43,7 @@ from meshlab.provision.state.connections import Connections
 from meshlab.provision.state.journal import Journal, JournalDamaged
 from meshlab.provision.state.lease import Lease
 from meshlab.provision.state.records import Outcome, RecordKind
+from meshlab.provision.state.revision import get_operator
 from meshlab.provision.state.seal import seal
 from meshlab.provision.state.secret_store import SecretStore, SecretStoreError
 from meshlab.provision.state.workspace import ClientsRequired, RunDirectory
@@ -177,6 +178,11 @@ def execute_run(
                     for distributed_lease in distributed_leases:
                         stack.enter_context(distributed_lease)
                     _warn_without_lease(plan, journal, distributed_leases)
+                    if target.state is not None:
+                        operator = get_operator()
+                        journal.add(
+                            plan.run, "", RecordKind.RUN, f"running as {operator}", data={"run_by": operator}
+                        )
                     stack.enter_context(checkpoints)
                     with observer:
                         outcome = executor.run()

@@ -67,13 +67,13 @@ class LocalCopy:
         if self.revision.includes(recorded):
             return ""
         if self.is_shared:
-            subject = "the shared state"
-            remedy = "ask them to run `meshlab share`, or restore the newest version of the bucket's object"
+            remedy = (
+                "ask them to run `meshlab share`; if an old version was restored in the bucket, undo that"
+            )
         else:
-            subject = "this copy of the state"
             remedy = "ask them for a new `meshlab backup`, and run `meshlab restore SPEC FILE`"
         return (
-            f"{subject} is behind: {recorded.operator} changed the cluster at {recorded.time} (revision"
+            f"this copy of the state is behind: {recorded.operator} changed the cluster at {recorded.time} (revision"
             f" {recorded.serial}; this is revision {self.revision.serial}). To catch up, {remedy}. If their copy is"
             " lost, use `meshlab restore SPEC --accept-loss`"
         )

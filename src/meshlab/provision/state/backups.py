@@ -18,6 +18,7 @@ from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import Workspace
 
 _ENTRY = ".backup"
+_LABELS = {"vault init reply": "Vault's current unseal keys"}
 
 
 def record_backup(store: SecretStore, backup: SecretStore) -> None:
@@ -35,6 +36,7 @@ def describe_outdated_backup(workspace: Workspace) -> str:
     record = json.loads(entries.get(_ENTRY, '{"keys": {}, "serial": 0}'))
     keys = fingerprint_entries(entries)
     if missing := [name for name in reversed(keys) if record["keys"].get(name) != keys[name]]:
+        missing = [_LABELS.get(name, name) for name in missing]
         return f"No recorded backup has these keys: {join_truncated(missing, 3)}. Run `meshlab backup`"
     if keys and record["serial"] < Revision.read(store).serial:
         return "The last backup has every key, but an older revision of the state. Run `meshlab backup`"

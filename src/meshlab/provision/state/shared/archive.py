@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import sqlite3
 from contextlib import closing
+from datetime import UTC, datetime
 from io import BytesIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -54,6 +55,12 @@ def unpack(content: bytes, workspace: Workspace, store: SecretStore) -> None:
                 replace_durably(path, archive.read(name))
         _copy_database(Path(archive.extract(_JOURNAL, folder)), workspace.journal)
     store.replace_all(read_secrets(content))
+
+
+def keep_old_journal(workspace: Workspace) -> None:
+    """Copy a journal with runs that the bucket may lack, before it is replaced."""
+    name = f"journal-{datetime.now(UTC):%Y%m%dT%H%M%S.%fZ}.sqlite"
+    _copy_database(workspace.journal, workspace.directory / name)
 
 
 def _copy_database(source: Path, destination: Path) -> None:

@@ -81,7 +81,7 @@ class SharedState:
         except AwsError as error:
             hint = "Check `state` in the target, your credentials and the network"
             if error.code == "NoSuchBucket":
-                hint = "Create the bucket, with versioning"
+                hint = "Check the bucket's name, or create it with versioning"
             elif self.workspace.sync_record.exists():
                 hint += ". To unseal Vault or recover from quorum loss without it, add --offline"
             raise BucketUnavailable(
@@ -161,6 +161,8 @@ class SharedState:
         with exclude_runners(self.workspace):
             if fingerprint_entries(ours).items() - fingerprint_entries(theirs).items():
                 keep_old_store(self.workspace)
+            if self.workspace.journal.exists() and (record.diverged or not record.url):
+                archive.keep_old_journal(self.workspace)
             archive.unpack(content, self.workspace, self._store)
             SyncRecord(self.location.url, stored.etag, remote.summary).save(self.workspace)
 
