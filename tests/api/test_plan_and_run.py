@@ -23,8 +23,6 @@ from fakes.fake_operations import FakeCloud, make_fast_target, make_plan, make_s
 from meshlab.api.live import managed_state
 from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.cli import app
-from meshlab.commands.bringup import plans as commands
-from meshlab.commands.bringup import status
 from meshlab.live.clients import Clients
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import CheckFailed, InputError, LiveError, State
@@ -326,8 +324,7 @@ def test_the_command_line_pauses_and_status_shows_the_next_step(
 ) -> None:
     monkeypatch.setattr(PlanRequest, "plan", lambda *_, **__: plan_factory("a", "b", "c").plan)
     monkeypatch.setattr(managed_state, "_read_chain_sync", lambda *_: {})
-    for module in (commands, status):
-        monkeypatch.setattr(module, "resolve_target", lambda *_: target)
+    monkeypatch.setattr("meshlab.commands.bringup.options.resolve_target", lambda *_, **__: target)
 
     def call(verb: str, *options: str) -> Any:
         words = [verb, str(data_file("reference.yaml")), "--json", *options]

@@ -56,7 +56,7 @@ def test_plain_sampling_matches_exact(service: str) -> None:
     """The tolerance is five standard errors, so each case fails by chance with probability 6e-7."""
     cluster = reference()
     circuit = to_failure_circuit(structure(cluster)[service])
-    down = to_unavailabilities(collect_rates(cluster))
+    down = to_unavailabilities(collect_rates(cluster, service))
     expected = availability(cluster, service)[service].unavailability
     result = sample(
         CircuitProgram.from_circuit(circuit, down), samples=1 << 27, method="plain", workers=2, seed=5

@@ -49,7 +49,7 @@ def test_both_names_select_the_same_operation(
         raise KeyboardInterrupt
 
     monkeypatch.setattr(PlanRequest, "plan", record)
-    monkeypatch.setattr("meshlab.commands.bringup.plans.resolve_target", lambda _, topology: topology)
+    monkeypatch.setattr("meshlab.commands.bringup.options.select_target", lambda topology, *_: topology)
     for name in (old, new):
         args = ["apply", "reference", "--" + name.replace("_", "-"), *([] if value is True else [value])]
         meshlab(*args)

@@ -44,7 +44,7 @@ def bring_up():
 def print_plan(tmp_path, monkeypatch):
     """Return the output of `meshlab plan` for a given plan and the guard's verdicts."""
     target = Target("offline", tmp_path, clients=Clients())  # without clients, nothing can be contacted
-    monkeypatch.setattr("meshlab.commands.bringup.plans.resolve_target", lambda *_: target)
+    monkeypatch.setattr("meshlab.commands.bringup.options.resolve_target", lambda *_, **__: target)
 
     def run(plan, *options, verdicts=()):
         by_step = {verdict.step: verdict for verdict in verdicts}

@@ -253,7 +253,20 @@ class Cluster(Analyses):
             )
 
     @accepts_keywords(
-        ("about", "baseline", "at", "since", "until", "timezone", "year", "aliases", "rules", "store", "seed")
+        (
+            "about",
+            "alert",
+            "baseline",
+            "at",
+            "since",
+            "until",
+            "timezone",
+            "year",
+            "aliases",
+            "rules",
+            "store",
+            "seed",
+        )
     )
     def triage(self, *, timeout: float = 120.0, **options: Any) -> Incident:
         """Diagnose what is failing now. Reads a snapshot, and then only the logs that can explain it.

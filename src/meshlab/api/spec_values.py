@@ -15,7 +15,15 @@ from meshlab.model.platform.profiles import PlatformProfile
 from meshlab.model.spec.write import dump_fields, dump_profile, dump_reliability, dump_value
 from meshlab.model.units import UNITS
 
-_FREE_FORM_MAPPINGS = ("labels", "node-selector", "selector", "extended-resources", "images", "inferred-from")
+_FREE_FORM_MAPPINGS = (
+    "labels",
+    "node-selector",
+    "selector",
+    "extended-resources",
+    "images",
+    "inferred-from",
+    "assumed",
+)
 """Mappings whose keys are the user's text, in which an underscore is not a dash."""
 _OPTIONAL_NAMES = ("zone", "host", "group", "discovery", "within", "role")
 """Keys that a spec omits where a component has an empty string."""

@@ -120,7 +120,7 @@ def test_every_entry_point_decides_alike(
     for module in (live_membership, runner):
         monkeypatch.setattr(module, "create_guard", lambda *_, **__: Guard(CLUSTER, lambda: case.down))
     monkeypatch.setattr(PlanRequest, "plan", lambda *_, **__: plan.plan)
-    monkeypatch.setattr("meshlab.commands.bringup.plans.resolve_target", lambda *_: target)
+    monkeypatch.setattr("meshlab.commands.bringup.options.resolve_target", lambda *_, **__: target)
     phrase = case.phrase.format(plan.approval)
 
     if case.refusal is None:
