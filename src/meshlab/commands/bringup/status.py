@@ -62,7 +62,7 @@ def status(
     topology = load_topology(spec)
     live_target = select_target(topology, target, kubeconfig, from_cluster)
     next_command = ["meshlab", "advise", str(spec), "--target", target]
-    if live_target.clients is not None:
+    if from_cluster is not None or kubeconfig is not None:
         next_command = ["meshlab", "triage", "--from-cluster", *([from_cluster] if from_cluster else [])]
         next_command += ["--kubeconfig", str(kubeconfig)] if kubeconfig else []
         if live_target.state is None and not Binding(live_target).has_deployed(topology):
