@@ -47,6 +47,8 @@ SMALL_BASELINE_SAMPLES = 500
 MEDIAN_TOLERANCE = {False: 0.06, True: 0.25}
 """Keyed by `--small`. The largest standard error of a median is 1.5 % with 5,000 samples and 5 % with 500."""
 LAST_SAMPLE = date(2026, 12, 30)
+MINIMUM_THREADS = {"solana": 24, "ethereum": 8}
+"""The vendors' minimums that exceed the requests in the reference."""
 HISTORY_DAYS = 30
 TARGET_RATIOS = {"capacity": 3, "explore": 8, "report": 8}
 
@@ -94,10 +96,11 @@ def forecast_one_sample(
         )
         daily_growth = traffic * sum_draws(row_selector, "traffic-growth")
         record(f"{machine.name} network", traffic, daily_growth, machine.network_rate)
+        cores = max(workload.cores, MINIMUM_THREADS.get(workload.role, 0))
         record(
             f"{machine.name} cores",
-            workload.cores + 0.15,
-            workload.cores * sum_draws(row_selector, "cores-growth"),
+            cores + 0.15,
+            cores * sum_draws(row_selector, "cores-growth"),
             machine.cores,
         )
         daily_growth = workload.memory * sum_draws(row_selector, "memory-growth")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from support.needs import NEEDS, format_skip_reason, summarize_skips
+from support.needs import IN_CI, NEEDS, format_skip_reason, summarize_skips
 
 TESTS = Path(__file__).parents[1]
 PAGE = (TESTS.parent / "docs" / "contributing.md").read_text(encoding="utf-8")
@@ -48,7 +48,7 @@ def find_required_dependencies(tree: ast.AST) -> set[str]:
 
 @pytest.mark.long
 def test_skip_reasons_match_registry() -> None:
-    used: set[str] = set()
+    used = set(IN_CI.values())  # `require_program` skips for these
     for path in sorted(TESTS.rglob("*.py")):
         if path.name in ("needs.py", Path(__file__).name):
             continue

@@ -176,7 +176,11 @@ def _list_resources(operation: Operation, context: OperationContext) -> list[Liv
         and context.connections.is_foreign_cluster
     ):
         return []
-    if operation.step.operation.startswith("vault.") and (own_vault := _find_own_vault(context)):
+    if (
+        has_bound_clients
+        and operation.step.operation.startswith("vault.")
+        and (own_vault := _find_own_vault(context))
+    ):
         return [*own_vault, *operation.find_resources(context)]
     return [
         *read_cluster_resources(_get_changed_systems(operation), context),

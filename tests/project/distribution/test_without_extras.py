@@ -116,6 +116,7 @@ WORKSPACE_COMMANDS = {
     "credentials": [SPEC],
     "backup": [SPEC],
     "restore": [SPEC, "--lost"],
+    "share": [SPEC],
     "journal": ["verify", SPEC],
 }
 """Commands that check the workspace before importing any extra."""

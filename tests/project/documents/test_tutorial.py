@@ -33,20 +33,20 @@ def test_downtime_after_control_plane_node_loss(
 
 
 def test_review_finding_count() -> None:
-    assert "18 findings; the most severe is an Auto Scaling group" in TEXT
+    assert "20 findings; the most severe is an Auto Scaling group" in TEXT
     findings = review(reference())
-    assert len(findings) == 18
+    assert len(findings) == 20
     assert "Auto Scaling group" in findings[0].message
 
 
 def test_annual_downtime() -> None:
     assert "6.6 minutes for etcd" in TEXT
-    assert "about two hours for each chain" in TEXT
+    assert "five to eight hours for each chain" in TEXT
     results = availability(reference())
     minutes = {name: result.unavailability * 525_960 for name, result in results.items()}
     assert f"{minutes['etcd']:.1f}" == "6.6"
     assert f"{minutes['mesh']:.0f} minutes for the mesh" in TEXT
-    assert all(100 < minutes[chain] < 140 for chain in ("solana", "ethereum", "tron"))
+    assert all(300 < minutes[chain] < 480 for chain in ("solana", "ethereum", "tron"))
 
 
 def read_step(number: int) -> list[tuple[str, ...]]:

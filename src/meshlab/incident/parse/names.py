@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from meshlab.incident.parse.parsers.interface import LogRecord, as_object_list
-from meshlab.model.profiles import CHAIN_BY_PROGRAM
+from meshlab.model.profiles import CHAIN_BY_PROGRAM, CHAINS
 
 if TYPE_CHECKING:
     from meshlab.model import Topology
@@ -57,9 +57,10 @@ _COMPONENT_BY_PROGRAM = {
     "omni": "omni",
 }
 """The fallback component for records whose machine is unknown."""
+_CHAIN_CLIENTS = "|".join(name for chain in CHAINS.values() for name in chain.common_format_programs)
 _PROGRAM_NAME_PATTERN = re.compile(
     r"(?<![a-z])(kube-apiserver|kube-controller-manager|kube-scheduler|kube-proxy|kubelet|etcd|vault|openbao|omni|coredns"
-    r"|(?:kube-)?flannel|cilium(?:-operator)?|containerd|prometheus|reth|teku)(?![a-z])"
+    rf"|(?:kube-)?flannel|cilium(?:-operator)?|containerd|prometheus|{_CHAIN_CLIENTS})(?![a-z])"
 )
 """Program names to look for in a file name, if the lines do not identify their program."""
 

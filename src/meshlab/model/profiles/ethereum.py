@@ -121,6 +121,7 @@ ETHEREUM = ChainProfile(
     fetch_block_time=_fetch_block_time,
     programs=("geth", "erigon", "reth", "besu", "nethermind"),
     consensus_programs=("lighthouse", "prysm", "teku", "nimbus", "lodestar"),
+    common_format_programs=("reth", "teku"),
     process_pattern=r"ethereum|geth|erigon|reth|besu|nethermind|lighthouse|prysm|beacon-chain|teku|nimbus|lodestar",
     # Those of geth, Besu, Nethermind and beacon nodes.
     height_metrics=(

@@ -84,6 +84,8 @@ class ChainProfile(Profile):
         Returns the Unix time of the node's latest block.
     programs, consensus_programs
         The names of its clients, and of separate consensus clients, in log records and file names.
+    common_format_programs
+        The clients whose log format other programs share, so that a file name may have to identify them.
     process_pattern
         A regular expression for the start of a word in the name of its process, unit, pod or container.
     runtime_process
@@ -111,6 +113,7 @@ class ChainProfile(Profile):
 
     programs: tuple[str, ...]
     consensus_programs: tuple[str, ...] = ()
+    common_format_programs: tuple[str, ...] = ()
     process_pattern: str
     runtime_process: str | None = None
     height_metrics: tuple[str, ...] = ()

@@ -123,6 +123,9 @@ def test_renewed_at_two_thirds_without_downtime(
 
     old = issue_aged_certificate(vault_servers, 250, monkeypatch)
     ctx.secret_store.update({VAULT_CERTIFICATE: old})
+    cluster.apply(
+        tls._build_manifest_with_data(ctx)
+    )  # The live certificate ages too; a later one would be kept.
     assert "certificate expires on" in str(tls.probe(ctx))
     states = [vault_servers.client(n).health().code for n in range(3)]
     tls.perform(ctx)

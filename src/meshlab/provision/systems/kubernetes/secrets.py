@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 VAULT_CERTIFICATE = "vault certificate"
 JWT = "ethereum jwt"
-FORMER_JWTS = "retired/ethereum jwt fingerprints"
+FORMER_JWTS = f"retired/{JWT} fingerprints"
 """Entry names in the secret store."""
 JWT_ROTATION_STEP = "strongbox/jwt"
 
