@@ -289,7 +289,7 @@ class DiagramView {
 
   // Return a component's title, kind, other details and state.
   describe(name) {
-    const { states, causes, dependencies = {} } = this.model.get("scene");
+    const { states = {}, causes = {}, dependencies = {} } = this.model.get("scene"); // empty until the first drawing
     const lookUp = (table) => (Object.hasOwn(table, name) ? table[name] : "");
     const [title = name, kind = "", ...lines] = lookUp(this.model.get("details"));
     lines.push(...lookUp(dependencies));
