@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import os
 import threading
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from copy import deepcopy
 from dataclasses import replace
 from io import BytesIO
@@ -94,6 +94,8 @@ class Team:
         )
         patch.setattr(runner, "_load_topology", lambda _: TOPOLOGY)
         patch.setattr(RunHandle, "_ensure_runner", run_inline)
+        # Real operators share no process, and so not this lock.
+        patch.setattr("meshlab.provision.state.ownership._WRITE_LOCK", nullcontext())
         patch.setattr(os, "fsync", lambda _: None)
         patch.setenv(PASSPHRASE_VARIABLE, "a passphrase for tests")
 
