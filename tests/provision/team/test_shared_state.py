@@ -110,6 +110,18 @@ def test_rejected_write_stops_before_the_next_call(team):
     assert [step for _, _, step in team.requests] == ["rekey"]
 
 
+def test_runner_that_slept_through_a_takeover_sends_nothing(team):
+    def take_over(name):
+        if name == "before request":
+            heal(team)
+            team.bob.apply("reboot")
+
+    team.on_event = take_over
+    with pytest.raises(Fenced):
+        team.alice.apply("reboot")
+    assert {operator for operator, _, _ in team.requests} == {"bob"}
+
+
 def test_run_survives_the_loss_of_every_write_response(team):
     def lose_response(name):
         if name.startswith("after put"):
