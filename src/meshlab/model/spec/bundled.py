@@ -10,7 +10,7 @@ from meshlab.model.errors import InputError
 from meshlab.model.parsing.files import STDIN, reject_content, suggest_path
 from meshlab.model.suggestions import suggest_names
 
-_SPECS = ("reference", "starter")
+_SPECS = ("reference", "starter", "hardened")
 
 
 def spec_file(name_or_file: str | Path) -> Path:

@@ -26,7 +26,7 @@ _FREE_TEXT_KEYS = frozenset(
 
 
 def load(file: str | Path) -> Topology:
-    """Load a spec from a file, or a bundled example by name (``reference`` or ``starter``).
+    """Load a spec from a file, or a bundled example by name (``reference``, ``starter`` or ``hardened``).
 
     Raises
     ------
