@@ -68,29 +68,30 @@ machines:
   - {<<: *master, name: master-2, zone: us-east-1b, address: 10.22.2.11}
   - {<<: *master, name: master-3, zone: us-east-1c, address: 10.22.3.11}
   # Each worker has its own public address: one NAT address cannot forward a peer port to two replicas.
-  - &worker
-    name: worker-2
-    role: worker
-    site: dc-1
-    address: 10.42.0.12
-    public-address: true
-    cores: 16
-    memory: 128GiB
-    network-rate: 10Gbps
-    disks:
-      - {name: sda, size: 480GB, medium: ssd, system: true}
-      - {name: nvme0n1, size: 7.68TB, medium: nvme, endurance: 14PB}
-    boot: {median: 4m, sigma: 0.4, source: *estimate}
-    fails: 0.08/y
-    fails-between: [0.03/y, 0.1/y]
-    repair: {median: 8h, sigma: 1.0}
-    source: *estimate
-  - {<<: *worker, name: worker-5, address: 10.42.0.15}
-  - &tron-worker {<<: *worker, name: worker-3, address: 10.42.0.13, memory: 64GiB}
-  - {<<: *tron-worker, name: worker-6, address: 10.42.0.16}
-  # A Solana RPC node needs 32 threads of its own. The price is an estimate, in USD.
-  - &solana-worker {<<: *worker, name: worker-1, address: 10.42.0.11, cores: 48, memory: 768GiB, monthly-cost: 750}
+  - &solana-worker
+    name: worker-1
+    address: 10.42.0.11
+    cores: 48  # a Solana RPC node needs 32 threads of its own
+    memory: 768GiB
+    monthly-cost: 750  # USD, an estimate
+    <<: &worker  # the keys that all workers share
+      role: worker
+      site: dc-1
+      public-address: true
+      network-rate: 10Gbps
+      disks:
+        - {name: sda, size: 480GB, medium: ssd, system: true}
+        - {name: nvme0n1, size: 7.68TB, medium: nvme, endurance: 14PB}
+      boot: {median: 4m, sigma: 0.4, source: *estimate}
+      fails: 0.08/y
+      fails-between: [0.03/y, 0.1/y]
+      repair: {median: 8h, sigma: 1.0}
+      source: *estimate
+  - &ethereum-worker {<<: *worker, name: worker-2, address: 10.42.0.12, cores: 16, memory: 128GiB}
+  - &tron-worker {<<: *worker, name: worker-3, address: 10.42.0.13, cores: 16, memory: 64GiB}
   - {<<: *solana-worker, name: worker-4, address: 10.42.0.14}
+  - {<<: *ethereum-worker, name: worker-5, address: 10.42.0.15}
+  - {<<: *tron-worker, name: worker-6, address: 10.42.0.16}
 
 # Latency is one way. A link from a site to itself is its internal network.
 links:
