@@ -18,7 +18,7 @@ from typing import Annotated, Any
 import typer
 
 from meshlab import __version__
-from meshlab.commands import ctrl_c, design, getting_started, init, simulate, snapshot
+from meshlab.commands import check, ctrl_c, design, getting_started, init, simulate, snapshot
 from meshlab.commands import emulate as emulation
 from meshlab.commands.bringup import credentials as credential_commands
 from meshlab.commands.bringup import doctor, drift, export, journals, media, pause, state
@@ -48,9 +48,11 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
     "Design": {
         "init": init.init,
         "review": design.review,
+        "check": check.check,
         "show": design.show,
         "import": design.import_,
         "snapshot": snapshot.snapshot,
+        "fail": simulate.fail,
         "simulate": simulate.simulate,
     },
     "Capacity": {

@@ -18,10 +18,13 @@ from meshlab.api.methods.latency import LatencyMethods
 from meshlab.api.methods.planning import PlanningMethods
 from meshlab.keywords import accepts_spec_keys
 from meshlab.model import InputError, Topology
+from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
+    from datetime import date
     from pathlib import Path
 
+    from meshlab.api.analysis.check import DesignCheck
     from meshlab.api.analysis.designs import Comparison, Sweep
     from meshlab.api.analysis.report import CapacityReport
     from meshlab.api.analysis.review import Review
@@ -62,6 +65,50 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
                 replace(problem, file="upgrade") if problem.file.startswith("--") else problem
                 for problem in error.problems
             ) from None
+
+    def check(
+        self,
+        against: str | Path | Topology | None = None,
+        *,
+        budget: float | None = None,
+        horizon: Duration = "24mo",
+        on: date | str | None = None,
+    ) -> DesignCheck:
+        """Check a change for regressions in review findings, quorum, capacity and downtime, and against a budget.
+
+        Only the designs are compared. No live system is read.
+
+        Parameters
+        ----------
+        against
+            The cluster or spec file before the change. Without it, review errors and today's shortages fail.
+        budget
+            USD per month. The check fails if the cost is higher, or if an item has no price.
+        horizon, on
+            The forecast period, and its first day; by default today.
+
+        Raises
+        ------
+        InputError
+            An argument or a design is invalid.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.starter().update("api", replicas=8).check(against="starter").passed
+        False
+        """
+        from meshlab.api.analysis.check import DesignCheck
+        from meshlab.model.spec import load
+
+        horizon_s = arguments.parse_horizon(horizon)
+        day = arguments.parse_date(on)
+        if isinstance(against, Analyses):
+            against = against._validated_topology
+        elif against is not None and not isinstance(against, Topology):
+            against = load(arguments.check_path("against", against))
+        with NotebookProgressBar("Checking") as bar:
+            return DesignCheck(self._validated_topology, against, budget, horizon_s, day, bar.update)
 
     @accepts_spec_keys(*UPDATABLE_SECTIONS)
     def sweep(

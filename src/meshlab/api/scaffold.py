@@ -1,4 +1,4 @@
-"""Create a project folder: a spec, the scenarios that apply to it, and the notebooks."""
+"""Create a project folder: a spec, the scenarios that apply to it, the notebooks and a pull request check."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from meshlab.importers.condensed import assumed_fields, dump_condensed_spec
 from meshlab.importers.format_hints import is_spec
 from meshlab.model.data_files import bundled_path
 from meshlab.model.errors import InputError, MeshlabError
+from meshlab.model.extras import find_remote_url
 from meshlab.model.parsing import JSON_LIMITS, read_text
 from meshlab.model.snapshot.files import is_snapshot_source
 from meshlab.model.spec import data_file, parse, spec_file
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
 
 SPEC_FILE = "cluster.yaml"
 SNAPSHOT_FILE = "snapshot.zip"
+WORKFLOW_FILE = ".github/workflows/meshlab.yml"
 _SCENARIO_NOTE = "# Targets that start with $ are selected by role. Names from cluster.yaml work too.\n"
 
 
@@ -51,7 +53,7 @@ class Project:
 
 
 def init_project(directory: str | Path, *sources: str | Path) -> Project:
-    """Write ``cluster.yaml``, ``scenarios/`` and ``notebooks/`` into a folder, keeping any file that exists.
+    """Write ``cluster.yaml``, ``scenarios/``, ``notebooks/`` and a GitHub workflow, keeping any file that exists.
 
     Parameters
     ----------
@@ -129,10 +131,26 @@ def _create_project(
             files[f"scenarios/{file.name}"] = file.read_text(encoding="utf-8") + _SCENARIO_NOTE
     for file in _list_bundled_notebooks():
         files[f"notebooks/{file.name}"] = _adapt_notebook(file, {"SPEC": SPEC_FILE, **inputs})
+    files[WORKFLOW_FILE] = _render_workflow(folder)
     existing_files = tuple(name for name in files if os.path.lexists(folder / name))
     new_files = tuple(name for name in files if name not in existing_files)
     _write_all({folder / name: files[name] for name in new_files})
     return Project(folder, topology, new_files, existing_files, skipped_scenarios, assumed_fields(topology))
+
+
+def find_repository_root(folder: Path) -> Path:
+    """Return the root of the Git repository that contains a folder, or else the folder itself."""
+    folder = Path(os.path.realpath(folder))
+    return next((path for path in (folder, *folder.parents) if os.path.lexists(path / ".git")), folder)
+
+
+def _render_workflow(folder: Path) -> str:
+    spec = Path(os.path.realpath(folder), SPEC_FILE).relative_to(find_repository_root(folder))
+    return (
+        read_text(data_file("github-workflow.yml"))
+        .replace('MESHLAB_URL: ""', f"MESHLAB_URL: {json.dumps(find_remote_url())}")
+        .replace(f'SPEC: "{SPEC_FILE}"', f"SPEC: {json.dumps(spec.as_posix())}")
+    )
 
 
 def _choose_spec(destination: Path, sources: Sequence[str | Path]) -> tuple[str, Topology]:

@@ -23,7 +23,7 @@ from meshlab.commands.snapshot import (
     parse_timeout,
 )
 from meshlab.model.errors import InputError
-from meshlab.model.extras import install_command
+from meshlab.model.extras import find_remote_url, install_command
 from meshlab.model.sanitize import format_count
 
 if TYPE_CHECKING:
@@ -65,6 +65,7 @@ def init(
     """Create a project with a spec, scenarios and notebooks. Example: `meshlab init prod --from talconfig.yaml`
 
     Without `--from` or `--from-cluster` the spec is a small starter cluster. Existing files are never overwritten.
+    A GitHub workflow runs `meshlab check` on pull requests.
     """
     from meshlab.api.scaffold import init_from_cluster, init_project
 
@@ -142,8 +143,22 @@ def format_summary(project: Project, verbose: bool = False) -> str:
         lines.append(
             f"Not imported (`left-out` in cluster.yaml): {format_count(len(cluster.left_out), 'item')}"
         )
+    if steps := _list_workflow_steps(project):
+        lines.append(f"To check pull requests, {' and '.join(steps)}")
     scope = compute_scope(cluster)
     return "\n".join([*lines, *scope.notes, *scope.not_ready_notes()])
+
+
+def _list_workflow_steps(project: Project) -> list[str]:
+    """Return what the user must do before a new workflow can run."""
+    from meshlab.api.scaffold import WORKFLOW_FILE, find_repository_root
+
+    if WORKFLOW_FILE not in project.created:
+        return []
+    steps = [] if find_remote_url() else [f"set MESHLAB_URL in {WORKFLOW_FILE}"]
+    if not find_repository_root(project.directory).samefile(project.directory):
+        steps.append("move .github to the root of the repository")
+    return steps
 
 
 def _suggest_next_commands(project: Project) -> list[str]:
@@ -157,7 +172,7 @@ def _suggest_next_commands(project: Project) -> list[str]:
 
 
 def _summarize_files(names: Sequence[str]) -> str:
-    counts = Counter(name.partition("/")[0] for name in names)
+    counts = Counter(name.removeprefix(".github/").partition("/")[0] for name in names)
     return ", ".join(
         top_level_name if top_level_name in names else format_count(count, top_level_name.removesuffix("s"))
         for top_level_name, count in counts.items()

@@ -1,4 +1,4 @@
-"""The `simulate` command."""
+"""The `fail` and `simulate` commands."""
 
 from __future__ import annotations
 
@@ -18,7 +18,42 @@ from meshlab.commands.output import (
     parse_duration_option,
     print_result,
     progress_bar,
+    show_activity,
 )
+from meshlab.commands.screen import format_screen
+
+
+def fail(
+    spec: Spec,
+    components: Annotated[
+        list[str],
+        typer.Argument(metavar="COMPONENT...", help="machines, zones, sites, links, groups or services"),
+    ],
+    as_json: Json = False,
+    verbose: Verbose = False,
+) -> None:
+    """Show what still works while components are down. Example: `meshlab fail reference us-east-1a`
+
+    This is the state after the cluster has settled. `meshlab simulate` gives the downtime until then.
+    """
+    from meshlab.api.analysis.failures import SteadyState, resolve_failure_targets
+
+    with show_activity("computing the steady state"):
+        topology = load_topology(spec)
+        document = SteadyState(topology, resolve_failure_targets(topology, components)).to_dict()
+    details = {row["workload"]: row["detail"] for row in document["workloads"]}
+    rows = [
+        [
+            row["service"],
+            row["state"],
+            str(row["tolerates"]) if row["serving"] else "-",
+            details.get(row["service"], ""),
+        ]
+        for row in sorted(document["services"], key=lambda row: (bool(row["serving"]), row["state"] == "up"))
+    ]
+    columns = ["service", "state", "further failures survived", "detail"]
+    text = format_screen([f"{document['answer']}."], columns, rows, document["notes"], verbose=verbose)
+    print_result(document, as_json, text)
 
 
 def simulate(

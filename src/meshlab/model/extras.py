@@ -70,14 +70,30 @@ def install_command(extra: str) -> str:
     except metadata.PackageNotFoundError:
         return f"pip install '/path/to/meshlab[{extra}]'"
     pip = ["uv", "pip"] if (distribution.read_text("INSTALLER") or "").strip() == "uv" else ["pip"]
-    origin = json.loads(distribution.read_text("direct_url.json") or "{}")
-    arguments = _build_pip_arguments(extra, origin)
+    arguments = _build_pip_arguments(extra, _read_origin())
     if not arguments:
         for requirement in distribution.requires or ():
             match = _EXTRA_REQUIREMENT_PATTERN.match(requirement)
             if match and match["extra"] == extra:
                 arguments.append(requirement.partition(";")[0].strip())
     return shlex.join([*pip, "install", *arguments])
+
+
+def find_remote_url() -> str:
+    """Return the URL from which another computer can install this meshlab; empty for a local or unknown origin."""
+    origin = _read_origin()
+    if origin.get("url", "").startswith("file:"):
+        return ""
+    return "".join(_build_pip_arguments("", origin)).partition(" @ ")[2]
+
+
+def _read_origin() -> dict[str, Any]:
+    from importlib import metadata
+
+    try:
+        return dict(json.loads(metadata.distribution("meshlab").read_text("direct_url.json") or "{}"))
+    except metadata.PackageNotFoundError:
+        return {}
 
 
 def _build_pip_arguments(extra: str, origin: dict[str, Any]) -> list[str]:

@@ -31,7 +31,7 @@ def _escape(text: str) -> str:
     return _SPECIAL_CHAR_PATTERN.sub(r"\\\1", sanitize.sanitize_text(re.sub(r"\s+", " ", text)))
 
 
-def _escape_around_code(text: str) -> str:
+def escape_around_code(text: str) -> str:
     """Escape text but keep its code spans. A span that could end a table cell or look like HTML becomes text."""
     parts = blocks.CODE_SPAN_PATTERN.split(sanitize.sanitize_text(re.sub(r"\s+", " ", text)))
     return "".join(
@@ -107,7 +107,7 @@ class _MarkdownWriter:
 
     def render_fragment(self, fragment: str | blocks.Number | blocks.Link) -> str:
         if isinstance(fragment, str):
-            return _escape_around_code(fragment) if self.document.has_code_spans else _escape(fragment)
+            return escape_around_code(fragment) if self.document.has_code_spans else _escape(fragment)
         link = self.document.bases[fragment.basis] if isinstance(fragment, blocks.Number) else fragment
         if link.url:
             return f"[{_escape(fragment.text)}]({link.url})"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Names
@@ -177,6 +177,17 @@ class SteadyState(Result):
             frame.loc[list(self.unknown), "state"] = "unknown"
             frame.loc[list(self.unknown), ["serving", "tolerates"]] = None
         return frame
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the document of ``meshlab fail --json``."""
+        return {
+            "answer": self.title,
+            "down": list(self.down),
+            "services": self.to_frame().reset_index().to_dict("records"),
+            "workloads": self.workloads().reset_index().to_dict("records"),
+            "notes": list(self.notes),
+            **self.coverage.json_entry(),
+        }
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw the diagram with each component's state, on `ax` or on a new figure."""

@@ -1,0 +1,142 @@
+"""The result of `Cluster.check`: whether a change to a design can be merged."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict
+from datetime import date
+from itertools import chain, zip_longest
+from typing import TYPE_CHECKING, Any
+
+from meshlab.api import arguments
+from meshlab.api.result import Result, build_frame
+from meshlab.model import Topology
+from meshlab.model.sanitize import join_names, join_truncated
+from meshlab.model.scope import compute_scope
+from meshlab.planning.progress import Progress
+from meshlab.planning.regressions import DesignResults, compare_results
+from meshlab.planning.report.formatting import span
+from meshlab.reporting.markdown import escape_around_code
+from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+MAX_COMMENT_WORDS = 200
+_MAX_LINE_WORDS = 40
+
+
+class DesignCheck(Result):
+    """What a change does to review findings, quorum, capacity, downtime and cost. Returned by `Cluster.check`."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        base: Topology | None,
+        budget: float | None,
+        horizon: float,
+        day: date,
+        progress: Progress,
+    ) -> None:
+        self._budget = arguments.check_budget(budget)
+        self._horizon_s = horizon
+        progress(0, 2, "the design")
+        self._after = DesignResults(topology, day, horizon)
+        progress(1, 2, "the base")
+        self._before = None if base is None else DesignResults(base, day, horizon)
+        self._answers = compare_results(self._before, self._after, self._budget)
+
+    @property
+    def passed(self) -> bool:
+        """Whether nothing regressed, and the cost is known to be within any budget."""
+        return not any(answer.problems for answer in self._answers)
+
+    def __bool__(self) -> bool:
+        return self.passed
+
+    @property
+    def title(self) -> str:
+        failed = join_names(answer.question for answer in self._answers if answer.problems)
+        return f"Check of {self._after.topology.name} " + (f"failed: {failed}" if failed else "passed")
+
+    @property
+    def notes(self) -> Sequence[str]:
+        """The first problem of each question, the limits of the answer, and then the other problems."""
+        problems = ([f"{answer.question}: {text}" for text in answer.problems] for answer in self._answers)
+        first, *others = list(zip_longest(*problems)) or [()]
+        return tuple(filter(None, chain(first, self._iter_limits(), *others)))
+
+    def _iter_limits(self) -> Iterator[str]:
+        before, after = self._before, self._after
+        if before is None:
+            yield "There is no base, so only review errors, today's shortages and the budget can fail."
+        else:
+            accepted = {risk.rule for risk in before.topology.accepted_risks}
+            if rules := [risk.rule for risk in after.topology.accepted_risks if risk.rule not in accepted]:
+                yield f"Newly accepted risks: {join_truncated(rules, 4)}."
+            if removed := [name for name in before.services if name not in after.services]:
+                yield f"Removed services: {join_truncated(removed, 4)}."
+        yield from compute_scope(after.topology).notes
+        if after.headroom.status == "unknown":
+            yield after.headroom.answer
+        if after.cost.missing and self._budget is None:
+            items = (text.partition(": ")[0] for text in after.cost.missing)
+            yield f"Without a price: {join_truncated(items, 3)}."
+        yield f"Forecasts cover {span(self._horizon_s)} and rest on the spec's estimates. Downtime sums all services."
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return ``before``, ``after``, ``passed`` and ``problems`` by question."""
+        rows = (
+            (answer.question, answer.before, answer.after, not answer.problems, "; ".join(answer.problems))
+            for answer in self._answers
+        )
+        return build_frame(
+            rows, {"question": str, "before": str, "after": str, "passed": bool, "problems": str}
+        )
+
+    def _display_frame(self) -> pd.DataFrame:
+        return self.to_frame().drop(columns=["problems"] if self._before else ["problems", "before"])
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the document of ``meshlab check --json``."""
+        return {
+            "answer": self.title,
+            "passed": self.passed,
+            "budget": self._budget,
+            "questions": [
+                asdict(answer) | {"problems": list(answer.problems), "passed": not answer.problems}
+                for answer in self._answers
+            ],
+            "notes": list(self._iter_limits()),
+        }
+
+    def to_markdown(self, verbose: bool = False) -> str:
+        """Return a pull request comment. It has fewer than 200 words, unless `verbose` asks for every problem."""
+        head = [f"**{_escape(self.title)}**", "", "|Question|Before|After|Result|", "|---|---|---|---|"]
+        for answer in self._answers:
+            result = "**failed**" if answer.problems else "passed"
+            head.append(f"|{answer.question} |{answer.before or '-'} |{answer.after} |{result}|")
+        notes = [f"- {_escape(note if verbose else _limit_words(note))}" for note in self.notes]
+
+        def render(count: int) -> str:
+            rest = ["", f"`--verbose` shows {len(notes) - count} more."] if count < len(notes) else []
+            return "\n".join([*head, "", *notes[:count], *rest])
+
+        if verbose:
+            return render(len(notes))
+        return next(
+            text
+            for text in map(render, range(min(len(notes), SCREEN_LINES), -1, -1))
+            if len(text.replace("|", " ").split()) < MAX_COMMENT_WORDS
+            and count_screen_lines(text) <= SCREEN_LINES
+        )
+
+
+def _limit_words(text: str) -> str:
+    words = text.split()
+    return text if len(words) <= _MAX_LINE_WORDS else " ".join(words[:_MAX_LINE_WORDS]) + "…"
+
+
+def _escape(text: str) -> str:
+    # The word joiner keeps GitHub from notifying a user whose name follows an @.
+    return escape_around_code(text).replace("@", "@\N{WORD JOINER}")

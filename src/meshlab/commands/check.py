@@ -1,0 +1,52 @@
+"""The `check` command, which gates a pull request."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from meshlab.commands.capacity.search import Budget, ReferenceDate, parse_horizon
+from meshlab.commands.output import (
+    Json,
+    Spec,
+    Verbose,
+    errors_as_options,
+    load_topology,
+    print_result,
+    print_unwrapped,
+    progress_bar,
+)
+from meshlab.model.errors import CheckFailed
+
+
+def check(
+    spec: Spec,
+    against: Annotated[Path | None, typer.Option(metavar="BASE", help="the spec before the change")] = None,
+    budget: Budget = None,
+    horizon: Annotated[str, typer.Option(help="forecast period, such as 24mo or 3y")] = "24mo",
+    on: ReferenceDate = "",
+    as_json: Json = False,
+    verbose: Verbose = False,
+) -> None:
+    """Check a change to a spec for regressions. Example: `meshlab check cluster.yaml --against starter`
+
+    Prints a Markdown comment on review findings, quorum, N+1 and other capacity, downtime and cost.
+    Exits with 1 on a regression, or on a budget that is exceeded or cannot be checked.
+    """
+    from meshlab.api.analysis.check import DesignCheck
+    from meshlab.planning.reference_date import parse_date_option, today
+
+    horizon_s = parse_horizon(horizon)
+    day = parse_date_option("--on", on) or today()
+    with errors_as_options(), progress_bar("checking") as progress:
+        topology = load_topology(spec)
+        base = None if against is None else load_topology(against)
+        result = DesignCheck(topology, base, budget, horizon_s, day, progress)
+    if as_json:
+        print_result(result.to_dict(), True, "")
+    else:
+        print_unwrapped(result.to_markdown(verbose))
+    if not result.passed:
+        raise typer.Exit(CheckFailed.exit_code)

@@ -1,0 +1,220 @@
+"""Decide which answers a change to a design makes worse.
+
+Each question reads the results of an existing analysis. Subjects such as disks and services are compared one by one,
+so that neither an old problem nor an improvement hides a new problem.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from datetime import date
+
+from meshlab.availability import availability, tolerance
+from meshlab.model import Topology
+from meshlab.model.sanitize import format_count
+from meshlab.planning.capacity import fits
+from meshlab.planning.capacity.checks import ClusterDemand
+from meshlab.planning.capacity.dated_demand import without_planned
+from meshlab.planning.capacity.exhaustion import list_exhaustions
+from meshlab.planning.capacity.headroom import Headroom, PoolHeadroom
+from meshlab.planning.capacity.projection import SINGLE_NODE, count_horizon_days, find_headroom
+from meshlab.planning.cost import monthly_cost
+from meshlab.planning.explore.measures import list_summed_services
+from meshlab.review import Finding, review
+
+DOWNTIME_TOLERANCE = 0.05
+DOWNTIME_TOLERANCE_MIN = 1.0
+"""A service's yearly downtime may grow by this fraction or by these minutes, whichever is more."""
+
+
+class DesignResults:
+    """The results of each analysis for one design, from `day` until `horizon` seconds later."""
+
+    def __init__(self, design: Topology, day: date, horizon: float) -> None:
+        self.day = day
+        self.topology = without_planned(design, day)
+        self.findings = review(design)
+        demand = ClusterDemand(design, day, 1.0)
+        self.headroom = find_headroom(demand, horizon)
+        self.losses = demand.get_losses()
+        exhaustions = list_exhaustions(design, day, count_horizon_days(horizon, day), 1.0)
+        self.end_dates = {item.name: item.date for item in exhaustions if item.date}
+        self.fits = {f"{fit.resource} of {fit.machine}": fit for fit in fits(self.topology, day)}
+        tolerated = tolerance(self.topology)
+        self.tolerances = {group.name: tolerated[group.name] or 0 for group in self.topology.raft_groups}
+        self.services = availability(self.topology, top=1)
+        self.cost = monthly_cost(self.topology)[-1]
+
+
+@dataclass(frozen=True)
+class Answer:
+    """One question's answer before and after a change, and the reasons why it fails the check."""
+
+    question: str
+    before: str
+    after: str
+    problems: tuple[str, ...]
+
+
+def compare_results(
+    before: DesignResults | None, after: DesignResults, budget: float | None
+) -> tuple[Answer, ...]:
+    """Answer each question. Without `before`, the problems are review errors and what is lacking today."""
+
+    def answer(question: str, describe: Callable[[DesignResults], str], problems: Iterator[str]) -> Answer:
+        previous = describe(before) if before else ""
+        return Answer(question, previous, describe(after), tuple(dict.fromkeys(problems)))
+
+    return (
+        answer("review", _describe_review, _check_review(before, after)),
+        answer("quorum", _describe_quorum, _check_quorum(before, after)),
+        answer("N+1", lambda results: _describe_headroom(results.headroom), _check_n_plus_one(before, after)),
+        answer("capacity", _describe_capacity, _check_capacity(before, after)),
+        answer("downtime", _describe_downtime, _check_downtime(before, after)),
+        answer("cost", _describe_cost, _check_budget(after, budget)),
+    )
+
+
+def _describe_review(results: DesignResults) -> str:
+    counts = Counter(finding.severity for finding in results.findings)
+    return f"{format_count(counts['error'], 'error')}, {format_count(counts['warning'], 'warning')}"
+
+
+def _check_review(before: DesignResults | None, after: DesignResults) -> Iterator[str]:
+    for finding in after.findings:
+        if _is_new(finding, before, after) if before else finding.severity == "error":
+            yield f"{finding.severity} `{finding.rule}`: {finding.message}"
+
+
+def _is_new(finding: Finding, before: DesignResults, after: DesignResults) -> bool:
+    """Return whether an error or a warning is new, more severe, or affects more components.
+
+    A known warning may extend to added machines. Otherwise it would block every new worker.
+    """
+    if finding.severity == "info":
+        return False
+    old, new = (
+        [
+            other
+            for other in results.findings
+            if other.rule == finding.rule and other.severity in (finding.severity, "error")
+        ]
+        for results in (before, after)
+    )
+    if finding in old:
+        return False
+    added_machines = {m.name for m in after.topology.machines if m.name not in before.topology}
+    exempt = added_machines.intersection(finding.components) if finding.severity == "warning" else set()
+    newly_affected = set(finding.components).difference(exempt, *(other.components for other in old))
+    return not old or bool(newly_affected) or (len(new) > len(old) and not exempt)
+
+
+def _describe_quorum(results: DesignResults) -> str:
+    if not results.tolerances:
+        return "unknown"
+    return f"survives {format_count(min(results.tolerances.values()), 'node failure')}"
+
+
+def _check_quorum(before: DesignResults | None, after: DesignResults) -> Iterator[str]:
+    if before is None:
+        return
+    for group, count in after.tolerances.items():
+        if count < before.tolerances.get(group, 0):
+            yield f"{group} survives {format_count(count, 'node failure')}, previously {before.tolerances[group]}"
+    fatal_domains = {loss.domain for loss in before.losses if not loss.quorum}
+    for loss in after.losses:
+        if not loss.quorum and loss.domain not in fatal_domains:
+            yield f"etcd loses quorum if {loss.domain} {loss.name} fails"
+
+
+def _describe_headroom(headroom: Headroom | PoolHeadroom) -> str:
+    labels = {"ends": f"until {headroom.date}", "no-growth-data": "holds today"}
+    return labels.get(headroom.status, headroom.status)
+
+
+def _is_shorter(before: Headroom | PoolHeadroom, after: Headroom | PoolHeadroom) -> bool:
+    if after.status in ("unknown", SINGLE_NODE):
+        return before.status not in ("unknown", SINGLE_NODE, "lost")
+    return (after.date or date.max) < (before.date or date.max)
+
+
+def _check_n_plus_one(before: DesignResults | None, after: DesignResults) -> Iterator[str]:
+    headroom = after.headroom
+    if _is_shorter(before.headroom, headroom) if before else headroom.status == "lost":
+        yield headroom.answer
+    elif before:
+        # Pools are matched by their machines, because a resize can rename or split them.
+        for pool in headroom.pools:
+            previous = [old for old in before.headroom.pools if set(old.machines) & set(pool.machines)]
+            if all(_is_shorter(old, pool) for old in previous) and (previous or pool.date):
+                yield pool.summary
+        survived = {(loss.domain, loss.name) for loss in before.losses if loss.has_capacity}
+        for loss in after.losses:
+            if headroom.status == "lost" and not loss.has_capacity and (loss.domain, loss.name) in survived:
+                yield f"the pods no longer fit if {loss.domain} {loss.name} fails"
+
+
+def _describe_capacity(results: DesignResults) -> str:
+    first_date = min(results.end_dates.values(), default=None)
+    if first_date == results.day or not all(fit.fits for fit in results.fits.values()):
+        return "short today"
+    if first_date:
+        return f"until {first_date}"
+    return "partly unknown" if any(fit.unknown for fit in results.fits.values()) else "holds"
+
+
+def _check_capacity(before: DesignResults | None, after: DesignResults) -> Iterator[str]:
+    for name, fit in after.fits.items():
+        old = before.fits.get(name) if before else None
+        if not fit.fits:
+            if old is None or old.fits or fit.used - fit.available > old.used - old.available:
+                yield fit.reason
+        elif fit.unknown and old and not old.unknown:
+            yield f"{name} can no longer be checked: {fit.unknown}"
+    for name, end in after.end_dates.items():
+        old_end = before.end_dates.get(name) if before else None
+        if end < (old_end or date.max) and (before or end == after.day):
+            yield f"{name} runs out on {end}" + (f", previously {old_end}" if old_end else "")
+
+
+def _describe_downtime(results: DesignResults) -> str:
+    names = list_summed_services(results.topology)
+    services = [results.services[name] for name in names if name in results.services]
+    if all(service.unknown for service in services):
+        return "unknown"
+    minutes = sum(service.downtime_minutes_per_year for service in services)
+    return f"{'≥' if any(service.unrated for service in services) else ''}{minutes:,.0f} min/year"
+
+
+def _check_downtime(before: DesignResults | None, after: DesignResults) -> Iterator[str]:
+    if before is None:
+        return
+    for name, service in sorted(after.services.items(), key=lambda item: -item[1].unavailability):
+        old = before.services.get(name)
+        if old is None or old.unknown:
+            continue
+        minutes, old_minutes = service.downtime_minutes_per_year, old.downtime_minutes_per_year
+        if minutes - old_minutes > max(DOWNTIME_TOLERANCE * old_minutes, DOWNTIME_TOLERANCE_MIN):
+            yield f"{name} is down {minutes:,.0f} min/year, previously {old_minutes:,.0f}"
+        for component in service.unrated:
+            if component in before.topology and before.topology[component].reliability:
+                yield f"{component} no longer has a failure rate"
+
+
+def _describe_cost(results: DesignResults) -> str:
+    total = results.cost
+    if total.missing and not total.monthly.high:
+        return "unknown"
+    return f"{'≥' if total.missing else ''}{total.monthly.mid:,.0f} USD/month"
+
+
+def _check_budget(results: DesignResults, budget: float | None) -> Iterator[str]:
+    if budget is None:
+        return
+    if results.cost.monthly.mid > budget:
+        yield f"{_describe_cost(results)} exceeds the budget of {budget:,.0f}"
+    else:
+        for item in results.cost.missing:
+            yield f"the budget cannot be checked without a price for {item}"
