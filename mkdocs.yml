@@ -64,6 +64,9 @@ nav:
       - reference/json.md
       - reference/models.md
       - reference/capacity.md
+      - reference/latency.md
+      - reference/drains.md
+      - reference/clients.md
       - reference/diagnosis.md
       - reference/emulator.md
       - faults.md
