@@ -2,22 +2,16 @@
 
 Record a release from its source tree::
 
-    PYTHONPATH=TREE/src python tests/compat/api_surface.py TREE > tests/compat/data/RELEASE/api.txt
+    PYTHONPATH=TREE/src python tests/compat/api_surface.py > tests/compat/data/RELEASE/api.txt
 
 Each line is a name or a command, a tab, and its parameters or flags. ``name=`` marks an optional parameter.
 """
 
 from __future__ import annotations
 
-import ast
 import inspect
-import re
-import sys
 from collections.abc import Container, Iterator
-from pathlib import Path
 from typing import Any
-
-IMPORT = re.compile(r"from (meshlab[\w.]*) import (\([^)]*\)|[\w, ]+)")
 
 
 def resolve(location: str) -> Any:
@@ -80,20 +74,10 @@ def commands(label: str = "meshlab", command: Any = None) -> Iterator[tuple[str,
             yield from commands(f"{label} {name}", command.get_command(context, name))
 
 
-def _public_names(tree: Path) -> set[str]:
-    """Return the names that packages export or that the documentation, notebooks and docstring examples import."""
-    pages = (tree / "README.md", *tree.glob("docs/**/*.md"), *tree.glob("notebooks/**/*.py"))
-    texts = [page.read_text() for page in pages]
-    names = set()
-    for path in tree.glob("src/meshlab/**/*.py"):
-        source = path.read_text()
-        texts += re.findall(r">>> .*", source)
-        if path.name == "__init__.py" and (found := re.search(r"^__all__ = (\[.*?\])", source, re.S | re.M)):
-            package = ".".join(path.parent.relative_to(tree / "src").parts)
-            names |= {f"{package}:{name}" for name in ast.literal_eval(found[1])}
-    for module, imported in IMPORT.findall("\n".join(texts)):
-        names |= {f"{module}:{part.split()[0]}" for part in imported.strip("()").split(",") if part.strip()}
-    return names
+def _public_names() -> set[str]:
+    """Return the names that the root package and `meshlab.extend` export."""
+    modules = ("meshlab", "meshlab.extend")
+    return {f"{module}:{name}" for module in modules for name in resolve(f"{module}:__all__")}
 
 
 def _members(value: Any) -> Iterator[str]:
@@ -110,7 +94,7 @@ def _members(value: Any) -> Iterator[str]:
 
 if __name__ == "__main__":
     surface = dict(commands())
-    for public in _public_names(Path(sys.argv[1])):
+    for public in _public_names():
         for location in (public, *(f"{public}.{member}" for member in _members(resolve(public)))):
             surface[location] = parameters(resolve(location))
     for location, accepted in sorted(surface.items()):

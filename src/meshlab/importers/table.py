@@ -47,6 +47,7 @@ from meshlab.importers.graphml import to_graphml
 from meshlab.importers.interface import Exporter, Imported, Importer
 from meshlab.importers.node_link import to_node_link
 from meshlab.importers.partial_spec import PartialSpec, check_machine_limit, merge
+from meshlab.importers.plugins import find_plugin_importer
 from meshlab.importers.to_mermaid import to_mermaid
 from meshlab.importers.valid_topology import build_valid_topology
 from meshlab.model.components import Application, Machine, Workload
@@ -181,15 +182,18 @@ def detect_format(file: str | Path) -> str:
 
 
 def _select_importer(file: str, text: str) -> Importer:
-    """Return the first importer that recognises a file. The diagram importer accepts any text."""
+    """Return the first importer that recognises a file. Plug-ins precede the generic table and diagram importers."""
     if re.match(r'\s*\{\s*"(?:apiVersion|kind)"', text) and Kubectl().recognises(file, text):
         return Kubectl()  # spares a large dump the searches of the other importers
     documentation = is_documentation(file, text)
-    return next(
+    built_in = next(
         importer
         for importer in IMPORTERS
         if (isinstance(importer, DiagramImporter) or not documentation) and importer.recognises(file, text)
     )
+    if isinstance(built_in, Inventory | DiagramImporter):
+        return find_plugin_importer(file, text) or built_in
+    return built_in
 
 
 class _SourceReader:
@@ -222,7 +226,9 @@ class _SourceReader:
             elif os.path.isdir(file):  # noqa: PTH112 - never raises
                 self._read_folder(file)
             elif file.lower().endswith(SUFFIXES):
-                self.specs_by_file[file] = Inventory().read(decode_table(read_bytes(file), file), file, {})
+                text = decode_table(read_bytes(file), file)
+                importer = find_plugin_importer(file, text) or Inventory()
+                self.specs_by_file[file] = importer.read(text, file, {})
             elif file not in terraform_source.values:
                 self._read_file(file, _read_normalized_text(file), is_only_input=len(files) == 1)
         if self._exports:

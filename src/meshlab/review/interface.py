@@ -104,7 +104,7 @@ class ReviewRule:
 
 
 def review_rule(rule_id: str, *, sources: Iterable[str]) -> Callable[[RuleFunction], ReviewRule]:
-    """Return a decorator that turns a function into a rule. The rule runs once it is listed in `RULES`."""
+    """Return a decorator that turns a function into a rule. It runs once an entry point or `RULES` lists it."""
     return lambda function: ReviewRule(rule_id, sources, function)
 
 

@@ -17,6 +17,7 @@ from meshlab.planning.progress import Progress
 from meshlab.planning.regressions import DesignResults, compare_results
 from meshlab.planning.report.formatting import span
 from meshlab.reporting.markdown import escape_around_code
+from meshlab.review.plugins import PLUGIN_FAILED
 from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
 
 if TYPE_CHECKING:
@@ -68,6 +69,7 @@ class DesignCheck(Result):
 
     def _iter_limits(self) -> Iterator[str]:
         before, after = self._before, self._after
+        yield from (f"Not checked: {item.message}." for item in after.findings if item.rule == PLUGIN_FAILED)
         if before is None:
             yield "There is no base, so only review errors, today's shortages and the budget can fail."
         else:

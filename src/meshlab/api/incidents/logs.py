@@ -20,7 +20,7 @@ from meshlab.incident.collect.files.layouts import infer_origin
 from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.parse.names import infer_program
-from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.parse.parsers.plugins import list_parsers
 from meshlab.incident.parse.records import FileParser
 from meshlab.incident.store.events import MAX_RAW_BYTES, iter_events_at, require_unchanged_sources
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
@@ -203,7 +203,7 @@ def _read_unparsed_lines(folder: Path, summary: Mapping[str, Any]) -> Iterator[t
         numbers = set(summary["not_understood"].get(name, ()))
         with (folder / SOURCES / name).open("rb") as stream:
             if len(numbers) < count:  # The store lists only the first few.
-                parser = FileParser(READERS, max_listed=count)
+                parser = FileParser(list_parsers(), max_listed=count)
                 deque(parser.read_runs(stream), maxlen=0)  # consumed only to fill parser.counts
                 numbers = {number for number, _ in parser.counts.listed}
                 stream.seek(0)

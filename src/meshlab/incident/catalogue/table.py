@@ -13,6 +13,7 @@ from meshlab.incident.catalogue.interface import LEVELS, PRIORS, FaultDefinition
 from meshlab.incident.catalogue.schema import RuleReader
 from meshlab.incident.parse.kinds import KINDS
 from meshlab.model.errors import InputError, Problem
+from meshlab.model.plugins import load_plugins
 from meshlab.model.profiles import CHAIN_BY_PROGRAM, CHAINS
 from meshlab.model.spec import data_file
 
@@ -149,7 +150,7 @@ SIMULATED_AS = {
 
 
 def load_catalogue(rules: str | Path | Iterable[str | Path] | None = None) -> Catalogue:
-    """Return the built-in catalogue, extended by the user's rules.
+    """Return the built-in catalogue, extended by plug-ins and by the user's rules.
 
     Parameters
     ----------
@@ -167,6 +168,18 @@ def load_catalogue(rules: str | Path | Iterable[str | Path] | None = None) -> Ca
     'cause'
     """
     paths = [rules] if isinstance(rules, (str, Path)) else list(rules or ())
+    plugin_paths: list[Path] = []
+    for plugin in load_plugins("meshlab.diagnoses", Path):
+        if plugin.value is not None:
+            try:
+                _extend_built_in([*plugin_paths, plugin.value])
+                plugin_paths.append(plugin.value)
+            except InputError as error:
+                plugin.report(error)
+    return _extend_built_in([*plugin_paths, *paths])
+
+
+def _extend_built_in(paths: list[str | Path]) -> Catalogue:
     if not paths:
         return BUILT_IN
     readers: list[RuleReader] = []

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.incident.parse.blocks import LineBlock
 from meshlab.incident.parse.located import LineCounts, LineRun, LocatedRecord
-from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.parse.parsers.plugins import list_parsers
 from meshlab.incident.parse.records import FileParser
 
 if TYPE_CHECKING:
@@ -89,9 +89,10 @@ def count_cores() -> int:
 
 
 def _load_or_parse(source: EvidenceFile, future: Future[Path | None] | None) -> ParsedFile:
+    parsers = list_parsers()  # also when a worker parses, because its warnings about plug-ins are discarded
     spool = future.result() if future else None
     if spool is None:
-        parser = FileParser(READERS)
+        parser = FileParser(parsers)
         return ParsedFile(source, _parse_path(parser, source.path), parser.counts)
     return ParsedFile(source, _read_spool(spool), pickle.loads(spool.with_suffix(".tally").read_bytes()))
 
@@ -164,7 +165,7 @@ def _write_spool(path: Path, spool: Path) -> None:
     def reduce_to_position(block: LineBlock) -> tuple[object, ...]:
         return _reload_block, (path, len(block.data), block.number, block.offset, block.truncated)
 
-    parser = FileParser(READERS)
+    parser = FileParser(list_parsers())
     records = _parse_path(parser, path)
     with spool.open("wb") as file:
         while batch := list(_take_batch(records)):

@@ -1,0 +1,61 @@
+"""Review rules from the entry point group ``meshlab.review_rules``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from meshlab.model.errors import MeshlabError
+from meshlab.model.plugins import PLUGIN_ERRORS, Plugin, load_plugins, require_type
+from meshlab.model.topology import Topology
+from meshlab.review.interface import SEVERITY_ORDER, Finding, ReviewRule
+
+PLUGIN_FAILED = "plugin-failed"
+
+
+def load_rule_plugins() -> tuple[Plugin[tuple[ReviewRule, ...]], ...]:
+    """Return the installed plug-ins. Each is one rule or a list of rules."""
+    return load_plugins("meshlab.review_rules", _to_rules)
+
+
+def _to_rules(value: object) -> tuple[ReviewRule, ...]:
+    rules = value if isinstance(value, list | tuple) else [value]
+    return tuple(require_type(rule, ReviewRule) for rule in rules)
+
+
+def run_rule_plugins(topology: Topology) -> Iterator[Finding]:
+    """Yield the plug-ins' findings, and a warning for each rule that could not run."""
+    for plugin in load_rule_plugins():
+        if plugin.value is None:
+            yield _describe_failure(plugin.failure)
+        for rule in plugin.value or ():
+            try:
+                findings = [_validate(finding) for finding in rule.check(topology)]
+            except PLUGIN_ERRORS as error:
+                plugin.report(error)
+                findings = [_describe_failure(plugin.failure)]
+            yield from findings
+
+
+def _validate(value: object) -> Finding:
+    finding = require_type(value, Finding)
+    if finding.severity not in SEVERITY_ORDER:
+        raise MeshlabError(f"a severity must be one of {', '.join(SEVERITY_ORDER)}")
+    if isinstance(finding.components, str):
+        raise MeshlabError("the components of a finding must be a tuple of names")
+    finding = replace(finding, components=tuple(finding.components))
+    for text in (
+        finding.rule,
+        finding.message,
+        finding.why,
+        finding.evidence,
+        finding.fix,
+        *finding.components,
+    ):
+        require_type(text, str)
+    return finding
+
+
+def _describe_failure(message: str) -> Finding:
+    why = "The design was not checked against this plug-in."
+    return Finding(PLUGIN_FAILED, "warning", (), message, why, "", "Update or uninstall its package.")
