@@ -44,7 +44,7 @@ from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.state.workspace import Workspace
 from meshlab.simulate import load_scenario
-from support.clock import until
+from support.clock import retry_timeouts
 from support.s3_server import make_environment, run_s3_server
 
 DATA = Path(__file__).parent / "data"
@@ -162,17 +162,8 @@ def test_paused_run_keeps_its_plan_and_stop_points(
     assert plan_bringup(load(state / "reference.yaml"), target, compare_live=False).run == name
 
 
-def plan_with_all_responses(live):
-    """Plan until every system has responded. On a slow host, a probe can time out."""
-    plans = []
-
-    def is_complete():
-        plans.append(live.plan())
-        plan = plans[-1].plan
-        return not plan.unreachable_steps and not any(step.settings.get("unchecked") for step in plan)
-
-    until(is_complete, "a plan without unreachable steps")
-    return plans[-1]
+def has_missing_responses(preview):
+    return preview.plan.unreachable_steps or any(step.settings.get("unchecked") for step in preview.plan)
 
 
 @pytest.mark.long
@@ -189,11 +180,11 @@ def test_killed_run_finishes_and_then_gets_the_current_vault_pods(state: Path, t
         run = live.plan().run.resume(wait=True)
         assert (run.id, run.state) == (run_folder.name, "done")
 
-        update = plan_with_all_responses(live)
+        update = retry_timeouts(live.plan, has_missing_responses)
         restarts = [step.id for step in update.plan.changes if step.operation == "vault.update"]
         assert list(update.to_frame()["guard"][restarts]) == ["safe"] * 3
         assert update.apply(update.approval).state == "done"
-        assert plan_with_all_responses(live).empty
+        assert retry_timeouts(live.plan, has_missing_responses).empty
     finally:
         lifecycle.down(tmp_path / "emulator")
 
@@ -217,7 +208,7 @@ def test_killed_run_moves_to_a_bucket_and_another_operator_finishes_it(state, tm
             live = cluster.bind(target, state=location)
             run = live.plan().run.resume(wait=True)
             assert (run.id, run.state) == (run_folder.name, "done")
-            assert plan_with_all_responses(live).empty
+            assert retry_timeouts(live.plan, has_missing_responses).empty
     finally:
         lifecycle.down(tmp_path / "emulator")
 

@@ -23,7 +23,7 @@ from meshlab.model.spec import dump, load
 from meshlab.provision.observed_state import observe_cluster
 from meshlab.provision.state.workspace import Workspace
 from support import needs
-from support.clock import until
+from support.clock import retry_timeouts, until
 from support.doc_snippets import find_block, read_example, run, run_example, run_script
 from support.e2e_cluster import load_isolated_reference, terminate_instance
 
@@ -104,7 +104,11 @@ def test_bring_up():
 def test_status_and_drift():
     status, drift = read_example("# differences from the spec")
     run(status)
-    until(lambda: succeeds(drift), "a complete check that finds no drift", pause_s=5)
+    # Exit code 3 means that something could not be read. A difference, code 1, fails at once.
+    result = retry_timeouts(
+        lambda: subprocess.run(drift, capture_output=True, text=True), lambda result: result.returncode == 3
+    )
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
 def test_evidence():

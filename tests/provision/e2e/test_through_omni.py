@@ -45,7 +45,7 @@ from meshlab.provision.systems.omni.joining import _token_name
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault.operations import fetch_health
 from support import needs
-from support.clock import until
+from support.clock import retry_timeouts, until
 from support.e2e_cluster import kill_runner_at, load_isolated_reference, start
 from support.vault_servers import IMAGES
 
@@ -123,15 +123,14 @@ def test_join_token_is_revoked_and_no_ca_key_is_stored(topology: Topology, omni_
 
 def wait_for_response(probe):
     """Repeat a probe that times out, as a watch does."""
-    responses = []
 
-    def responds():
-        with suppress(NoResponseError):
-            responses.append(probe.ask())
-        return responses
+    def ask():
+        try:
+            return probe.ask()
+        except NoResponseError as error:
+            return error
 
-    until(responds, f"the {probe.kind} probe of {probe.component}", pause_s=0.5)
-    return responses[0]
+    return retry_timeouts(ask, lambda result: isinstance(result, NoResponseError))
 
 
 def test_monitoring_and_kubeconfig_work_through_omni(
