@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from support.needs import IN_CI, NEEDS, format_skip_reason, summarize_skips
+from support.needs import IN_CI, NEEDS, REQUIRED, format_skip_reason, skip, summarize_skips
 
 TESTS = Path(__file__).parents[1]
 PAGE = (TESTS.parent / "docs" / "contributing.md").read_text(encoding="utf-8")
@@ -73,6 +73,14 @@ def test_contributing_lists_optional_dependencies() -> None:
     assert rows.keys() == NEEDS.keys()
     for name, install_hint in NEEDS.items():
         assert install_hint in rows[name].replace("`", ""), name
+
+
+@pytest.mark.parametrize(("name", "outcome"), [("a test cluster", pytest.fail), ("Go", pytest.skip)])
+def test_required_dependency_fails_instead_of_skipping(name, outcome, monkeypatch) -> None:
+    monkeypatch.setenv(REQUIRED, "Chromium,a test cluster")
+    with pytest.raises((pytest.fail.Exception, pytest.skip.Exception), match="the reason") as raised:
+        skip(name, "the reason")
+    assert raised.type is outcome.Exception
 
 
 def test_skips_are_counted_by_dependency() -> None:

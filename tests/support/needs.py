@@ -34,7 +34,7 @@ NEEDS = {
     "make": "apt install make",
     "a git checkout": "git clone",
     "root": "run the tests as root",
-    "a test cluster": "root on Linux with cgroup v1",
+    "a test cluster": "root on Linux with cgroup v1 or v2",
     "OpenBao": "pip install '.[emulate]'",
     "HashiCorp Vault": "conda install -c conda-forge vault",
     "kube-apiserver": "conda install -c conda-forge kubernetes-server",
@@ -75,6 +75,9 @@ NEEDS = {
 SHARED_DATA = Path(os.environ.get("MESHLAB_TEST_DATA") or Path(__file__).parents[3] / "shared" / "data")
 """Published data sets that are not distributed with meshlab."""
 
+REQUIRED = "MESHLAB_TEST_REQUIRES"
+"""The variable that lists keys of `NEEDS`, separated by commas."""
+
 VENDOR_BIN = "MESHLAB_VENDOR_BIN"
 IN_CI = {
     "kube-apiserver": "kube-apiserver",
@@ -95,7 +98,9 @@ def format_skip_reason(name: str, detail: str = "") -> str:
 
 
 def skip(name: str, detail: str = "") -> NoReturn:
-    """Skip the current test because a dependency is missing."""
+    """Skip the current test because a dependency is missing, or fail it if `REQUIRED` lists the dependency."""
+    if name in os.environ.get(REQUIRED, "").split(","):
+        pytest.fail(f"{REQUIRED} forbids a skip, but this test {format_skip_reason(name, detail)}")
     pytest.skip(format_skip_reason(name, detail))
 
 

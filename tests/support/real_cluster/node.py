@@ -155,6 +155,8 @@ class Node:
         if not pid.isdigit():
             raise programs.CommandError(f"{self.name} did not boot: {pid}")
         (self.folder / "pid").write_text(pid)
+        if cgroup := self._cgroups.get(sandbox.UNIFIED):
+            sandbox.enable_controllers(cgroup)
         self._connect()
         self.start_service("containerd")
         until(self.path(_SOCKET).exists, f"containerd on {self.name}", pause_s=0.1)

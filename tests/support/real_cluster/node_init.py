@@ -1,6 +1,6 @@
 """PID 1 of a node: give it private system folders, then reap orphans until the cluster's owner exits.
 
-Arguments: the node's folder, then the controllers of each cgroup hierarchy.
+Arguments: the node's folder, then the controllers of each cgroup v1 hierarchy, or `unified` for cgroup v2.
 """
 
 from __future__ import annotations
@@ -31,6 +31,9 @@ def mount(*arguments: str | Path) -> None:
 def mount_cgroups(hierarchies: list[str]) -> None:
     subprocess.run(["umount", "--no-mtab", "--recursive", "/sys"], check=True)
     mount("-t", "sysfs", "-o", "ro", "sysfs", "/sys")
+    if hierarchies == ["unified"]:
+        mount("-t", "cgroup2", "cgroup2", "/sys/fs/cgroup")
+        return
     mount("-t", "tmpfs", "tmpfs", "/sys/fs/cgroup")
     for controllers in hierarchies:
         path = Path("/sys/fs/cgroup", controllers.removeprefix("name="))

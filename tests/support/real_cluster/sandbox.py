@@ -20,7 +20,11 @@ from support.isolation import TEST_CLUSTER_PREFIX
 
 PARENT = Path("/tmp")
 """Not TMPDIR, which could be below the /var or /run that each node replaces."""
-REQUIRED_CONTROLLERS = {"cpu", "cpuacct", "cpuset", "memory", "devices", "freezer", "pids"}
+CGROUP_ROOT = Path("/sys/fs/cgroup")
+UNIFIED = "unified"
+"""The name of cgroup v2's only hierarchy. A v1 hierarchy is named after its controllers."""
+V2_CONTROLLERS = {"cpu", "cpuset", "memory", "pids"}
+V1_CONTROLLERS = V2_CONTROLLERS | {"cpuacct", "devices", "freezer"}
 NAMESPACES = ("--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup")
 _CLONE_NEWNET = 0x40000000
 
@@ -31,26 +35,43 @@ def explain_missing_support() -> str | None:
         return "this system is not Linux"
     if os.geteuid() != 0:
         return "this user is not root"
-    cgroups = _find_own_cgroups()
-    writable = {
-        name for names, path in cgroups.items() if os.access(path, os.W_OK) for name in names.split(",")
-    }
-    if missing := REQUIRED_CONTROLLERS - writable:
-        return f"no writable cgroup v1 hierarchy has {', '.join(sorted(missing))}"
+    if reason := _explain_missing_controllers():
+        return reason
     if "overlay" not in Path("/proc/filesystems").read_text().split():
         return "the kernel has not loaded overlayfs"
     trial = subprocess.run(["unshare", *NAMESPACES, "--fork", "true"], capture_output=True, text=True)
     return trial.stderr.strip() if trial.returncode else None
 
 
-def _find_own_cgroups() -> dict[str, Path]:
-    """Return this process's cgroup in each v1 hierarchy, by the hierarchy's controllers."""
+def _explain_missing_controllers() -> str | None:
+    writable = {names: path for names, path in _find_parent_cgroups().items() if os.access(path, os.W_OK)}
+    if UNIFIED in writable:
+        missing = V2_CONTROLLERS - _read_enabled_controllers(writable[UNIFIED])
+        advice = "; run the tests with `systemd-run --scope --property=Delegate=yes`"
+    else:
+        missing = V1_CONTROLLERS - {name for names in writable for name in names.split(",")}
+        advice = ""
+    return f"no writable cgroup offers {', '.join(sorted(missing))}{advice}" if missing else None
+
+
+def _read_enabled_controllers(cgroup: Path) -> set[str]:
+    return set((cgroup / "cgroup.subtree_control").read_text().split())
+
+
+def _find_parent_cgroups() -> dict[str, Path]:
+    """Return the parent of a new sandbox in each hierarchy.
+
+    In v1, it is this process's cgroup. In v2, a cgroup with processes cannot enable controllers for its children,
+    so it is the nearest ancestor that has enabled them.
+    """
     rows = [line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines()]
-    return {
-        controllers: Path("/sys/fs/cgroup", controllers.removeprefix("name="), path.lstrip("/"))
-        for _, controllers, path in rows
-        if controllers
-    }
+    own = {names: CGROUP_ROOT / names.removeprefix("name=") / path.lstrip("/") for _, names, path in rows}
+    if not (CGROUP_ROOT / "cgroup.controllers").exists():
+        return {names: path for names, path in own.items() if names}
+    parent = own[""]
+    while parent != CGROUP_ROOT and V2_CONTROLLERS - _read_enabled_controllers(parent):
+        parent = parent.parent
+    return {UNIFIED: parent}
 
 
 def read_cgroups(folder: Path) -> dict[str, Path]:
@@ -60,9 +81,17 @@ def read_cgroups(folder: Path) -> dict[str, Path]:
 
 def create_cgroup(path: Path) -> None:
     path.mkdir(exist_ok=True)
-    for name in ("cpuset.cpus", "cpuset.mems"):  # a new cpuset is empty and accepts no process
-        if (path / name).exists():
+    if (path / "cpuset.effective_cpus").exists():  # a new v1 cpuset is empty and accepts no process
+        for name in ("cpuset.cpus", "cpuset.mems"):
             (path / name).write_text((path.parent / name).read_text())
+
+
+def enable_controllers(cgroup: Path) -> None:
+    """Pass a v2 cgroup's controllers on to its children. Its own processes first move to its child `system`."""
+    for pid in (cgroup / "cgroup.procs").read_text().split():
+        (cgroup / "system/cgroup.procs").write_text(pid)
+    controllers = (cgroup / "cgroup.controllers").read_text().split()
+    (cgroup / "cgroup.subtree_control").write_text(" ".join(f"+{name}" for name in controllers))
 
 
 def remove_cgroups(roots: list[Path]) -> None:
@@ -83,9 +112,8 @@ def _empty_cgroup(cgroup: Path) -> None:
     for pid in map(int, (cgroup / "cgroup.procs").read_text().split()):
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
-    if (
-        cgroup / "freezer.state"
-    ).exists():  # runc freezes a container briefly, and a frozen process cannot exit
+    # runc freezes a container briefly, and in v1 a frozen process cannot exit.
+    if (cgroup / "freezer.state").exists():
         (cgroup / "freezer.state").write_text("THAWED")
 
 
@@ -107,18 +135,22 @@ def remove_abandoned() -> None:
 
 @contextmanager
 def create_sandbox() -> Iterator[Path]:
-    """Create a folder and cgroups. The cgroups are below the caller's, so that its limits still apply."""
+    """Create a folder and cgroups. No existing cgroup is changed."""
     remove_abandoned()
     folder = Path(tempfile.mkdtemp(prefix=TEST_CLUSTER_PREFIX, dir=PARENT))
-    cgroups = {name: path / folder.name for name, path in _find_own_cgroups().items()}
+    cgroups = {name: path / folder.name for name, path in _find_parent_cgroups().items()}
     with (folder / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         (folder / "cgroups.json").write_text(json.dumps(cgroups, default=str))
         try:
             for path in cgroups.values():
                 create_cgroup(path)
-                if (path / "cpu.shares").exists():  # other tests must not starve the kubelets
-                    (path / "cpu.shares").write_text("4096")
+                # Four times the default, so that other tests do not starve the kubelets.
+                for name, weight in (("cpu.shares", "4096"), ("cpu.weight", "400")):
+                    if (path / name).exists():
+                        (path / name).write_text(weight)
+            if UNIFIED in cgroups:
+                enable_controllers(cgroups[UNIFIED])
             yield folder
         finally:
             _remove(folder)
