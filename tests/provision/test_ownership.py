@@ -36,7 +36,7 @@ WITHOUT_NAMED_RESOURCES = {
     "acts on a machine that proves its membership by TLS": """
         kubernetes.version strongbox.followed talos.bootstrap talos.config talos.defragment talos.disarm talos.empty
         talos.empty-etcd talos.forfeit talos.image talos.install talos.kubeconfig talos.member talos.reboot
-        talos.recover-etcd talos.rejoin talos.save-etcd talos.upgrade""",
+        talos.recover-etcd talos.rejoin talos.restart-kubelets talos.save-etcd talos.upgrade""",
     "acts on the nodes, pods or Services of the owned Kubernetes cluster": """
         chains.end-pod kubernetes.drain kubernetes.load-balancers kubernetes.node kubernetes.proxy
         kubernetes.system-pods kubernetes.uncordon vault.replace-stopped vault.restart vault.start-anew vault.update""",

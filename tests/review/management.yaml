@@ -10,3 +10,6 @@ discovery-down-reboot:
   error: {overlay: {discovery: null}, discovery: null}
 not-judged:
   info: {applications: {gitea: {machines: [worker-1]}}}
+etcd-without-backups:
+  warning: {raft-groups: {etcd: {backup-every: 0s}}}
+  sound: {orchestrator: {backup-every: 1h}}

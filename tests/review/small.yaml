@@ -42,7 +42,7 @@ links:
 overlay: {discovery: discovery}
 discovery: {}
 raft-groups:
-  - {name: etcd, engine: etcd, voters: [master-1, master-2, master-3]}
+  - {name: etcd, engine: etcd, backup-every: 6h, voters: [master-1, master-2, master-3]}
 services:
   - {name: kubernetes-api, members: [master-1, master-2, master-3], needs: [etcd]}
 workloads: []

@@ -267,7 +267,7 @@ class RaftGroup(Component):
     `voters` are machine names. `election` is the base of the randomised timeout. For Vault, `heartbeat` and `election`
     include the performance multiplier, `lease` is the leader lease, and autopilot removes a voter that is unreachable
     for `dead_server_after` (0: never). `quota` is etcd's database limit in bytes (0: default), and
-    `database_size` its measured size (0: unknown).
+    `database_size` its measured size (0: unknown). `backup_every` is the interval of the user's own etcd backups.
     """
 
     kind: ClassVar[str] = "raft-group"
@@ -281,6 +281,7 @@ class RaftGroup(Component):
     quota: float = 0.0
     dead_server_after: float = 0.0
     database_size: float = 0.0
+    backup_every: float = 0.0
 
     @property
     def quorum(self) -> int:

@@ -248,9 +248,8 @@ def destroy(
 
     def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         builder.left_out = leave_out
-        builder.vault_snapshots = tuple(
-            name for name in open_snapshot_store(observed.context).names() if name.startswith("vault-")
-        )
+        snapshots = open_snapshot_store(observed.context, local_only=not compare_live).names()
+        builder.vault_snapshots = tuple(name for name in snapshots if name.startswith("vault-"))
         if aws_only:
             return _destroy_aws(builder)
         for system in reversed(SYSTEMS):

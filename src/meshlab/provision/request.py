@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal, get_args
 
@@ -242,8 +242,7 @@ class PlanRequest:
         from meshlab.provision.run.handover import catch_up
         from meshlab.provision.state.workspace import Workspace
 
-        if compare_live:
-            catch_up(topology, target)
+        is_revision_unchecked = compare_live and not catch_up(topology, target)
         try:
             plan = self._build_plan(topology, target, mode, compare_live)
         except NotOwned as error:
@@ -253,6 +252,8 @@ class PlanRequest:
                     f" that URL, or run `meshlab share` where its state is; do not adopt it.\n{error}",
                 )
             raise
+        if is_revision_unchecked:
+            plan = replace(plan, is_revision_unchecked=True)
         return with_running_pods(plan, topology, target) if compare_live else plan
 
     def _build_plan(self, topology: Topology, target: Target, mode: Mode | None, compare_live: bool) -> Plan:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from meshlab.model.topology import Topology
+from meshlab.model.units import humanize_duration
 from meshlab.review.interface import Finding, is_specified, review_rule
 
 
@@ -134,3 +135,40 @@ def check_omni_kms_reboot(topology: Topology) -> Iterator[Finding]:
             f"orchestrator {omni.name}: disk-encryption false",
             "No action needed unless you enable disk encryption in the Omni cluster template.",
         )
+
+
+@review_rule(
+    "etcd-without-backups",
+    sources=["https://docs.siderolabs.com/omni/cluster-management/etcd-backups"],
+)
+def check_etcd_backups(topology: Topology) -> Iterator[Finding]:
+    """Flag an etcd without backups that can be restored."""
+    omni = topology.orchestrator
+    for group in (group for group in topology.raft_groups if group.engine == "etcd"):
+        if omni is None and not group.backup_every:
+            yield Finding(
+                "etcd-without-backups",
+                "warning",
+                (group.name,),
+                f"the design states no backups of {group.name}",
+                "Talos takes none. If etcd's data is lost or damaged on every member, all Kubernetes objects are lost.",
+                f"raft-groups {group.name}: backup-every is not set",
+                "Schedule a job, such as `meshlab apply --snapshot etcd --yes` with shared state. Set `backup-every`"
+                f" on {group.name} to its interval.",
+                lacks_input=True,
+            )
+        elif omni is not None:
+            is_enabled = bool(omni.backup_every)
+            yield Finding(
+                "etcd-without-backups",
+                "info" if is_enabled else "warning",
+                (group.name, omni.name),
+                f"checked: in Omni mode, {group.name} is backed up every {humanize_duration(omni.backup_every)}"
+                if is_enabled
+                else f"{group.name} has no backups in Omni, so a permanent loss of quorum loses the cluster",
+                "Omni restores etcd only from its own backups, not from a surviving member or another snapshot.",
+                f"orchestrator {omni.name}: backup-every is {'set' if is_enabled else 'not set'}",
+                "`meshlab doctor` checks Omni's backup store. In direct mode, schedule snapshots yourself."
+                if is_enabled
+                else "Set `orchestrator.backup-every: 1h`, and give Omni a backup store.",
+            )

@@ -218,13 +218,10 @@ def test_retirement():
 
 
 def test_snapshots():
-    save, plan_restore = read_example("--snapshot etcd")
-    run(save)
-    progress = subprocess.run(
-        [*save[:-1], "vault", "--yes"], capture_output=True, text=True, check=True
-    ).stderr
-    name = re.search(r"vault-\d{8}T\w+-\w+", progress)[0]
-    assert name in json.dumps(run_json([*plan_restore[:-1], name])["steps"])
+    run_example("--snapshot etcd --yes")
+    status, _, restore = read_example("# names the last snapshots")
+    name = re.search(r"vault-\d{8}T\w+-\w+", run(status))[0]
+    assert name in json.dumps(run_json(["meshlab", "plan", *restore[2:-1], name])["steps"])
 
 
 @pytest.mark.parametrize(
@@ -261,7 +258,7 @@ def test_upgrade():
 
 
 def test_etcd_recovery():
-    show_survivors, recover, _ = read_example("--lost master-2")
+    show_survivors, recover, _ = read_example("# names the unreachable members")
     for name in ("master-2", "master-3"):
         terminate_instance(load(SPEC), Target.load("prod.json"), name)
     plan = ["meshlab", "plan", *recover[2:]]
@@ -274,7 +271,7 @@ def test_etcd_recovery():
 
 
 def test_vault_recovery():
-    *_, replace_nodes = read_example("--lost master-2")
+    *_, replace_nodes = read_example("# names the unreachable members")
     stop, recover = read_example("meshlab pause cluster.yaml")
 
     def has_two_empty_pods():

@@ -40,7 +40,7 @@ DESCRIPTIVE_FIELDS = {
     "discovery": "within",
     # used only in Omni mode
     "orchestrator": "endpoint hosted disk_encryption backup_every workers_at_once monthly_cost",
-    "raft-group": "engine database_size",
+    "raft-group": "engine backup_every database_size",
     "service": "role members needs",
     "workload": "group unscheduled max_replicas needs min_ready startup software leader part_of"
     " optional_needs inferred_from not_ready not_started object containers request_rules",

@@ -14,6 +14,7 @@ from meshlab.model.sanitize import join_truncated
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.topology import Topology
 from meshlab.provision.request import PlanRequest
+from meshlab.provision.run.handover import UNCHECKED_REVISION_MESSAGE
 
 
 class ClusterStatus(Status):
@@ -46,7 +47,7 @@ class ClusterStatus(Status):
         warnings = self.format_warnings(PlanRequest.format_call)
         if warnings:
             summary += f"; {len(warnings)} warning{'' if len(warnings) == 1 else 's'}"
-        reminders = [managed.outdated_backup] if managed and managed.outdated_backup else []
+        reminders = self.format_reminders(PlanRequest.format_call)
         super().__init__(
             f"{topology.name}: {summary}.", readings, (*warnings, *reminders, *self.coverage_notes)
         )
@@ -54,6 +55,20 @@ class ClusterStatus(Status):
     def format_warnings(self, format_request: Callable[[PlanRequest], str]) -> Sequence[str]:
         """Return each warning with its fix. `format_request` returns the command or call that plans a fix."""
         return list(format_warnings(self.alarms, self.managed or ManagedState(), format_request))
+
+    def format_reminders(self, format_request: Callable[[PlanRequest], str]) -> Sequence[str]:
+        """Return the lines about backups and the state's revision that are not warnings."""
+        managed = self.managed or ManagedState()
+        lines = []
+        if managed.backups and not managed.backups.is_failing:
+            lines.append(managed.backups.describe(format_request))
+        if managed.backups and managed.backups.vault:
+            lines.append(f"last Vault snapshot by meshlab: {managed.backups.vault}")
+        if managed.outdated_backup:
+            lines.append(managed.outdated_backup)
+        if managed.is_revision_unchecked:
+            lines.append(UNCHECKED_REVISION_MESSAGE)
+        return lines
 
     def to_dict(self) -> dict[str, object]:
         """Return the document that `meshlab status --json` prints."""
@@ -72,6 +87,8 @@ class ClusterStatus(Status):
             "at_work_elsewhere": managed.remote_run or None,
             "state_problem": managed.state_problem or None,
             "outdated_backup": managed.outdated_backup or None,
+            "revision_unchecked": managed.is_revision_unchecked,
+            "backups": managed.backups.to_dict() if managed.backups else None,
             "chains": {
                 pod: {"behind_s": sync.lag_s, "left_s": sync.remaining_s}
                 for pod, sync in managed.chain_sync.items()

@@ -11,6 +11,7 @@ from functools import partial
 from typing import TypeVar
 
 from meshlab.api.live import expiry
+from meshlab.api.live.backup_status import BackupStatus, read_backup_status
 from meshlab.api.live.capture.parallel import BackgroundRead
 from meshlab.api.result import format_name_list
 from meshlab.live.target import Target
@@ -58,6 +59,10 @@ class ManagedState:
     """Why no plan can run from this copy of the state: it is behind, or its bucket is unavailable."""
     outdated_backup: str = ""
     """What the last backup of local state lacks."""
+    backups: BackupStatus | None = None
+    """The last backups of etcd and Vault."""
+    is_revision_unchecked: bool = False
+    """Whether no lease could be read to show that this copy of the state is the latest."""
 
 
 def is_managed(topology: Topology, target: Target) -> bool:
@@ -93,22 +98,27 @@ def read_managed_state(
         has_state = False
     remote_run = None
     chain_sync = None
+    backups = None
     if has_state or target.state is not None:
         lease_read = BackgroundRead(partial(describe_remote_run, topology, target), timeout_s)
         chain_read = BackgroundRead(partial(_read_chain_sync, topology, target), timeout_s)
+        backup_read = BackgroundRead(partial(read_backup_status, topology, target), timeout_s)
+        backups = finish("The backups", backup_read)
         remote_run = finish("Runs on other computers", lease_read)
         chain_sync = finish("The lag of the blockchain nodes", chain_read)
     node_health = finish("Clocks and volumes", node_read) or {}
     unread_machines = [machine.name for machine in machines if machine.name not in node_health]
     if unread_machines and not node_read.failure:
         notes.append(f"The clocks and volumes of {format_name_list(unread_machines)} could not be read.")
-    state_problem = finish("The state's revision", revision_read) or ""
+    state_problem = finish("The state's revision", revision_read)
     state = ManagedState(
         remote_run=remote_run or "",
         node_health=node_health,
         chain_sync=chain_sync or {},
         notes=tuple(notes),
-        state_problem=state_problem,
+        state_problem=state_problem or "",
+        backups=backups,
+        is_revision_unchecked=state_problem is None,
     )
     try:
         # A bring-up has a run before it has stored any credentials.
@@ -124,14 +134,14 @@ def read_managed_state(
         )
 
 
-def _find_state_problem(topology: Topology, target: Target) -> str:
+def _find_state_problem(topology: Topology, target: Target) -> str | None:
+    """Return why this copy cannot be used, "" if it can, or None if that is unknown."""
     try:
-        catch_up(topology, target)
+        return "" if catch_up(topology, target) else None
     except SecretStoreError:  # reported as `local_error`
         return ""
     except MeshlabError as error:
         return str(error)
-    return ""
 
 
 def _add_expiry_dates(state: ManagedState, topology: Topology, target: Target) -> ManagedState:

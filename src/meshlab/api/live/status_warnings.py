@@ -1,4 +1,4 @@
-"""The warnings of a status report: etcd alarms, clock skew, nearly full volumes and expiry dates.
+"""The warnings of a status report: etcd alarms, backups, clock skew, nearly full volumes and expiry dates.
 
 Each warning names its fix. `format_request` returns the command line or the Python call for a plan request.
 """
@@ -29,6 +29,8 @@ def format_warnings(
     if any("NOSPACE" in names for names in alarms.values()):
         command = format_request(PlanRequest(defragment=True))
         yield f"etcd is full, so Kubernetes rejects writes: run `{command}` to free space"
+    if managed.backups and managed.backups.is_failing:
+        yield managed.backups.describe(format_request)
     if managed.node_health:
         yield from format_node_warnings(managed.node_health, format_request)
     for pod, sync in managed.chain_sync.items():
@@ -59,9 +61,10 @@ def format_node_warnings(
     nodes: Mapping[str, NodeHealthReport], format_request: Callable[[PlanRequest], str]
 ) -> Iterator[str]:
     """Yield the warnings about each machine's clock and volumes."""
+    from meshlab.live.talos.system_volumes import RUNTIME_MOUNTS
     from meshlab.provision.maintenance.clocks import NTP_HINT
     from meshlab.provision.maintenance.disk_space import USER_VOLUME_FULL_HINT
-    from meshlab.provision.systems.talos.maintenance.node_health import EPHEMERAL_MOUNT, VOLUME_FULL_THRESHOLD
+    from meshlab.provision.systems.talos.maintenance.node_health import VOLUME_FULL_THRESHOLD
 
     for name, health in sorted(nodes.items()):
         if health.clock_offset_s is None:
@@ -77,5 +80,5 @@ def format_node_warnings(
             if used_fraction >= VOLUME_FULL_THRESHOLD:
                 wipe_command = format_request(PlanRequest(make_room=name))
                 wipe_hint = f"`{wipe_command}` wipes it (images, logs, any etcd data) and reboots"
-                fix = wipe_hint if volume == EPHEMERAL_MOUNT else USER_VOLUME_FULL_HINT
+                fix = wipe_hint if volume in RUNTIME_MOUNTS else USER_VOLUME_FULL_HINT
                 yield f"{volume} of {name} is {used_fraction:.0%} full: {fix}"

@@ -338,6 +338,7 @@ def _build_plan_document(run_plan: Plan, rows: list[dict[str, Any]]) -> dict[str
         "hash": run_plan.hash,
         "approve": format_approval_phrase(run_plan),
         "last_copies": list(run_plan.last_copies),
+        "revision_unchecked": run_plan.is_revision_unchecked,
         "rows": rows,
     }
 

@@ -51,7 +51,7 @@ def share(
     url = live_target.state.url
     text = (
         f"{url} now has {revision} of {topology.name}. Other operators need the spec, the target file and their"
-        " own credentials. Snapshots stay on this computer."
+        " own credentials. The bucket also has the snapshots."
     )
     for path in set(folder.glob("strongbox-*.bin")) - old_stores:
         text += f"\nThe bucket's keys replaced this computer's, which are kept in {path}."

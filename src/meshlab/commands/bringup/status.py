@@ -80,6 +80,7 @@ def status(
     lines = [
         *report.format_warnings(lambda request: request.format_command(str(spec), target)),
         *_format_runs(report.managed, topology, spec, live_target, target),
+        *report.format_reminders(lambda request: request.format_command(str(spec), target)),
     ]
     if report.machines is None and live_target.clients is None:
         lines.append(
@@ -117,8 +118,6 @@ def _format_runs(
     has_died = live_target.state is not None and run is not None and not run.remote_runner
     if managed.remote_run and not has_died:
         lines.append(managed.remote_run)
-    if managed.outdated_backup:
-        lines.append(managed.outdated_backup)
     return lines
 
 

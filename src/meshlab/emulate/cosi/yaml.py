@@ -10,6 +10,7 @@ from meshlab.live import yaml_text
 
 IRREGULAR_KEYS = {
     "affiliate_id": "affiliateID",
+    "allowed_ips": "allowedIPs",
     "member_id": "memberID",
     "disk_id": "diskID",
     "partition_uuid": "partitionUUID",

@@ -183,7 +183,7 @@ async def wipe_ephemeral(cluster: EmulatedCluster, request: FaultRequest) -> Inj
     """Reboot a control-plane node with EPHEMERAL wiped, without leaving etcd first. It rejoins automatically."""
     machine = _require_etcd_machine(cluster, request)
     await set_power(cluster, machine.name, powered=False)
-    machine.disk.wipe(frozenset({"EPHEMERAL"}))
+    machine.disk.wipe(frozenset({"EPHEMERAL", "ETCD"}))
     await set_power(cluster, machine.name, powered=True)
     return InjectedFault((machine.name,), f"{machine.name} reboots with EPHEMERAL wiped")
 

@@ -151,7 +151,9 @@ class MachineRegistry(Mapping[str, MachineProtocol]):
                 self._store.remove(kind, uuid)
             self._store.remove_finalizer(types.LINK, uuid, FINALIZER)
             if _is_reachable(machine) and machine.config is not None and machine.busy is None:
-                machine.request(LifecycleRequest("reset", "omni", wipe=frozenset({"STATE", "EPHEMERAL"})))
+                machine.request(
+                    LifecycleRequest("reset", "omni", wipe=frozenset({"STATE", "EPHEMERAL", "ETCD"}))
+                )
 
     def get_log(self, uuid: str) -> list[bytes]:
         """Return the kernel log received from a machine across all boots, even if it is now unreachable."""

@@ -49,6 +49,11 @@ class Disk:
         """The EPHEMERAL partition (``/var``): etcd's data, pods."""
         return self._directory / "EPHEMERAL"
 
+    @property
+    def etcd(self) -> Path:
+        """The ETCD partition (``/var/lib/etcd``). It exists only if the configuration provisions it."""
+        return self._directory / "ETCD"
+
     def user_volume(self, name: str) -> Path:
         """Return the directory of a user volume (``/var/mnt/<name>``). It survives a wipe of EPHEMERAL."""
         return self._directory / f"u-{name}"
@@ -78,7 +83,7 @@ class Disk:
 
     def wipe(self, partitions: frozenset[str]) -> None:
         """Wipe the named partitions. An empty set wipes STATE, EPHEMERAL and the boot image."""
-        for label, partition in (("STATE", self.state), ("EPHEMERAL", self.ephemeral)):
+        for label, partition in (("STATE", self.state), ("EPHEMERAL", self.ephemeral), ("ETCD", self.etcd)):
             if not partitions or label in partitions:
                 shutil.rmtree(partition, ignore_errors=True)
                 self.formats.pop(label, None)

@@ -17,6 +17,7 @@ from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
 from meshlab.emulate.network.addresses import cluster_address, loopback
 from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.emulate.talos.environment import CertificateDefect
+from meshlab.emulate.talos.node_facts import to_host_path
 from meshlab.live._generated import talos_etcd_pb2
 from meshlab.live.talos import resources as types
 
@@ -82,8 +83,8 @@ class EtcdService:
 
     @property
     def data_dir(self) -> Path:
-        """The member's directory on the EPHEMERAL partition, ``/var/lib/etcd``."""
-        return self._machine.disk.ephemeral / "lib" / "etcd"
+        """The member's directory on the ETCD or EPHEMERAL partition, ``/var/lib/etcd``."""
+        return to_host_path(self._machine, "/var/lib/etcd")
 
     @property
     def has_data(self) -> bool:
@@ -114,7 +115,7 @@ class EtcdService:
     @property
     def snapshot(self) -> Path:
         """The path of the snapshot uploaded for recovery."""
-        return self.data_dir.with_name("etcd.snapshot")
+        return to_host_path(self._machine, "/var/lib/etcd.snapshot")
 
     def bootstrap(self, *, recover: bool = False, skip_hash_check: bool = False) -> None:
         """Bootstrap the cluster on this machine, from the uploaded snapshot if ``recover`` is set."""

@@ -499,9 +499,7 @@ class Machine:
         self.events.publish(pb.TaskEvent(task="stopAllServices", action="START"), request.actor_id)
         self._emit_sequence_event(sequence, "STOP", request.actor_id)
         await asyncio.sleep(pause_s)  # let the events reach subscribers
-        # An empty `wipe` means the whole system disk.
-        wipe_etcd = request.kind == "reset" and (not request.wipe or "EPHEMERAL" in request.wipe)
-        await self._stop_everything(wipe_etcd=wipe_etcd)
+        await self._stop_everything()
         if request.kind == "reset":
             self.disk.wipe(request.wipe)
             if not request.wipe and self.hardware.platform != "metal":
@@ -521,7 +519,7 @@ class Machine:
             with contextlib.suppress(DiscoveryUnavailable):
                 self.site.discovery.withdraw(self.config.cluster_id, self.node_id)
 
-    async def _stop_everything(self, *, wipe_etcd: bool = False) -> None:
+    async def _stop_everything(self) -> None:
         for task in list(self._background_tasks):
             task.cancel()
         await asyncio.gather(*self._background_tasks, return_exceptions=True)
@@ -529,7 +527,7 @@ class Machine:
         await self.site.hooks.stop_kubelet(self)
         await self.site.hooks.stop_control_plane(self)
         if self.etcd is not None:
-            await self.etcd.stop(wipe=wipe_etcd)
+            await self.etcd.stop()
             self.etcd = None
         if self.mesh is not None:
             await self.mesh.stop()

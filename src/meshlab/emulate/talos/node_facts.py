@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.emulate.kubernetes.node.kubelet import NodeFacts
 from meshlab.emulate.talos.node_apply import CONTROL_PLANE_ROLE_KEY, NodeSpec
+from meshlab.emulate.talos.volumes import list_volumes
 from meshlab.live.talos.settings import KUBERNETES_VERSION
 from meshlab.model.scheduling.reserved_resources import get_system_overhead
 
@@ -58,7 +59,7 @@ def build_node_facts(machine: MachineProtocol, cores: int) -> NodeFacts:
 
 
 def to_host_path(machine: MachineProtocol, path: str) -> Path:
-    """Map a path on the machine to the host: ``/var/mnt/<name>`` to a user volume, anything else to EPHEMERAL.
+    """Map a path on the machine to the host: ``/var/mnt/<name>`` to a user volume, the rest to ETCD or EPHEMERAL.
 
     Raise `ValueError` if the path contains ``..``, which could escape the machine's disk.
     """
@@ -67,5 +68,7 @@ def to_host_path(machine: MachineProtocol, path: str) -> Path:
         raise ValueError(f"{path} must not contain '..'")
     if parts[:3] == ("/", "var", "mnt") and len(parts) > 3:
         return machine.disk.user_volume(parts[3]).joinpath(*parts[4:])
+    if parts[:4] == ("/", "var", "lib", "etcd") and any(item.id == "ETCD" for item in list_volumes(machine)):
+        return machine.disk.etcd.joinpath(*parts[4:])
     rest = parts[2:] if parts[:2] == ("/", "var") else ("system", "overlays", *parts[1:])
     return machine.disk.ephemeral.joinpath(*rest)

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.talos.hardware import DiskSpec
+from meshlab.live.talos.system_volumes import DEDICATED_MOUNTS
 from meshlab.model import units
 
 if TYPE_CHECKING:
@@ -59,6 +60,9 @@ def list_volumes(machine: MachineProtocol) -> list[Volume]:
             str(volume.get("name")): volume.get("provisioning") or {} for volume in config.get_documents(kind)
         }
 
+    for label, provisioning in read_provisioning("VolumeConfig").items():
+        if provisioning and label in DEDICATED_MOUNTS:
+            table.provision(label, DEDICATED_MOUNTS[label], provisioning)
     if offsets := [
         volume.offset for volume in machine.disk.user_partitions if volume.disk == table.system_disk
     ]:

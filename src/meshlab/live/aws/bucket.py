@@ -1,10 +1,11 @@
-"""Compare-and-swap on objects in S3, with the If-Match and If-None-Match headers of PutObject."""
+"""A cluster's objects in S3: compare-and-swap with the If-Match and If-None-Match headers, and file transfers."""
 
 from __future__ import annotations
 
 import os
 import time
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any
 
 from meshlab.live import permission
@@ -124,6 +125,33 @@ class Bucket:
                     f"the server of the bucket {self._name} ignores {header}, so operators could overwrite each"
                     " other's keys: use Amazon S3, or a server that supports conditional writes"
                 )
+
+    def list_names(self, folder: str) -> list[str]:
+        """Return the names of the objects below `folder`, which ends with a slash. Raises `AwsError`."""
+        prefix = self._prefix + folder
+        rows = self._s3.rows("s3", "list_objects_v2", "Contents", Bucket=self._name, Prefix=prefix)
+        return [row["Key"].removeprefix(prefix) for row in rows]
+
+    def upload(self, name: str, path: Path) -> None:
+        """Upload a file of any size, unconditionally. Raises `AwsError`."""
+        self._transfer("upload_file", name, path)
+
+    def download(self, name: str, path: Path) -> None:
+        """Download an object to a file, which appears only when complete. Raises `AwsError`."""
+        self._transfer("download_file", name, path)
+
+    def _transfer(self, operation: str, name: str, path: Path) -> None:
+        from boto3.exceptions import Boto3Error
+        from botocore.exceptions import BotoCoreError, ClientError
+
+        transfer = getattr(self._s3.client("s3"), operation)
+        try:
+            transfer(Bucket=self._name, Key=self._prefix + name, Filename=str(path))
+        except (Boto3Error, BotoCoreError, ClientError) as error:
+            # The SDK's message can quote credentials, so only the error code is kept.
+            cause = error if isinstance(error, ClientError) else error.__context__
+            code = cause.response["Error"]["Code"] if isinstance(cause, ClientError) else type(error).__name__
+            raise AwsError(ErrorKind.UNREACHABLE, code, f"the transfer of {name} failed") from None
 
     def _call(self, operation: str, name: str, **parameters: Any) -> dict[str, Any]:
         # These calls are the fence, so they must not wait for its permission.

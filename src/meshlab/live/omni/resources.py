@@ -8,6 +8,7 @@ from meshlab.live.talos.resources import ResourceType
 
 PREFIX = "omni.sidero.dev/"
 LABEL_CLUSTER = f"{PREFIX}cluster"
+LABEL_CLUSTER_UUID = f"{PREFIX}cluster-uuid"
 LABEL_MACHINE_SET = f"{PREFIX}machine-set"
 LABEL_MACHINE = f"{PREFIX}cluster-machine"
 """Marks a patch that applies to one machine in one cluster."""
@@ -74,6 +75,9 @@ ROLES = ("None", "InfraProvider", "Reader", "Auditor", "Operator", "Admin")
 """From weakest to strongest (v1.10.4 ``client/pkg/access/role/role.go``)."""
 TALOS_VERSION = _define_type("TalosVersions", "TalosVersionSpec")
 TALOS_EXTENSIONS = _define_type("TalosExtensions", "TalosExtensionsSpec")
+BACKUP = _define_type("EtcdBackups", "EtcdBackupSpec", "external")
+"""A file in the backup store. It can be listed only by `LABEL_CLUSTER`."""
+BACKUP_STATUS = _define_type("EtcdBackupStatuses", "EtcdBackupStatusSpec", "metrics")
 BACKUP_STORE = _define_type("EtcdBackupStoreStatuses", "EtcdBackupStoreStatusSpec", "ephemeral")
 """The location and errors of the etcd backup store. A singleton with the ID `BACKUP_STORE_ID`."""
 BACKUP_STORE_ID = "etcdbackup-store-status"
@@ -109,6 +113,8 @@ OMNI_TYPES: Mapping[str, ResourceType] = {
         CURRENT_USER,
         TALOS_VERSION,
         TALOS_EXTENSIONS,
+        BACKUP,
+        BACKUP_STATUS,
         BACKUP_STORE,
         PERMISSIONS,
         SYS_VERSION,

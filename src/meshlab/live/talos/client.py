@@ -161,6 +161,10 @@ class TalosClient:
         """Return ``machine.ServiceInfo``, with ``state`` and ``health``, by service ID."""
         return {service.id: service for service in self._call_machine("ServiceList").services}
 
+    def service_restart(self, service: str) -> None:
+        """Restart a service. Talos allows this for the kubelet, but not for etcd."""
+        self._call_machine("ServiceRestart", self._pb.ServiceRestartRequest(id=service))
+
     def disks(self) -> list[Any]:
         """Return a ``storage.Disk`` for each disk."""
         service = self._storage.DESCRIPTOR.services_by_name["StorageService"]

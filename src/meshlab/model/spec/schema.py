@@ -231,6 +231,9 @@ class RaftGroupSpec(ComponentSpec):
     check_quorum: bool = Field(True, description="The leader steps down when it loses quorum.")
     quota: Size = Field(0.0, description="etcd database size limit; 0: the default, 2GiB.")
     database_size: Size = Field(0.0, description="Measured database size; 0: unknown.")
+    backup_every: Duration = Field(
+        0.0, description="Without Omni: how often your own job backs up etcd. meshlab schedules nothing."
+    )
     dead_server_after: Duration = Field(
         0.0, description="Time until Vault autopilot removes an unreachable voter; 0: never."
     )

@@ -178,6 +178,13 @@ def check_elastic_ips(spec: Spec) -> Iterator[SpecViolation]:
 
 def check_vault_storage(spec: Spec) -> Iterator[SpecViolation]:
     """Only Vault has audit and snapshot volumes. Snapshots need both a volume and an interval."""
+    for i, group in enumerate(spec.raft_groups):
+        if group.backup_every and group.engine != "etcd":
+            yield SpecViolation(
+                ("raft-groups", i, "backup-every"),
+                "`backup-every` applies only to etcd",
+                "set `snapshot-every` on the Vault workload",
+            )
     for i, workload in enumerate(spec.workloads):
         set_keys = [
             key for key in ("audit_storage", "snapshot_storage", "snapshot_every") if getattr(workload, key)

@@ -224,10 +224,16 @@ def _plan_rebuild(topology: Topology, parameters: Parameters, status: GroupQuoru
             f"back up etcd on every surviving member first ({join_names(status.up)}): talosctl cp "
             "/var/lib/etcd/member/snap/db (an API snapshot needs quorum)",
             "keep the failed voters powered off: if two return, they form a second cluster",
-            "wipe EPHEMERAL on the control-plane nodes (destroys their etcd data) until every etcd is Preparing",
+            "wipe EPHEMERAL, and any ETCD partition, on the control-plane nodes (destroys their etcd data) until every"
+            " etcd is Preparing",
             f"run talosctl bootstrap --recover-from=db --recover-skip-hash-check on {survivor} only",
             "let the other control-plane nodes join one at a time",
         )
+        if topology.orchestrator:
+            steps = (
+                "if Omni manages the nodes, follow `meshlab plan --recover etcd` instead of these steps",
+                *steps,
+            )
         source = "Talos documentation, Disaster recovery [S]"
     else:
         steps = (

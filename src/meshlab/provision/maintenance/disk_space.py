@@ -6,6 +6,7 @@ volume gets the size in the current machine config.
 
 from __future__ import annotations
 
+from meshlab.live.talos.system_volumes import RUNTIME_MOUNTS
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
 from meshlab.provision.maintenance.rejoin_waits import (
@@ -21,7 +22,7 @@ from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
-from meshlab.provision.systems.talos.maintenance.node_health import EPHEMERAL_MOUNT, VOLUME_FULL_THRESHOLD
+from meshlab.provision.systems.talos.maintenance.node_health import VOLUME_FULL_THRESHOLD
 from meshlab.provision.systems.talos.steps import REBOOT_DURATION
 
 USER_VOLUME_FULL_HINT = (
@@ -73,7 +74,8 @@ def _add_steps(builder: PlanBuilder, observed: ObservedState, machine: Machine, 
     usage = observed.node_health[name].volume_usage
     if not usage:
         raise CannotPlan(f"the disk usage of {name} is unknown; check `talosctl -n {machine.address} mounts`")
-    if usage.get(EPHEMERAL_MOUNT, 0.0) < VOLUME_FULL_THRESHOLD:
+    fullest = max(RUNTIME_MOUNTS, key=lambda mount: usage.get(mount, 0.0))
+    if usage.get(fullest, 0.0) < VOLUME_FULL_THRESHOLD:
         full_mounts = [mount for mount, fraction in usage.items() if fraction >= VOLUME_FULL_THRESHOLD]
         raise CannotPlan(
             f"{', '.join(full_mounts)} is full on {name}, not EPHEMERAL: {USER_VOLUME_FULL_HINT}"
@@ -101,7 +103,7 @@ def _add_steps(builder: PlanBuilder, observed: ObservedState, machine: Machine, 
         f"talos/empty-{name}",
         "talos.empty",
         f"Wipe EPHEMERAL{', including etcd data,' if prerequisites else ''} on {name} and reboot",
-        f"The volume is {usage[EPHEMERAL_MOUNT]:.0%} full. Images are pulled again and any etcd data is resynced from"
+        f"{fullest} is {usage[fullest]:.0%} full. Images are pulled again and any etcd data is resynced from"
         " peers. User volumes on other partitions are kept.",
         REBOOT_DURATION,
         last_step,

@@ -12,16 +12,21 @@ from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import build_plan
+from meshlab.provision.systems.omni.backups import ENABLE_BACKUPS_HINT
 from meshlab.provision.systems.vault.keys import SEAL_MIGRATION_FLAG, has_token
 from meshlab.provision.systems.vault.operations import UNFINISHED_MIGRATION_MESSAGE
 
 SnapshotSubject = Literal["etcd", "vault"]
 SNAPSHOT_DURATION = StepDuration(10.0, 0.6, 0.5)
 _SUBJECT_BY_OPERATION: dict[str, SnapshotSubject] = {"talos.save-etcd": "etcd", "vault.save": "vault"}
+_OMNI_CAUTION = (
+    "Neither meshlab nor Omni can restore this snapshot into a cluster that Omni manages. For backups,"
+    f" {ENABLE_BACKUPS_HINT}."
+)
 
 
 def plan_snapshot(topology: Topology, target: Target, subject: SnapshotSubject) -> Plan:
-    """Plan saving an encrypted snapshot in the cluster's state directory.
+    """Plan saving an encrypted snapshot in the cluster's state directory, and in the bucket of shared state.
 
     Raises
     ------
@@ -91,6 +96,7 @@ def add_etcd_snapshot(builder: PlanBuilder, address: str) -> str:
         SNAPSHOT_DURATION,
         system="talos",
         settings={"address": address},
+        caution=_OMNI_CAUTION if builder.mode == "omni" else "",
     )
 
 

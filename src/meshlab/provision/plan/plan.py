@@ -94,6 +94,8 @@ class Plan:
     """The spec with the workloads that ran when the plan was made, for the drain preview. It is not saved."""
     losses: tuple[DataLoss, ...] = ()
     """The application data on the machines that the plan wipes or removes."""
+    is_revision_unchecked: bool = field(default=False, compare=False)
+    """Whether no lease could be read to show that this copy of the state is the latest. It is not saved."""
 
     def __post_init__(self) -> None:
         seen: set[str] = set()

@@ -25,6 +25,7 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Result, StepFailed
+from meshlab.provision.systems.talos.stale_peers import with_discovery_delay
 
 HOLD_POLL_S = 0.2
 STOPS_POLL_S = 1.0
@@ -77,7 +78,7 @@ class Executor:
     ) -> None:
         self._application_gate = application_gate
         self._plan = plan
-        self._context = context
+        self._context = with_discovery_delay(context, plan)
         self._journal = journal
         self._workers = workers
         self._topology = topology

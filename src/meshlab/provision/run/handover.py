@@ -16,8 +16,12 @@ from meshlab.provision.state.lease import exclude_runners
 from meshlab.provision.state.revision import Revision, StaleState
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.shared.sync import SharedState, SyncRecord
+from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.state.workspace import Workspace
 
+UNCHECKED_REVISION_MESSAGE = (
+    "The state's revision was not checked: no lease can be read, so a newer copy may exist."
+)
 NO_LEASE_WARNING = (
     "warning: the cluster's lease is unreachable, so a newer copy of the state, or a run from such a copy, would go"
     " unnoticed. Make sure that nobody else is changing this cluster"
@@ -155,7 +159,9 @@ def share_state(
             if discard_local:
                 Revision.read(store).superseding(local).save(store)
             require_current(topology, target)
-            return shared.upload()
+            revision = shared.upload()
+            EncryptedSnapshotStore(workspace, store, target).upload_missing()
+            return revision
 
 
 def accept_loss(topology: Topology, target: Target) -> Revision:

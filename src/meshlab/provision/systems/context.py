@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from meshlab.provision.state.connections import Connections
 
 T = TypeVar("T")
+MAX_DELAY_S = 1800.0
+"""How long a wait can be extended: the lifetime of a record in the discovery service."""
 
 
 def _discard_progress(text: str) -> None:
@@ -50,6 +52,8 @@ class OperationContext:
         Reports progress. Messages are written to the journal, so they must not contain secrets.
     query_cache
         While a plan is compared with live state: a cache of query results shared by its steps. Otherwise None.
+    explain_delay
+        Called when a wait times out. If it names a cause that ends by itself, the timeout starts again.
     """
 
     target: Target
@@ -64,6 +68,7 @@ class OperationContext:
     stop: threading.Event = field(default_factory=threading.Event)
     """Set to stop the run, which ends any wait."""
     query_cache: SingleFlightCache | None = None
+    explain_delay: Callable[[OperationContext], str] | None = None
 
     @property
     def ownership(self) -> Ownership:
@@ -106,6 +111,7 @@ class OperationContext:
             The wait timed out (the message includes the last status), or the run was stopped.
         """
         deadline = time.monotonic() + deadline_s
+        last_extension = deadline + MAX_DELAY_S
         last_reason = ""
         while True:
             probe = check()
@@ -114,7 +120,15 @@ class OperationContext:
             if probe.reason and probe.reason != last_reason:
                 self.report_progress(probe.reason)
                 last_reason = probe.reason
-            if time.monotonic() >= deadline:
+            now = time.monotonic()
+            if (
+                deadline <= now < last_extension
+                and self.explain_delay
+                and (cause := self.explain_delay(self))
+            ):
+                self.report_progress(f"waiting longer: {cause}")
+                deadline = time.monotonic() + deadline_s
+            elif now >= deadline:
                 hint = f". {probe.hint}" if isinstance(probe, Absent) and probe.hint else ""
                 raise StepFailed(
                     f"{description}: timed out after {deadline_s:.0f} s; last status: {probe.reason or 'none'}{hint}"

@@ -55,7 +55,7 @@ WHEN_PERFORMED = _index(
         Destroys.POD_SCRATCH: """
             talos.reboot talos.upgrade omni.version kubernetes.apply kubernetes.drain kubernetes.version
             kubernetes.proxy kubernetes.system-pods vault.restart vault.start-anew chains.end-pod
-            vault.update vault.replace-stopped omni.config
+            vault.update vault.replace-stopped omni.config talos.restart-kubelets
         """,
         Destroys.KEYS: """
             strongbox.authority omni.authority omni.token-revoked vault.revoke-root vault.rekey chains.new-jwt

@@ -114,7 +114,7 @@ CHANGES = (
             f"once all members of {{parts}} run etcd {minor}, reinstalling the old version cannot roll back",
             f"https://etcd.io/docs/v{minor}/upgrades/upgrade_{minor.replace('.', '_')}/#rollback",
             "etcd's storage format changes when the last member is upgraded. Until then you can roll back.",
-            "First run `talosctl etcd snapshot`, and keep the snapshot until the upgrade is verified."
+            "First back up etcd: in Omni if it manages the cluster, otherwise with `talosctl etcd snapshot`."
             + (_WAIT_FOR_SNAPSHOT_ADVICE if minor == "3.7" else ""),
             _find_etcd,
         )

@@ -226,7 +226,7 @@ class OmniCluster:
         if machine is not None and (machine.config is not None or not machine.siderolink_address):
             if machine.powered and machine.siderolink_address and machine.busy is None:
                 removing_all = self._is_tearing_down or not self.get_node_roles()
-                wipe = frozenset({"STATE", "EPHEMERAL"})
+                wipe = frozenset({"STATE", "EPHEMERAL", "ETCD"})
                 machine.request(LifecycleRequest("reset", "omni", graceful=not removing_all, wipe=wipe))
             return
         self._applied_configs.pop(uuid, None)

@@ -11,6 +11,7 @@ from pathlib import Path
 from meshlab.live.talos.etcd_database import EtcdBackupStream, InvalidEtcdBackupError
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
+from meshlab.provision.maintenance.recovery.omni import describe_omni_restore
 from meshlab.provision.maintenance.rejoin_waits import add_vault_and_chain_recovery
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
@@ -69,7 +70,7 @@ def plan_recovery(
     Raises
     ------
     CannotPlan
-        A less destructive fix exists, or there is no data to restore.
+        A less destructive fix exists, or there is no data to restore. In Omni mode, the message is Omni's procedure.
     InputError
         The file is not an etcd snapshot, or a name in `lost` is not a control-plane node.
     """
@@ -98,12 +99,12 @@ def _validate_and_add_steps(
             raise InputError.single(
                 "--lost", f"{name} is not a control-plane node", f"use one of {', '.join(nodes)}"
             )
+    states = _query_nodes(observed.context, topology)
     if builder.mode == "omni":
-        raise CannotPlan(
-            "only Omni can reset this cluster's nodes and bootstrap etcd. If Omni backups are enabled, recreate the"
-            " cluster from one (`bootstrapSpec` in the cluster template)"
-        )
-    survivors = _select_survivors(_query_nodes(observed.context, topology), lost)
+        has_quorum = any(state.has_quorum for state in states)
+        caution = "etcd has quorum, so restore it only to undo changes. " if has_quorum else ""
+        raise CannotPlan(caution + describe_omni_restore(observed.context, topology, lost, snapshot))
+    survivors = _select_survivors(states, lost)
     snapshot_settings = _resolve_snapshot(snapshot, open_snapshot_store(observed.context))
     source = _select_bootstrap_node(survivors, snapshot)
     _add_recovery_steps(builder, [node.machine for node in survivors], source, snapshot_settings)
@@ -189,8 +190,8 @@ def _select_bootstrap_node(survivors: Sequence[EtcdNodeState], snapshot: Path | 
     newest = max(survivors, key=lambda node: (node.has_data, node.applied_index))
     if snapshot is None and not newest.has_data:
         raise CannotPlan(
-            "no remaining node has etcd data: pass --snapshot FILE (from `talosctl etcd snapshot`), or run `meshlab"
-            " destroy` and recreate the cluster"
+            "no remaining node has etcd data: pass --snapshot FILE, or the name that `meshlab status` shows."
+            " Without a snapshot, run `meshlab destroy` and recreate the cluster"
         )
     return newest.machine
 
@@ -205,8 +206,8 @@ def _resolve_snapshot(snapshot: Path | None, store: EncryptedSnapshotStore) -> d
         return {"saved_by": "etcd/save"}
     is_stored = str(snapshot) in store.names()
     if not is_stored and not snapshot.exists():
-        available = [name for name in store.names() if name.startswith("etcd-")]
-        hint = f"saved snapshots: {', '.join(available)}" if available else "take one with `--snapshot etcd`"
+        available = [name for name in store.names() if name.startswith("etcd-")][-5:]
+        hint = f"latest snapshots: {', '.join(available)}" if available else "take one with `--snapshot etcd`"
         raise InputError.single("--snapshot", f"no saved snapshot or file named {snapshot}", hint)
     try:
         contents = EtcdBackupStream(
@@ -246,7 +247,8 @@ def _add_recovery_steps(
             f"etcd/empty-{machine.name}",
             "talos.empty-etcd",
             f"Wipe etcd data on {machine.name}",
-            "Wipes EPHEMERAL and reboots, to drop the old membership. Images, logs and volumes stored there are lost.",
+            "Wipes EPHEMERAL and any ETCD, CRI, KUBELET and LOG partitions, to drop the old membership. Images, logs"
+            " and volumes stored there are lost.",
             REBOOT_DURATION,
             *filter(None, [backup_step]),
             system="talos",
@@ -286,13 +288,22 @@ def _add_recovery_steps(
         voters_step,
         settings={"control_plane": addresses},
     )
+    kubelets_step = builder.add(
+        "talos/kubelets-after-recovery",
+        "talos.restart-kubelets",
+        "Restart the workers' kubelets",
+        "A restore lowers etcd's revision, so a kubelet's watches would miss changes. Pods keep running.",
+        RESTORE_DURATION,
+        api_step,
+        settings={"addresses": [machine.address for machine in builder.topology.workers]},
+    )
     builder.add(
         "kubernetes/nodes-after-recovery",
         "kubernetes.nodes",
         "Wait for the remaining nodes to be Ready",
         "Kubelets reconnect to the API servers automatically.",
         NODES_READY_DURATION,
-        api_step,
+        kubelets_step,
         settings={"machines": [machine.name for machine in (*survivors, *builder.topology.workers)]},
     )
     if len(survivors) == len(builder.topology.control_plane):

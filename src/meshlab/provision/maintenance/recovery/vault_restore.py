@@ -98,7 +98,7 @@ def _resolve_snapshot(context: OperationContext, snapshot: Path) -> RestoreSourc
     store = open_snapshot_store(context)
     is_stored = str(snapshot) in store.names()
     if not is_stored and not snapshot.is_file():
-        available = [name for name in store.names() if name.startswith("vault-")]
+        available = [name for name in store.names() if name.startswith("vault-")][-5:]
         hint = f"saved snapshots: {', '.join(available)}" if available else "take one with `--snapshot vault`"
         raise InputError.single("--snapshot", f"no saved snapshot or file named {snapshot}", hint)
     try:

@@ -13,6 +13,7 @@ from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.state.connections import JOIN_TOKEN
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
+from meshlab.provision.systems.omni.backups import describe_store_problem
 from meshlab.provision.systems.omni.calls import connect_to_omni, find_machine, list_eligible_machines
 from meshlab.provision.systems.omni.extensions import list_all_extensions
 from meshlab.provision.systems.omni.inspection import (
@@ -143,21 +144,14 @@ def _check_extensions(omni: OmniClient, talos: str, names: Sequence[str]) -> Che
 
 def check_backups(omni: OmniClient) -> CheckResult:
     """Check for a backup store. Without one, Omni accepts an interval and takes no backups (``etcdbackup/store``)."""
-    store = omni.find(types.BACKUP_STORE, types.BACKUP_STORE_ID)
-    if store is None or store.spec.configuration_name == "disabled":
-        reason = "backup storage is disabled"
-    elif store.spec.configuration_error:
-        reason = f"{store.spec.configuration_name}: {store.spec.configuration_error}"
-    else:
-        return CheckResult(
-            "omni.backups", "pass", f"Omni stores etcd backups ({store.spec.configuration_name})"
-        )
+    reason = describe_store_problem(omni)
+    if not reason:
+        return CheckResult("omni.backups", "pass", "Omni has a store for etcd backups")
     return CheckResult(
         "omni.backups",
         "fail",
         f"the spec enables etcd backups, but Omni cannot store them ({reason})",
-        "configure a bucket in Omni (Settings > Backups), or remove `backup-every` and use `meshlab apply --snapshot"
-        " etcd`",
+        "configure a bucket in Omni (Settings > Backups); Omni restores etcd only from there",
     )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from meshlab.live.talos.system_volumes import list_runtime_partitions
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.systems.context import OperationContext
@@ -21,6 +22,7 @@ from meshlab.provision.systems.talos.calls import (
     read_kubespan_status,
     translate_talos_errors,
 )
+from meshlab.provision.systems.talos.stale_peers import describe_stale_route
 
 _REPAIR_HINT = "To repair etcd membership, run `meshlab apply --repair-members`"
 
@@ -253,7 +255,7 @@ class RejoinEtcd(RemoveEtcdMember):
                 translate_talos_errors(self.step.title, mutating=True),
                 context.connections.talos(address) as client,
             ):
-                client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))
+                client.reset(graceful=False, reboot=True, wipe=list_runtime_partitions(client))
         timeout_s = context.target.timeouts.machine_running
         return context.wait_until(
             lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s, self.step.title
@@ -321,6 +323,8 @@ class WaitForMesh(WaitOperation):
             handshakes.append(latest_handshake)
         if incomplete:
             return Absent("KubeSpan peers up: " + ", ".join(incomplete))
+        if stale_route := describe_stale_route(context, machines):
+            return Absent(stale_route)
         return Found({"tunnels": len(machines) * (len(machines) - 1)})
 
 

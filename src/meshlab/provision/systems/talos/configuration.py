@@ -15,6 +15,7 @@ from meshlab.live.secret import Secret
 from meshlab.live.talos.patch import parse_documents
 from meshlab.live.talos.resources import MACHINE_STATUS, VOLUME_STATUS
 from meshlab.live.talos.setting_effects import SettingEffect
+from meshlab.live.talos.system_volumes import list_runtime_partitions
 from meshlab.live.talos.volume_formats import read_volume_formats
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.systems.context import OperationContext
@@ -252,7 +253,9 @@ class ApplyConfiguration(Operation):
                         translate_talos_errors(self.step.title, mutating=True),
                         context.connections.talos(address) as client,
                     ):
-                        client.reset(graceful=False, reboot=True, wipe=("STATE", "EPHEMERAL"))
+                        client.reset(
+                            graceful=False, reboot=True, wipe=("STATE", *list_runtime_partitions(client))
+                        )
                     reset_requested = True
                 return Absent(f"{address} is not back in maintenance mode yet")
             if insecure := query_version(context, address, maintenance=True):

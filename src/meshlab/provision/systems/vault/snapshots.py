@@ -59,11 +59,10 @@ class SaveVaultSnapshot(VaultOperation):
         name = f"vault-{timestamp}-{keys.fingerprint_keys(keys.get_current_keys(context.secret_store))}"
         with connect_to_active(context, self.pods) as client, translate_vault_errors(self.step.title):
             client.write(MARKER_PATH, {"policy": f"# {name}"})
-            size = open_snapshot_store(context).save(name, client.snapshot())
-        try:
-            verify_snapshot(open_snapshot_store(context).read(name))
-        except NotASnapshot as error:
-            raise StepFailed(f"{self.step.title}: {error}", "retry") from None
+            try:
+                size = open_snapshot_store(context).save(name, client.snapshot(), verify_snapshot)
+            except NotASnapshot as error:
+                raise StepFailed(f"{self.step.title}: {error}", "retry") from None
         return {
             "copy": name,
             "bytes": size,

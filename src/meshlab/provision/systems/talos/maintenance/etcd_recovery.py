@@ -12,11 +12,14 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.live.talos.etcd_database import EtcdBackupStream, InvalidEtcdBackupError
+from meshlab.live.talos.system_volumes import list_runtime_partitions
+from meshlab.model import LiveError
 from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.retries import query_each
 from meshlab.provision.systems.talos.calls import list_etcd_members, read_etcd_state, translate_talos_errors
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 
@@ -42,22 +45,21 @@ class SaveEtcdSnapshot(Operation):
         name = f"etcd-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}"
         with translate_talos_errors(self.step.title), context.connections.talos(address) as client:
             snapshot = EtcdBackupStream(_stream_etcd_data(client, context))
-            size_bytes = open_snapshot_store(context).save(name, snapshot)
-        try:
-            kind = snapshot.kind
-        except InvalidEtcdBackupError as error:
-            raise StepFailed(f"{self.step.title}: {error}", "retry") from None
+            try:
+                size_bytes = open_snapshot_store(context).save(name, snapshot, lambda _: snapshot.kind)
+            except InvalidEtcdBackupError as error:
+                raise StepFailed(f"{self.step.title}: {error}", "retry") from None
         # `copy` is the snapshot's name in the store, and `said` is the step's message.
         return {
             "copy": name,
             "bytes": size_bytes,
-            "kind": kind,
+            "kind": snapshot.kind,
             "said": f"saved encrypted snapshot {name} ({size_bytes / 1000000.0:.1f} MB)",
         }
 
 
 class WipeEtcdData(Operation):
-    """Wipe EPHEMERAL, which contains etcd's data. The node's config, identity and user volumes are preserved.
+    """Wipe EPHEMERAL and etcd's data. The node's config, identity and user volumes are preserved.
 
     Settings: `address`.
     """
@@ -81,7 +83,7 @@ class WipeEtcdData(Operation):
             translate_talos_errors(self.step.title, mutating=True),
             context.connections.talos(address) as client,
         ):
-            client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))
+            client.reset(graceful=False, reboot=True, wipe=list_runtime_partitions(client))
         timeout_s = context.target.timeouts.machine_running
         return context.wait_until(
             lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s, self.step.title
@@ -144,6 +146,33 @@ class RestoreEtcd(Operation):
         return (part for chunk in open_snapshot_store(context).read(name) for part in _split_chunk(chunk))
 
 
+class RestartKubelets(Operation):
+    """Restart the kubelets at `addresses`. An unreachable machine is reported, and does not block a recovery."""
+
+    name = "talos.restart-kubelets"
+    repeatable = True
+
+    def probe(self, context: OperationContext) -> Probe:
+        return Absent()
+
+    def perform(self, context: OperationContext) -> Result:
+        def restart(address: str) -> str:
+            try:
+                with context.connections.talos(address) as client:
+                    client.service_restart("kubelet")
+            except LiveError:
+                return ""
+            return address
+
+        addresses = self.settings["addresses"]
+        restarted = query_each(restart, addresses)
+        if missed := ",".join(address for address in addresses if address not in restarted):
+            return {
+                "said": f"warning: some restarts failed; run `talosctl -n {missed} service kubelet restart`"
+            }
+        return {}
+
+
 def _stream_etcd_data(client: Any, context: OperationContext) -> Iterator[bytes]:
     """Yield an etcd snapshot, or the raw database file if that fails.
 
@@ -162,9 +191,10 @@ def _stream_etcd_data(client: Any, context: OperationContext) -> Iterator[bytes]
     yield from chunks
 
 
-def open_snapshot_store(context: OperationContext) -> EncryptedSnapshotStore:
+def open_snapshot_store(context: OperationContext, *, local_only: bool = False) -> EncryptedSnapshotStore:
     """Return the store of the cluster's encrypted snapshots."""
-    return EncryptedSnapshotStore(Workspace.locate(context.target, context.cluster), context.secret_store)
+    workspace = Workspace.locate(context.target, context.cluster)
+    return EncryptedSnapshotStore(workspace, context.secret_store, None if local_only else context.target)
 
 
 def read_chunks(path: Path) -> Iterator[bytes]:
@@ -178,4 +208,4 @@ def _split_chunk(chunk: Any) -> Iterator[bytes]:
     return (chunk[start : start + CHUNK_BYTES] for start in range(0, len(chunk), CHUNK_BYTES))
 
 
-OPERATIONS = (SaveEtcdSnapshot, WipeEtcdData, RestoreEtcd)
+OPERATIONS = (SaveEtcdSnapshot, WipeEtcdData, RestoreEtcd, RestartKubelets)

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from meshlab.live.talos.system_volumes import RUNTIME_MOUNTS, list_runtime_partitions
 from meshlab.model.units import humanize_duration
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
@@ -27,9 +28,8 @@ MAX_CLOCK_OFFSET_S = 1.0
 """etcd warns about offsets from one second, which is also the resolution of certificate validity."""
 VOLUME_FULL_THRESHOLD = 0.85
 """The usage at which the kubelet deletes images. It evicts pods at 0.9 (Kubernetes, "Node-pressure Eviction")."""
-EPHEMERAL_MOUNT = "/var"
 _TIMEOUT_S = 6.0
-_VOLUME_MOUNT_PATTERN = re.compile(r"/var(/mnt/[^/]+)?")
+_VOLUME_MOUNT_PATTERN = re.compile("|".join([*RUNTIME_MOUNTS, "/var/mnt/[^/]+"]))
 
 
 @dataclass(frozen=True)
@@ -119,7 +119,7 @@ class WipeEphemeral(RebootMachine):
         return super().perform(context)
 
     def trigger_reboot(self, client: Any) -> None:
-        client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))
+        client.reset(graceful=False, reboot=True, wipe=list_runtime_partitions(client))
 
 
 OPERATIONS = (WaitForClockSync, WipeEphemeral)

@@ -9,6 +9,7 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live.talos.resources import VOLUME_STATUS
+from meshlab.live.talos.system_volumes import RUNTIME_MOUNTS
 
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
@@ -42,7 +43,7 @@ class StoredFiles:
     directories
         The directories that are not empty, and that neither the system nor a known volume accounts for.
     other_mounts
-        The mount points below ``/var`` that are not on EPHEMERAL.
+        The mount points below ``/var`` that are not wiped with EPHEMERAL.
     encrypted_volumes
         The ``VolumeStatus`` of each encrypted user or raw volume, by id.
     """
@@ -72,10 +73,11 @@ def describe_directory(path: str) -> str:
 def read_stored_files(client: TalosClient, known_paths: Collection[str]) -> StoredFiles:
     """List a machine's data outside `known_paths`. Raises `TalosError` if any part cannot be read."""
     devices = {mount.mounted_on: mount.filesystem for mount in client.mounts()}
+    wiped_devices = {devices.get(path) for path in RUNTIME_MOUNTS}
     return StoredFiles(
         tuple(path for root in _ROOTS for path in _iter_directories(client, root, known_paths)),
         # A user volume of type `directory` is a bind mount of EPHEMERAL.
-        tuple(path for path in devices if path.startswith("/var/") and devices[path] != devices.get("/var")),
+        tuple(path for path in devices if path.startswith("/var/") and devices[path] not in wiped_devices),
         {
             volume.id: volume.data
             for volume in client.list(VOLUME_STATUS)

@@ -1,0 +1,46 @@
+"""Read the etcd backups in Omni's store, which are the only ones that Omni restores."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from meshlab.live.omni import resources as types
+
+if TYPE_CHECKING:
+    from meshlab.live.omni.client import OmniClient
+
+ENABLE_BACKUPS_HINT = "give Omni a backup store (Settings > Backups), and set `orchestrator.backup-every`"
+
+
+@dataclass(frozen=True, order=True)
+class OmniBackup:
+    """A backup's time, and the two values by which a ``bootstrapSpec`` names it."""
+
+    taken_at: datetime
+    snapshot: str
+    cluster_uuid: str
+
+
+def describe_store_problem(omni: OmniClient) -> str:
+    """Say why Omni can neither store nor read backups; "" if it can."""
+    store = omni.find(types.BACKUP_STORE, types.BACKUP_STORE_ID)
+    if store is None or store.spec.configuration_name == "disabled":
+        return "backup storage is disabled"
+    error = store.spec.configuration_error
+    return f"{store.spec.configuration_name}: {error}" if error else ""
+
+
+def read_backups(omni: OmniClient, cluster: str) -> tuple[list[OmniBackup], str]:
+    """Return a cluster's backups, oldest first, and the error of the store or of the last attempt."""
+    if problem := describe_store_problem(omni):
+        return [], problem
+    backups = sorted(
+        OmniBackup(
+            item.spec.created_at.ToDatetime(UTC), item.spec.snapshot, item.labels[types.LABEL_CLUSTER_UUID]
+        )
+        for item in omni.resources(types.BACKUP, {types.LABEL_CLUSTER: cluster})
+    )
+    status = omni.find(types.BACKUP_STATUS, cluster)
+    return backups, status.spec.error if status else ""
