@@ -32,6 +32,7 @@ from meshlab.commands.incidents import group as incidents
 from meshlab.commands.output import print_error, print_notice
 from meshlab.commands.system_errors import to_user_error
 from meshlab.commands.validation import calibration, validation
+from meshlab.model.call_log import enable_call_log
 from meshlab.model.errors import MeshlabError
 from meshlab.model.extras import to_missing_extra_error
 from meshlab.model.parsing import LIMITS_ENV_VAR, Limits
@@ -132,11 +133,16 @@ def meshlab(
             help="raise the limits on input files: size, depth, values, time",
         ),
     ] = "",
+    debug: Annotated[
+        bool, typer.Option("--debug", help="log each call to a live system on stderr, without secrets")
+    ] = False,
 ) -> None:
     """Model, simulate, provision and troubleshoot a hybrid Kubernetes cluster on Talos.
 
     Start with `meshlab init`, or try `meshlab review reference` on the bundled example cluster.
     """
+    if debug:
+        enable_call_log()
     Limits().with_overrides(limits)
     if limits:
         os.environ[LIMITS_ENV_VAR] = limits  # inherited by runners and other child processes

@@ -8,6 +8,8 @@ from typing import Any
 
 from typer.core import TyperCommand, TyperGroup
 
+from meshlab.model.call_log import enable_call_log
+
 FORMER_OPTIONS = {
     "--wipe-ephemeral": "--make-room",
     "--repair-members": "--mend-members",
@@ -41,6 +43,9 @@ class Command(TyperCommand):
                 self.params.append(alias)
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        if "--debug" in args and not ctx.ignore_unknown_options:  # also accepted after the command's name
+            enable_call_log()
+            args = [argument for argument in args if argument != "--debug"]
         expanded_args = []
         # The appended "-" makes the end of the line look like another option.
         for argument, next_argument in pairwise([*args, "-"]):

@@ -13,6 +13,7 @@ from typing import Any
 
 from meshlab.live.kubernetes_transport import KubernetesError
 from meshlab.live.secret import Secret
+from meshlab.model.call_log import log_call
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
 from meshlab.model.snapshot.health import unix_time
 
@@ -67,14 +68,16 @@ class CredentialPlugin:
         has_terminal = sys.stdin is not None and sys.stdin.isatty()
         interactive = has_terminal and self._settings.get("interactiveMode") != "Never"
         try:
-            process = subprocess.run(
-                [self._command, *map(str, self._settings.get("args") or ())],
-                env=self._build_environment(interactive),
-                stdin=None if interactive else subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                timeout=LOGIN_TIMEOUT_S,
-                check=False,
-            )
+            with log_call("kubernetes", "credential plugin", self._command) as call:
+                process = subprocess.run(
+                    [self._command, *map(str, self._settings.get("args") or ())],
+                    env=self._build_environment(interactive),
+                    stdin=None if interactive else subprocess.DEVNULL,
+                    stdout=subprocess.PIPE,
+                    timeout=LOGIN_TIMEOUT_S,
+                    check=False,
+                )
+                call.status = f"exit code {process.returncode}"
         except subprocess.TimeoutExpired:
             raise self._error(f"did not finish within {LOGIN_TIMEOUT_S:g} s") from None
         except OSError as error:

@@ -23,6 +23,7 @@ from meshlab.live.kubernetes_transport import (
     parse_api_error,
 )
 from meshlab.live.secret import Secret
+from meshlab.model.call_log import log_call
 from meshlab.model.errors import LiveError
 
 if TYPE_CHECKING:
@@ -283,9 +284,11 @@ class KubernetesApi(KubernetesTransport):
             index = self._hosts.index(host)
             url, pool = self._resolve_url(index), self._servers[index][1]
             timeout = urllib3.Timeout(connect=self._timeouts.connect_s, read=self._timeouts.answer_s)
-            response = pool.request(
-                "GET", url + "/readyz", headers=self._headers, timeout=timeout, retries=False
-            )
+            with log_call("kubernetes", "GET", url + "/readyz") as call:
+                response = pool.request(
+                    "GET", url + "/readyz", headers=self._headers, timeout=timeout, retries=False
+                )
+                call.status = response.status
             if response.status != 200:
                 raise KubernetesError(f"HTTP {response.status}", response.status)
             return True

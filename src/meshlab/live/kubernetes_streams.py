@@ -19,6 +19,7 @@ from urllib.parse import quote, urlencode, urlsplit
 from meshlab.live import permission
 from meshlab.live.kubernetes import KubernetesApi
 from meshlab.live.kubernetes_transport import KubernetesError, parse_api_error
+from meshlab.model.call_log import log_call
 
 _PROTOCOL = "v4.channel.k8s.io"
 _STDOUT_CHANNEL = 1
@@ -211,7 +212,7 @@ def _open_websocket(
     path = f"/api/v1/namespaces/{quote(namespace)}/pods/{quote(pod)}/{subresource}?{urlencode(query)}"
     permission.check_allowed()
     try:
-        with api.open_socket() as api_socket:
+        with log_call("kubernetes", "WebSocket", api.server + path), api.open_socket() as api_socket:
             api_socket.settimeout(timeouts.answer_s)
             connection: Any = websocket.WebSocket()
             connection.connect(

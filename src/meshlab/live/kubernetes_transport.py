@@ -15,6 +15,7 @@ from urllib.parse import urlencode, urlsplit
 from meshlab.live import permission
 from meshlab.live.circuit_breaker import CircuitBreaker
 from meshlab.live.kubeconfig import Kubeconfig
+from meshlab.model.call_log import log_call
 from meshlab.model.errors import LiveError
 
 if TYPE_CHECKING:
@@ -88,7 +89,12 @@ def send_request(
     """Send one request to one API server, without retries or redirects. `options` are passed to urllib3."""
     if body is not None:
         headers = {**headers, "Content-Type": content_type}
-    return pool.request(method, url, body=body, headers=headers, retries=False, redirect=False, **options)
+    with log_call("kubernetes", method, url) as call:
+        response = pool.request(
+            method, url, body=body, headers=headers, retries=False, redirect=False, **options
+        )
+        call.status = response.status
+    return response
 
 
 def encode_body(body: object) -> bytes | None:

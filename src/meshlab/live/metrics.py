@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from meshlab.live import permission
 from meshlab.live.key_pair import load_key_pair
 from meshlab.live.talos.config_schema.minors import MINORS, get_nearest_minor
+from meshlab.model.call_log import log_call
 from meshlab.model.errors import LiveError
 
 if TYPE_CHECKING:
@@ -68,7 +69,9 @@ def stream_etcd_metrics(
         for port in ports:
             try:
                 url = f"https://{dial(address)}:{port}/metrics"
-                response = pool.request("GET", url, timeout=timeout, preload_content=False)
+                with log_call("etcd", "GET", url) as call:
+                    response = pool.request("GET", url, timeout=timeout, preload_content=False)
+                    call.status = response.status
             except urllib3.exceptions.HTTPError as error:
                 failures.append(f"port {port}: {_describe_cause(error)}")
                 continue

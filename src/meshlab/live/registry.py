@@ -19,6 +19,7 @@ from meshlab.live.registry_auth import (
     normalize_registry_host,
 )
 from meshlab.live.secret import Secret
+from meshlab.model.call_log import log_call
 from meshlab.model.errors import LiveError
 
 _ACCEPTED_MEDIA_TYPES = (
@@ -204,12 +205,13 @@ class _Repository:
             if authorization and urlsplit(url).netloc == origin:
                 headers["Authorization"] = authorization.reveal()
             try:
-                with requests.Session() as session:
+                with log_call("registry", "GET", url) as call, requests.Session() as session:
                     session.trust_env = not self._image.local
                     session.auth = lambda request: request  # Keeps ~/.netrc out: the nodes do not have it.
                     with session.get(
                         url, headers=headers, timeout=self._timeout_s, allow_redirects=False, stream=True
                     ) as response:
+                        call.status = response.status_code
                         if not response.is_redirect:
                             challenge = response.headers.get("WWW-Authenticate", "")
                             body = response.raw.read(_MAX_RESPONSE_BYTES, decode_content=True)

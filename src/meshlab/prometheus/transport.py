@@ -13,6 +13,7 @@ from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import BaseHandler, HTTPRedirectHandler, HTTPSHandler, Request, build_opener
 
+from meshlab.model.call_log import log_call
 from meshlab.model.errors import LiveError
 from meshlab.model.parsing import JSON_LIMITS
 
@@ -50,7 +51,11 @@ def direct_get(url: str, headers: Mapping[str, str], timeout_s: float) -> tuple[
         handlers.append(HTTPSHandler(context=ssl.create_default_context(cafile=bundle)))
     try:
         try:
-            response = build_opener(*handlers).open(Request(url, headers=dict(headers)), timeout=timeout_s)
+            with log_call("prometheus", "GET", url) as call:
+                response = build_opener(*handlers).open(
+                    Request(url, headers=dict(headers)), timeout=timeout_s
+                )
+                call.status = response.status
         except HTTPError as error:
             response = error
         with response:

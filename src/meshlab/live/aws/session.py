@@ -23,6 +23,7 @@ from meshlab.live.aws.credentials import DUMMY_CREDENTIALS, AwsCredentials
 from meshlab.live.aws.errors import AwsError, ErrorKind, classify
 from meshlab.live.clients import Clients, describe_client_error, describe_unbound
 from meshlab.live.target import Target
+from meshlab.model.call_log import log_call
 from meshlab.model.errors import LiveError
 from meshlab.single_flight import SingleFlightCache
 
@@ -375,7 +376,8 @@ class AwsSession:
         while True:
             attempt_started_at = self._clock()
             try:
-                response = self._call_once(client, f"{service}.{operation}", params)
+                with log_call("aws", f"{service}.{operation}", self.region):
+                    response = self._call_once(client, f"{service}.{operation}", params)
             except AwsError as error:
                 self._report(
                     f"{service}.{operation}", error.request_id, params, error.code, attempt_started_at

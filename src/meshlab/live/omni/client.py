@@ -13,6 +13,7 @@ from meshlab.live.omni.connection import open_channel
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.secret import Secret
 from meshlab.live.talos.resources import Resource, ResourceType, from_message
+from meshlab.model.call_log import log_call
 from meshlab.model.errors import LiveError
 
 UNKNOWN_OUTCOME_CODES = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "UNKNOWN", "INTERNAL")
@@ -98,10 +99,14 @@ class OmniClient:
         stub = self._state if service == "cosi.resource.State" else self._manager
         signed_metadata = [*metadata, *self._account.sign(f"/{service}/{method}", metadata)]
         try:
-            reply = getattr(stub, method)(
-                request, timeout=self._timeout_s, metadata=signed_metadata, compression=grpc.Compression.Gzip
-            )
-            return list(reply) if method == "List" else reply
+            with log_call("omni", method, str(getattr(request, "type", ""))):
+                reply = getattr(stub, method)(
+                    request,
+                    timeout=self._timeout_s,
+                    metadata=signed_metadata,
+                    compression=grpc.Compression.Gzip,
+                )
+                return list(reply) if method == "List" else reply
         except grpc.RpcError as error:
             raise OmniError(error.code().name, error.details() or "no answer", method) from None
 
@@ -116,7 +121,8 @@ class OmniClient:
         signed_metadata = self._account.sign(f"/management.ManagementService/{method}", ())
         call = getattr(self._manager, method)(request, timeout=self._timeout_s, metadata=signed_metadata)
         try:
-            yield from call
+            with log_call("omni", method):
+                yield from call
         except grpc.RpcError as error:
             raise OmniError(error.code().name, error.details() or "no answer", method) from None
         finally:

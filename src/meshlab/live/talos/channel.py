@@ -12,6 +12,7 @@ from meshlab.live import permission, rpc
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.talos.tls_tunnel import TlsTunnel, tls_context
+from meshlab.model.call_log import log_call
 from meshlab.model.errors import LiveError
 
 TALOS_PORT = 50000
@@ -81,7 +82,10 @@ class Channel(ABC):
         headers = self.build_metadata(f"/{service.full_name}/{name}", node, metadata)
         sent_at = time.monotonic()
         try:
-            return self._method(service, name)(request, timeout=timeout_s or self.timeout_s, metadata=headers)
+            with log_call("talos", name, node or self.host):
+                return self._method(service, name)(
+                    request, timeout=timeout_s or self.timeout_s, metadata=headers
+                )
         except grpc.RpcError as error:
             failure = self.translate_error(error, name, node)
             if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
@@ -111,7 +115,8 @@ class Channel(ABC):
         headers = self.build_metadata(f"/{service.full_name}/{name}", node, ())
         call = self._method(service, name)(request, timeout=timeout_s or self.timeout_s, metadata=headers)
         try:
-            yield from call
+            with log_call("talos", name, node or self.host):
+                yield from call
         except grpc.RpcError as error:
             raise self.translate_error(error, name, node) from None
         finally:
@@ -126,9 +131,10 @@ class Channel(ABC):
         permission.check_allowed()
         headers = self.build_metadata(f"/{service.full_name}/{name}", None, ())
         try:
-            return self._method(service, name)(
-                requests, timeout=timeout_s or self.timeout_s, metadata=headers
-            )
+            with log_call("talos", name, self.host):
+                return self._method(service, name)(
+                    requests, timeout=timeout_s or self.timeout_s, metadata=headers
+                )
         except grpc.RpcError as error:
             raise self.translate_error(error, name, None) from None
 

@@ -11,6 +11,7 @@ import re
 from collections.abc import Sequence
 
 from meshlab.live.talos.extensions import EMPTY_SCHEMATIC
+from meshlab.model.call_log import log_call
 
 PUBLIC_HOST = "factory.talos.dev"
 SCHEMATICS_URL = f"https://{PUBLIC_HOST}/schematics"
@@ -59,7 +60,9 @@ def upload_schematic(extensions: Sequence[str], timeout_s: float) -> str:
     import requests
 
     try:
-        response = requests.post(SCHEMATICS_URL, data=format_schematic(extensions), timeout=timeout_s)
+        with log_call("image-factory", "POST", SCHEMATICS_URL) as call:
+            response = requests.post(SCHEMATICS_URL, data=format_schematic(extensions), timeout=timeout_s)
+            call.status = response.status_code
         if not response.ok:
             return f"Image Factory answered with HTTP {response.status_code}"
         reply = response.json()

@@ -11,6 +11,7 @@ import requests
 from meshlab.live.clients import describe_client_error, without_userinfo
 from meshlab.live.secret import Secret
 from meshlab.live.vault.client import Health, VaultClient, VaultError
+from meshlab.model.call_log import log_call
 
 
 class BoundVaultClient(VaultClient):
@@ -53,9 +54,11 @@ class _ForwardingSession(requests.Session):
             k: v for k, v in options.items() if k in ("json", "data", "params", "stream", "timeout")
         }
         try:
-            result = self._adapter.request(
-                method, url.removeprefix(_PLACEHOLDER_URL), raise_exception=False, **forwarded_options
-            )
+            with log_call("vault", method.upper(), url.removeprefix(_PLACEHOLDER_URL)) as call:
+                result = self._adapter.request(
+                    method, url.removeprefix(_PLACEHOLDER_URL), raise_exception=False, **forwarded_options
+                )
+                call.status = getattr(result, "status_code", 200)
         except (requests.ConnectionError, requests.Timeout):
             raise
         except Exception as error:

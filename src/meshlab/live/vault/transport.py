@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from meshlab.live.kubernetes_transport import KubernetesError
+from meshlab.model.call_log import log_call
 
 T = TypeVar("T")
 Dial = Callable[[bool], ssl.SSLSocket]
@@ -33,11 +34,9 @@ class VaultTransport:
     """A `requests` session that uses an in-memory TLS context or a dial function."""
 
     def __init__(self, tls: ssl.SSLContext | None, dial: Dial | None) -> None:
-        import requests
-
         self._dial = dial
         self._verify_server = True
-        self.session = requests.Session()
+        self.session = _create_session()
         # Proxies and certificates of the environment are for other traffic.
         self.session.trust_env = False
         if tls is not None or dial is not None:
@@ -79,6 +78,19 @@ class VaultTransport:
             ) from None
         except KubernetesError as error:
             raise (PortForwardDeniedError if error.code == 403 else DialError)(str(error)) from None
+
+
+def _create_session() -> Any:
+    import requests
+
+    class LoggedSession(requests.Session):
+        def send(self, request: Any, **options: Any) -> requests.Response:
+            with log_call("vault", request.method, request.url) as call:
+                response = super().send(request, **options)
+                call.status = response.status_code
+            return response
+
+    return LoggedSession()
 
 
 def _create_adapter(tls: ssl.SSLContext | None, connect: Callable[[], ssl.SSLSocket] | None) -> Any:
