@@ -58,7 +58,10 @@ INJECTED_PROBLEMS: dict[str, tuple[str, dict[str, Any]]] = {
         {"aws": {}, "then": lambda lab: lab.cloud.faults.deny("RunInstances")},
     ),
     "small EBS volume": ("volume.size spec.plan", {"aws": {}, "edit": ("10GiB", "45GiB")}),
-    "seal": ("vault.seal spec.plan", {"aws": {}, "edit": ("10GiB", "10GiB, seal: awskms")}),
+    "seal": (
+        "vault.seal spec.plan",
+        {"aws": {}, "edit": ("[cp-1], storage", "[rack-1], seal: awskms, storage")},
+    ),
     "Omni role": (
         "omni.role",
         {

@@ -19,7 +19,8 @@ from fakes.fake_operations import make_fast_target
 from meshlab.model import Topology
 from meshlab.model.spec import parse, reference
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.systems.vault.steps import add_vault_steps
 from meshlab.review import RULES, Finding, review, rule_id
 
 EXAMPLES = load_examples()
@@ -89,17 +90,23 @@ def test_fix_works(rule: str, index: int, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "image", ["openbao/openbao:2.7.2", "openbao/openbao", "openbao/openbao:2.6.2", "hashicorp/vault:2.0.4"]
 )
-def test_kms_seal_is_advised_exactly_where_a_plan_accepts_it(image: str, tmp_path: Path) -> None:
+def test_kms_seal_is_advised_for_every_image(image: str, tmp_path: Path) -> None:
     cluster = meshlab.reference().update("vault-server", image=image)
     changed = cluster.update("vault-server", seal="awskms").topology
     (finding,) = (f for f in review(cluster.topology) if f.rule == "shamir-seal-needs-people")
 
-    if "seal: awskms" in finding.fix:
-        check_fix(finding.rule, cluster.topology, changed, tmp_path)
-    else:
-        assert "seal-not-in-image" in {f.rule for f in review(changed)}
-        with pytest.raises(CannotPlan, match="awskms"):
-            plan_bringup(changed, make_fast_target(tmp_path), compare_live=False)
+    assert "seal: awskms" in finding.fix
+    check_fix(finding.rule, cluster.topology, changed, tmp_path)
+
+
+def test_kms_seal_is_neither_advised_nor_planned_outside_ec2(tmp_path: Path) -> None:
+    cluster = meshlab.reference().update("master-3", site="dc-1", address="10.40.0.99")
+    changed = cluster.update("vault-server", seal="awskms").topology
+    (finding,) = (f for f in review(cluster.topology) if f.rule == "shamir-seal-needs-people")
+
+    assert "seal: awskms" not in finding.fix
+    with pytest.raises(CannotPlan, match="master-3; set `seal: shamir`"):
+        add_vault_steps(PlanBuilder(changed, make_fast_target(tmp_path)))
 
 
 @pytest.mark.parametrize("budget", [{"min-available": 3}, {"min-available": "100%"}, {"max-unavailable": 0}])

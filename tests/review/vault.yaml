@@ -5,13 +5,11 @@ shamir-seal-needs-people:
   sound: &unsealed
     raft-groups: *group
     workloads: {vault-server: {<<: *pods, seal: awskms}}
-seal-not-in-image:
+kms-seal-outside-ec2:
   warning:
-    raft-groups: *group
-    workloads: {vault-server: {<<: *pods, seal: awskms, image: "openbao/openbao:2.7.2"}}
-  sound:
-    raft-groups: *group
-    workloads: {vault-server: {<<: *pods, seal: awskms, image: "openbao/openbao:2.6.2"}}
+    raft-groups: {vault: {engine: hashicorp, voters: [worker-1]}}
+    workloads: {vault-server: {role: vault, group: vault, machines: [worker-1], seal: awskms}}
+  sound: *unsealed
 vault-pods-unprotected:
   info: *unsealed
 vault-voters-elsewhere:

@@ -36,6 +36,7 @@ NEEDS = {
     "root": "run the tests as root",
     "a test cluster": "root on Linux with cgroup v1 or v2",
     "OpenBao": "pip install '.[emulate]'",
+    "OpenBao's KMS plugin": "openbao-plugin-kms-aws from the openbao-plugins release page",
     "HashiCorp Vault": "conda install -c conda-forge vault",
     "kube-apiserver": "conda install -c conda-forge kubernetes-server",
     "kube-controller-manager and kube-scheduler": "conda install -c conda-forge kubernetes-server",

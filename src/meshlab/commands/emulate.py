@@ -33,6 +33,9 @@ ControlPlaneNode = Annotated[str, typer.Argument(help="a control-plane node")]
 OnMachine = Annotated[
     str | None, typer.Option("--machine", help="affect only the component's process on this machine")
 ]
+StateTarget = Annotated[
+    str, typer.Option("--target", help="the target file of the bring-up, if it used one, as for shared state")
+]
 _EMULATOR_HELP = "name or state directory of the emulated cluster; needed only if several are running"
 EmulatorName = Annotated[str | None, typer.Argument(metavar="NAME", help=_EMULATOR_HELP)]
 _selected_emulator: ContextVar[str | None] = ContextVar("selected", default=None)
@@ -373,20 +376,20 @@ def inject_log(
 
 
 @app.command()
-def seal(as_json: Json = False) -> None:
+def seal(as_json: Json = False, target: StateTarget = "embedded") -> None:
     """Seal the active Vault pod; `meshlab apply` unseals it. Example: `meshlab emulate seal`"""
     from meshlab.commands.bringup.operator_faults import seal_vault
 
-    pod = seal_vault(_find_state_directory())
+    pod = seal_vault(_find_state_directory(), target)
     print_result({"pod": pod}, as_json, f"{pod} is sealed")
 
 
 @app.command("remove-peer")
-def remove_peer(machine: ControlPlaneNode, as_json: Json = False) -> None:
+def remove_peer(machine: ControlPlaneNode, as_json: Json = False, target: StateTarget = "embedded") -> None:
     """Remove a running Vault pod from its Raft cluster. Example: `meshlab emulate remove-peer master-2`"""
     from meshlab.commands.bringup.operator_faults import remove_vault_peer
 
-    remove_vault_peer(machine, _find_state_directory())
+    remove_vault_peer(machine, _find_state_directory(), target)
     _inject_fault({"fault": "remove-peer", "component": machine}, as_json)
 
 
@@ -472,11 +475,12 @@ def kubeconfig(
         str | None, typer.Option("--machine", help="use this node's API server (default: the first)")
     ] = None,
     as_json: Json = False,
+    target: StateTarget = "embedded",
 ) -> None:
     """Write an admin kubeconfig for kubectl. Example: `meshlab emulate kubeconfig -o kubeconfig`"""
     from meshlab.commands.bringup.credentials import write_kubeconfig
+    from meshlab.commands.bringup.operator_faults import select_emulated_target
     from meshlab.emulate.lifecycle import status as read_status
-    from meshlab.live.target import Target
 
     directory = _find_state_directory()
     report = read_status(directory)
@@ -487,7 +491,7 @@ def kubeconfig(
         raise InputError.single(
             "emulate kubeconfig", f"no API server runs on {name or 'any machine'}", f"running: {server_names}"
         )
-    write_kubeconfig(Target.embedded(directory), report["spec"], output, servers[name])
+    write_kubeconfig(select_emulated_target(directory, target), report["spec"], output, servers[name])
     print_result(
         {"file": str(output), "machine": name},
         as_json,

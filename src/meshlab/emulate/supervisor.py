@@ -21,6 +21,7 @@ from meshlab.emulate.control import SupervisorClient
 from meshlab.emulate.faults.injector import ClusterFaultInjector
 from meshlab.emulate.network.fabric import PortTaken
 from meshlab.emulate.network.sockets import create_listening_socket
+from meshlab.emulate.pods.kms_seal import describe_seal
 from meshlab.emulate.pods.pod_spec import is_openbao
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.binaries import MissingBinary
@@ -89,9 +90,10 @@ class Supervisor:
         }
         for workload in self.cluster.topology.workloads:
             if workload.role == "vault":
-                components["Vault"] = binaries.format_name_and_version(
-                    binaries.select_vault_name(openbao=is_openbao(workload.image))
-                )
+                server = binaries.select_vault_name(openbao=is_openbao(workload.image))
+                components["Vault"] = binaries.format_name_and_version(server)
+                if server == "bao" and workload.seal == "awskms":
+                    components["Vault"] += f" with {describe_seal()}"
         return components | {"AWS, Omni, Talos, kubelets, chain nodes": "stand-in"}
 
     def _report_progress(self, text: str) -> None:

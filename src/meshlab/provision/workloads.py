@@ -129,7 +129,10 @@ def _select_workloads(builder: PlanBuilder, is_own_cluster: bool) -> list[Worklo
         if workload.storage_class and workload.storage_path:
             raise CannotPlan(f"{workload.name}: set either `storage-class` or `storage-path`")
         if workload.seal == "awskms" and not is_own_cluster:
-            raise CannotPlan(f"{workload.name}: only a full bring-up creates the KMS key; set `seal: shamir`")
+            raise CannotPlan(
+                f"{workload.name}: `seal: awskms` needs a KMS key and an instance role, which only a full bring-up"
+                " creates. Set `seal: shamir` in the spec; `meshlab apply` then unseals a restarted pod"
+            )
     return workloads
 
 

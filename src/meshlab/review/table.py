@@ -76,7 +76,7 @@ RULES: tuple[Rule, ...] = (
     machines.check_single_time_server,
     vault.check_autopilot_removes_too_soon,
     vault.check_manual_unseal,
-    vault.check_seal_in_image,
+    vault.check_kms_seal_placement,
     vault.check_single_audit_device,
     vault.check_vault_pods_unprotected,
     vault.check_vault_voter_placement,

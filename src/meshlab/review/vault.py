@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from meshlab.model.components import Machine, Workload
 from meshlab.model.topology import Topology
 from meshlab.model.units import humanize_duration
-from meshlab.review.compatibility import lacks_kms_seal
 from meshlab.review.interface import Finding, is_specified, join_names, review_rule
 
 LIVENESS_QUERY = (
@@ -19,10 +18,6 @@ LIVENESS_QUERY = (
 From Vault 1.19, a standby without contact to the active server answers 474, even with ``standbyok``, and a removed
 server answers 530 (hashicorp/vault pull request 28991). Unknown parameters are ignored.
 """
-
-_OTHER_IMAGES = (
-    "HashiCorp Vault and OpenBao 2.6 have the seal, but only a Vault without data can change to them"
-)
 
 
 @review_rule(
@@ -68,25 +63,24 @@ def find_auto_unseal_obstacle(topology: Topology, workload: Workload) -> str:
         m.name for m in topology.machines if m.name in workload.machines and m.site not in regions
     ]:
         return f"AWS KMS needs the IAM role of an EC2 instance, and Vault runs on {join_names(outside)}"
-    if lacks_kms_seal(workload.image):
-        return f"{workload.image} has no built-in AWS KMS seal. {_OTHER_IMAGES}"
     return ""
 
 
-@review_rule("seal-not-in-image", sources=["https://openbao.org/docs/configuration/seal/"])
-def check_seal_in_image(topology: Topology) -> Iterator[Finding]:
-    """Flag an AWS KMS seal with an image that needs a plugin for it."""
-    for workload in topology.workloads:
-        if workload.role == "vault" and workload.seal == "awskms" and lacks_kms_seal(workload.image):
+@review_rule("kms-seal-outside-ec2", sources=["https://openbao.org/docs/configuration/seal/awskms/"])
+def check_kms_seal_placement(topology: Topology) -> Iterator[Finding]:
+    """Flag an AWS KMS seal on machines to which meshlab cannot give AWS credentials."""
+    for workload in (w for w in topology.workloads if w.role == "vault" and w.seal == "awskms"):
+        if obstacle := find_auto_unseal_obstacle(topology, workload):
             yield Finding(
-                "seal-not-in-image",
+                "kms-seal-outside-ec2",
                 "warning",
                 (workload.name,),
-                f"{workload.image} has no built-in awskms seal, so `meshlab plan` refuses this spec",
-                "Since OpenBao 2.7 this seal is a plugin, which meshlab does not install. Without it the server exits.",
-                f"workloads {workload.name}: seal awskms, image {workload.image}",
-                f"Set `seal: shamir`. {_OTHER_IMAGES}.",
-            ).downgrade_if_assumed((workload, "image"), (workload, "seal"))
+                f"meshlab cannot deploy {workload.name} with the awskms seal outside EC2",
+                f"{obstacle}. A server without AWS credentials exits at startup.",
+                f"workloads {workload.name}: seal awskms, machines",
+                "Set `seal: shamir`. If you deploy Vault with your own AWS credentials, list this rule in "
+                "`accepted-risks`.",
+            ).downgrade_if_assumed((workload, "machines"), (workload, "seal"))
 
 
 @review_rule(
@@ -104,8 +98,8 @@ def check_manual_unseal(topology: Topology) -> Iterator[Finding]:
             "or a zone power failure, Vault can be down until they respond, and automatic upgrades cannot finish."
         )
         fix = (
-            "Use auto-unseal (seal: awskms) with a deletion-protected KMS key in the control plane's region, and "
-            "distribute recovery keys. Otherwise document who is paged and how long unsealing takes."
+            "Use auto-unseal: set `seal: awskms`, and migrate a running Vault with `meshlab apply --migrate-seal`. "
+            "Otherwise document who is paged and how long unsealing takes."
         )
         if obstacle := find_auto_unseal_obstacle(topology, workload):
             fix = (

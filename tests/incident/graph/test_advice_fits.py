@@ -55,9 +55,9 @@ def test_upgrade_is_advised_only_before_the_fix(version, needs_upgrade):
 
 @pytest.mark.parametrize(
     ("version", "machine", "is_possible"),
-    [("2.6.0", "master-1", True), ("2.7.2", "master-1", False), ("2.6.0", "worker-1", False)],
+    [("2.6.0", "master-1", True), ("2.7.2", "master-1", True), ("2.6.0", "worker-1", False)],
 )
-def test_kms_seal_needs_the_image_and_an_instance(version, machine, is_possible):
+def test_kms_seal_needs_an_instance(version, machine, is_possible):
     topology = reference()
     vault = replace(topology["vault-server"], image=f"openbao/openbao:{version}", machines=(machine,))
     assert can_use_kms(topology.with_component(vault)) is is_possible

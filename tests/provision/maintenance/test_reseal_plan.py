@@ -118,11 +118,6 @@ def test_guard_counts_only_vault_and_earlier_unseals(cluster: Topology, target: 
         ),
         ({"seal": "awskms"}, (None, None, None), "no Vault pod reports"),
         ({"seal": "awskms"}, (SHAMIR,), "needs 3 .* found 1"),
-        (
-            {"seal": "awskms", "image": "openbao/openbao:2.7.2"},
-            (SHAMIR, SHAMIR, SHAMIR),
-            "a plugin since OpenBao 2.7",
-        ),
     ],
 )
 def test_impossible_migration_is_refused(
@@ -130,6 +125,18 @@ def test_impossible_migration_is_refused(
 ) -> None:
     with pytest.raises(CannotPlan, match=message):
         plan_migration(make_builder(cluster, target, **changes), *seals)
+
+
+@pytest.mark.parametrize(("current", "desired"), [(SHAMIR, "awskms"), (KMS, "shamir")])
+def test_openbao_has_the_plugin_while_it_needs_the_key(
+    cluster: Topology, target: Target, current: Seal, desired: str
+) -> None:
+    builder = make_builder(cluster, target, seal=desired, image="openbao/openbao:2.7.2")
+    plan = plan_migration(builder, current, current, current)
+    for phase, expected in (("migrating", True), ("usual", desired == "awskms")):
+        pod = plan[f"kubernetes/vault-statefulset-{phase}"].settings["manifest"]["spec"]["template"]["spec"]
+        assert ('plugin "kms"' in get_vault_config(plan, phase)) is expected
+        assert (pod["initContainers"][-1]["name"] == "kms-plugin") is expected
 
 
 def test_rekey_is_refused_during_migration(cluster: Topology, target: Target) -> None:

@@ -296,29 +296,26 @@ def test_omni_logins_are_applied_and_removed(cluster: Topology, target: Target, 
 
 
 @pytest.mark.parametrize(
-    ("image", "status"),
+    ("image", "status", "has_plugin"),
     [
-        ("openbao/openbao:2.7.2", "fail"),
-        ("r.example:5000/openbao-ubi", "fail"),
-        ("openbao/openbao:latest", "fail"),
-        ("openbao/openbao:2.6.2", "pass"),
-        ("hashicorp/vault:2.0.4", "pass"),
-        (f"openbao/openbao@{DIGEST}", "unknown"),
-        ("r.example/secrets:1.0", "unknown"),
+        ("openbao/openbao:2.7.2", "pass", True),
+        ("r.example:5000/openbao-ubi", "pass", True),
+        ("openbao/openbao:latest", "pass", True),
+        ("openbao/openbao:2.6.2", "pass", False),
+        ("hashicorp/vault:2.0.4", "pass", False),
+        (f"openbao/openbao@{DIGEST}", "unknown", False),
+        ("r.example/secrets:1.0", "unknown", False),
     ],
 )
-def test_the_kms_seal_is_refused_for_an_image_without_it(
-    cluster: Topology, target: Target, image: str, status: str
+def test_an_image_without_the_kms_seal_gets_the_plugin(
+    cluster: Topology, target: Target, image: str, status: str, has_plugin: bool
 ) -> None:
     sealed = cluster.with_component(replace(cluster.workload("vault-server"), seal="awskms", image=image))
     assert [
         result.status for result in run_seal_checks(make_context(target), PlanBuilder(sealed, target))
     ] == [status]
-    if status == "fail":
-        with pytest.raises(CannotPlan, match="awskms"):
-            plan_bringup(sealed, target, compare_live=False)
-    else:
-        assert plan_bringup(sealed, target, compare_live=False)["vault/init"].settings["seal"] == "awskms"
+    config = plan_bringup(sealed, target, compare_live=False)["kubernetes/vault-config"].settings["manifest"]
+    assert ('plugin "kms"' in config["data"]["vault.hcl"]) is has_plugin
 
 
 def test_an_image_without_a_shell_is_refused(cluster: Topology, target: Target) -> None:

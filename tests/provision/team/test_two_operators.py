@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import json
 import shutil
+import subprocess
 
 import pytest
 
@@ -62,6 +63,8 @@ def test_second_operator_finishes_the_bring_up_of_a_lost_laptop(make_laptops, tm
             entry["approvals"][0]["by"].partition("@")[0] for entry in bob.run("journal show")["runs"]
         ]
         assert approvers == ["alice", "bob"]
+        seal = ["meshlab", "emulate", "--name", tmp_path / "emulator", "seal", *bob.options]
+        subprocess.run(seal, cwd=bob.home, env=bob.environment, check=True)
 
         content = b"".join(server.read_all_versions("prod/"))
     with open_context(Target.load(bob.home / "team.json"), "hybrid") as context:

@@ -32,10 +32,7 @@ quorum-on-one-host: [{hosts: {pve-2: {}}, machines: {master-2: {host: pve-2}}}]
 etcd-quota: [{raft-groups: {etcd: {quota: 8GiB}}}]
 raft-without-pre-vote: [{raft-groups: {etcd: {prevote: true}}}]
 shamir-seal-needs-people: [{workloads: {vault-server: {seal: awskms}}}]
-seal-not-in-image:
-  - {workloads: {vault-server: {seal: shamir}}}
-  - {workloads: {vault-server: {image: "openbao/openbao:2.6.2"}}}
-  - {workloads: {vault-server: {image: "hashicorp/vault:2.0.4"}}}
+kms-seal-outside-ec2: [{workloads: {vault-server: {seal: shamir}}}]
 vault-pods-unprotected: Probes and the update strategy are not in the spec; bring-up sets them.
 vault-voters-elsewhere: [{raft-groups: {vault: {voters: *masters}}}]
 vault-audit-device-alone: [{workloads: {vault-server: {audit-devices: [file, file], audit-storage: 2GiB}}}]

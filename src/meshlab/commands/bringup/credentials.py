@@ -54,7 +54,7 @@ def credentials(
 
     topology = load_topology(spec)
     live_target = options.select_target(topology, target, kubeconfig, context)
-    store = _open_secret_store(live_target, topology.name)
+    store = open_secret_store(live_target, topology.name)
     if live_target.real:
         _require_confirmation(
             f"credentials {topology.name}", approve, "these files grant admin access to a real cluster"
@@ -109,7 +109,7 @@ def backup(
 
     topology = load_topology(spec)
     live_target = options.select_target(topology, target, kubeconfig, context)
-    store = _open_secret_store(live_target, topology.name)
+    store = open_secret_store(live_target, topology.name)
     if not store.names():
         raise InputError.single(
             "backup", f"the cluster {topology.name} has no secrets yet", "see `meshlab apply`"
@@ -230,15 +230,18 @@ def write_kubeconfig(target: Target, cluster: str, path: Path, machine: str) -> 
         raise InputError.single(
             "kubeconfig", "works only on an emulated cluster", "see `meshlab credentials`"
         )
-    kubeconfig = _open_secret_store(target, cluster).get(KUBECONFIG)
+    kubeconfig = open_secret_store(target, cluster).get(KUBECONFIG)
     if kubeconfig is None:
         raise InputError.single(
-            "kubeconfig", f"cluster {cluster} has no kubeconfig yet", "bring it up: meshlab apply SPEC"
+            "kubeconfig",
+            f"cluster {cluster} has no kubeconfig yet",
+            "run `meshlab apply` first, or pass the --target with which you ran it",
         )
     private_file.write(path, _point_kubeconfig_at(kubeconfig, target, cluster, machine))
 
 
-def _open_secret_store(target: Target, cluster: str) -> SecretStore:
+def open_secret_store(target: Target, cluster: str) -> SecretStore:
+    """Return a cluster's secret store, after downloading the shared state if the target has one."""
     from meshlab.provision.run.handover import try_download_state
     from meshlab.provision.state.secret_store import SecretStore
     from meshlab.provision.state.workspace import Workspace

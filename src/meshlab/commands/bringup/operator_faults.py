@@ -1,6 +1,7 @@
 """Reproduce operator mistakes on the emulated cluster, through its APIs and with its stored credentials.
 
 `state_dir` is the emulator's directory; None selects the default one. `Target.embedded` gives its endpoints.
+`target_name` is the ``--target`` with which the cluster was brought up, whose state has the credentials.
 """
 
 from __future__ import annotations
@@ -9,26 +10,35 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
 
+from meshlab.commands.bringup.credentials import open_secret_store
 from meshlab.emulate.lifecycle import status
 from meshlab.emulate.running import select
 from meshlab.live.aws import compute
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.target import Target
-from meshlab.live.vault import InitKeys, VaultClient, VaultError
+from meshlab.live.vault import VaultClient, VaultError
 from meshlab.model import InputError, MeshlabError
 from meshlab.provision.manifests import vault
 from meshlab.provision.state.connections import Connections
-from meshlab.provision.state.secret_store import SecretStore
-from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.vault.keys import INIT_REPLY
+from meshlab.provision.systems.vault.keys import INIT_REPLY, get_current_keys
 
 
-def seal_vault(state_dir: Path | None = None) -> str:
+def select_emulated_target(state_dir: Path | None, target_name: str) -> Target:
+    """Return the named target, or raise `InputError` if it does not point to this emulator."""
+    emulator = Target.embedded(state_dir or select())
+    target = emulator if target_name == "embedded" else Target.named(target_name)
+    if target.real or target.aws_endpoint != emulator.aws_endpoint:
+        hint = f"start from a copy of {emulator.directory / 'target.json'}"
+        raise InputError.single("--target", f"{target_name} does not point to this emulator", hint)
+    return target
+
+
+def seal_vault(state_dir: Path | None = None, target_name: str = "embedded") -> str:
     """Seal the active Vault pod and return its name. Standby pods cannot be sealed."""
-    return _run_on_active_vault(lambda client: client.write("sys/seal", {}), state_dir)
+    return _run_on_active_vault(lambda client: client.write("sys/seal", {}), state_dir, target_name)
 
 
-def remove_vault_peer(machine: str, state_dir: Path | None = None) -> None:
+def remove_vault_peer(machine: str, state_dir: Path | None = None, target_name: str = "embedded") -> None:
     """Remove a machine's Vault pod from the Raft cluster, as autopilot does."""
     running_processes = next(
         (entry["running"] for entry in status(state_dir)["machines"] if entry["name"] == machine), ()
@@ -43,7 +53,7 @@ def remove_vault_peer(machine: str, state_dir: Path | None = None) -> None:
     )
     if pod is None:
         raise InputError.single("emulate remove-peer", f"no Vault pod is running on {machine[:60]}")
-    _run_on_active_vault(lambda client: client.remove_peer(pod), state_dir)
+    _run_on_active_vault(lambda client: client.remove_peer(pod), state_dir, target_name)
 
 
 def _list_vault_pods(state_dir: Path | None) -> list[str]:
@@ -51,12 +61,17 @@ def _list_vault_pods(state_dir: Path | None) -> list[str]:
     return [name for namespace, _, name in keys if namespace == vault.NAMESPACE]
 
 
-def _run_on_active_vault(action: Callable[[VaultClient], None], state_dir: Path | None) -> str:
+def _run_on_active_vault(
+    action: Callable[[VaultClient], None], state_dir: Path | None, target_name: str
+) -> str:
     """Call `action` with a root client of the active Vault pod, and return the pod's name."""
     cluster_name = status(state_dir)["spec"]
-    target = Target.embedded(state_dir or select())
-    store = SecretStore.for_workspace(Workspace.locate(target, cluster_name))
-    token = InitKeys.parse(store.require(INIT_REPLY)).root_token
+    target = select_emulated_target(state_dir, target_name)
+    store = open_secret_store(target, cluster_name)
+    if INIT_REPLY not in store:
+        hint = "run `meshlab apply` first, or pass the --target with which you ran it"
+        raise InputError.single("--target", f"{target_name} has no Vault keys for {cluster_name}", hint)
+    token = get_current_keys(store).root_token
     with closing(Connections(target, cluster_name, store)) as connections:
         for pod in _list_vault_pods(state_dir):
             with suppress(VaultError), connections.vault(pod, token) as client:

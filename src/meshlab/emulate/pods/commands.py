@@ -1,4 +1,4 @@
-"""Emulate init container and exec commands: ``cp``, ``cat``, ``kill`` and ``vault status``.
+"""Emulate init container and exec commands: ``cp``, ``cat``, ``rm``, ``kill`` and ``vault status``.
 
 Pod-supplied text never runs in a shell. The only script executed is meshlab's own ``vault-keeper.sh``. An
 unsupported init script is logged and skipped. An unsupported exec command exits with status 127.
@@ -113,6 +113,12 @@ def run(command: Sequence[str], mounts: list[tuple[str, Path]], send: Callable[[
             if host_path is None or not host_path.is_file() or not are_inside_volumes((host_path,), mounts):
                 return ExecResult(1, errors=f"cat: can't open '{path}': No such file or directory\n".encode())
             return ExecResult(output=host_path.read_bytes())
+        case ["rm", "-f", path]:
+            host_path = resolve_host_path(path, mounts)
+            if host_path is None or host_path.is_dir() or not are_inside_volumes((host_path,), mounts):
+                return ExecResult(1, errors=f"rm: can't remove '{path}'\n".encode())
+            host_path.unlink(missing_ok=True)
+            return ExecResult()
         case ["kill", name, "1"] if name in _SIGNALS:
             send(_SIGNALS[name])
             return ExecResult()

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from meshlab.emulate.image_catalog import is_discontinued
 from meshlab.emulate.network.ports import free_port
-from meshlab.emulate.pods import commands, confinement, vault_limits
+from meshlab.emulate.pods import commands, confinement, kms_seal, vault_limits
 from meshlab.emulate.pods.chain.table import CHAIN_BY_KIND, CLIENT_BY_KIND
 from meshlab.emulate.pods.command_validation import NoSuchProgram, StartupFailure, check_command
 from meshlab.emulate.pods.commands import ExecResult, build_maintenance_command
@@ -45,6 +45,7 @@ from meshlab.emulate.processes.output import ContainerLog
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.live import private_file
+from meshlab.review.compatibility import lacks_kms_seal
 
 _SOURCE_ROOT = Path(__file__).parents[3]
 """The directory that contains the ``meshlab`` package."""
@@ -229,12 +230,9 @@ class Container:
         try:
             failure = check_command(self._spec) or self._seccomp_failure
             if failure is not None:
-                with self.log.open("a") as log:
-                    log.write(failure.text + "\n")
-                self.started_at, self.message = time.time(), f"exited with status {failure.status}"
-                return failure.status
+                return self._record_failure(failure)
             async with self._launch_lock:
-                launch = self._build_launch_spec()
+                launch = await self._build_launch_spec()
                 self._last_launch_spec, self._ports = launch, launch.ports
                 child = await self._processes.spawn(
                     self.process_name,
@@ -246,6 +244,11 @@ class Container:
                 )
                 await self._context.expose(launch.ports)
                 await self._start_maintenance_script(launch, child.pid)
+        except kms_seal.SealError as error:
+            text = (
+                f'Error configuring seal "awskms": error fetching AWS KMS wrapping key information: {error}'
+            )
+            return self._record_failure(StartupFailure(1, text))
         except (OSError, ValueError, binaries.MissingBinary) as error:
             kind = "RunContainerError" if isinstance(error, NoSuchProgram) else "CreateContainerError"
             self.message = f"{kind}: {error}"
@@ -266,6 +269,12 @@ class Container:
         self.message = f"killed by signal {-code}" if code < 0 else f"exited with status {code}"
         return code
 
+    def _record_failure(self, failure: StartupFailure) -> int:
+        with self.log.open("a") as log:
+            log.write(failure.text + "\n")
+        self.started_at, self.message = time.time(), f"exited with status {failure.status}"
+        return failure.status
+
     @property
     def _maintenance_process_name(self) -> str:
         return f"keeper-{self._context.namespace}-{self._context.pod_name}-{self.name}"
@@ -284,10 +293,10 @@ class Container:
                 self._maintenance_process_name, argv, env=env, log=self.log, machine=machine, cwd=launch.cwd
             )
 
-    def _build_launch_spec(self) -> _LaunchSpec:
+    async def _build_launch_spec(self) -> _LaunchSpec:
         env = {"PATH": os.environ.get("PATH", os.defpath), "HOME": str(self._context.scratch)}
         if self.kind is ContainerKind.VAULT:
-            return self._build_vault_launch_spec(env | dict(self._context.cloud))
+            return await self._build_vault_launch_spec(env | dict(self._context.cloud))
         # an installed package is already importable
         if _SOURCE_ROOT.name not in ("site-packages", "dist-packages"):
             env["PYTHONPATH"] = str(_SOURCE_ROOT)
@@ -348,7 +357,7 @@ class Container:
                 host_path.mkdir(parents=True)
         return mounts
 
-    def _build_vault_launch_spec(self, env: dict[str, str]) -> _LaunchSpec:
+    async def _build_vault_launch_spec(self, env: dict[str, str]) -> _LaunchSpec:
         context = self._context
         openbao = is_openbao(self.image)
         server = binaries.select_vault_name(openbao=openbao)
@@ -362,11 +371,15 @@ class Container:
             address_of=context.address_of,
             allocate_port=free_port,
         )
-        vault_limits.validate_config(config.text, [context.scratch, *(folder for _, folder in mounts)])
+        text = kms_seal.remove_plugin(config.text) if openbao else config.text
+        vault_limits.validate_config(text, [context.scratch, *(folder for _, folder in mounts)])
+        declares_plugin = text != config.text
+        if server == "bao" and (declares_plugin or not lacks_kms_seal(self.image)):
+            text = await asyncio.to_thread(kms_seal.provide_seal, text, context.cloud)
+        if server == "bao" and not openbao:
+            text += VAULT_COMPATIBILITY_CONFIG
         config_path = context.scratch / "config.hcl"
-        private_file.write(
-            config_path, config.text + (VAULT_COMPATIBILITY_CONFIG if server == "bao" and not openbao else "")
-        )
+        private_file.write(config_path, text)
         for name, value in vault_limits.filter_environment(context.variables).items():
             env[name] = rewrite_to_loopback(
                 rewrite_mount_paths(value, mounts),

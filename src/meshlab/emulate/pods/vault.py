@@ -115,7 +115,7 @@ def build_local_config(
     text = expand(text, environment)
     text = _pin_tls_server_names(text, compile_pod_name_pattern(pod_name))
     text = rewrite_to_loopback(text, pod_name=pod_name, namespace=namespace, address_of=address_of)
-    text = _edit_blocks(text, SERVICE_REGISTRATION_PATTERN, lambda block: "")
+    text = edit_blocks(text, SERVICE_REGISTRATION_PATTERN, lambda block: "")
     ports: list[PortMapping] = []
 
     def rebind_listener(block: str) -> str:
@@ -124,7 +124,7 @@ def build_local_config(
         block, _ = _rebind(block, "cluster_address", port + 1, allocate_port, ports)
         return block
 
-    text = _edit_blocks(text, r'listener\s+"tcp"', rebind_listener)
+    text = edit_blocks(text, r'listener\s+"tcp"', rebind_listener)
     if not ports:
         raise ValueError(f'the configuration of {pod_name} has no listener "tcp" block')
     return LocalConfig(text, ports)
@@ -157,10 +157,10 @@ def _pin_tls_server_names(text: str, name_pattern: re.Pattern[str]) -> str:
         body_start = block.index("{") + 1
         return f'{block[:body_start]}\n    leader_tls_servername = "{leader[1]}"{block[body_start:]}'
 
-    return _edit_blocks(text, "retry_join", pin_name)
+    return edit_blocks(text, "retry_join", pin_name)
 
 
-def _edit_blocks(text: str, header: str, change: Callable[[str], str]) -> str:
+def edit_blocks(text: str, header: str, change: Callable[[str], str]) -> str:
     """Replace every ``header { ... }`` block with ``change(block)``."""
     parts = []
     offset = 0

@@ -58,7 +58,7 @@ def with_kms_unseal(topology: Topology) -> Topology:
 
 
 def can_use_kms(topology: Topology) -> bool:
-    """Return False if `plan` would refuse the AWS KMS seal, because of Vault's image or its machines."""
+    """Return False if `plan` would refuse the AWS KMS seal, because Vault runs outside EC2."""
     from meshlab.review.vault import find_auto_unseal_obstacle
 
     vaults = (workload for workload in topology.workloads if workload.role == "vault")

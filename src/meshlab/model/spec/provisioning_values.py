@@ -23,7 +23,7 @@ _KUBERNETES_COMPONENTS = (
     "kube-scheduler",
     "kube-proxy",
 )
-_COMPONENTS = (*_KUBERNETES_COMPONENTS, "etcd", "coredns", "probe")
+_COMPONENTS = (*_KUBERNETES_COMPONENTS, "etcd", "coredns", "probe", "kms-plugin")
 
 
 def _parse_patch(value: Any) -> str:
@@ -74,6 +74,8 @@ def _parse_component_images(value: Any) -> Labels:
             raise ValueError(f"the image of {component} is not an image reference")
         if component in _KUBERNETES_COMPONENTS and ":" in image.rpartition("/")[2]:
             raise ValueError(f"remove the tag of {component}: it is `versions.kubernetes`")
+        if component == "kms-plugin" and not re.search(r":v\d+\.\d+\.\d+[\w.-]*@sha256:", image):
+            raise ValueError("kms-plugin needs a version and a digest: write REPOSITORY:v0.1.0@sha256:DIGEST")
     return tuple(sorted(value.items()))
 
 

@@ -8,6 +8,7 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
+from meshlab.provision.manifests import kms_plugin
 from meshlab.provision.manifests.vault_maintenance import AUDIT_FILE, VaultMaintenance
 from meshlab.review.vault import LIVENESS_QUERY
 
@@ -64,11 +65,13 @@ def render_server_config(
     key: str = "",
     multiplier: int = DEFAULT_MULTIPLIER,
     migrates_from_kms: bool = False,
+    plugin_image: str = "",
 ) -> str:
     """Return the server configuration in HCL. Each pod gets its own name from its environment.
 
     Requests are audited to standard output and, with `audit_file`, also to a volume. `multiplier` scales the
     Raft timeouts. Set `migrates_from_kms` when migrating from KMS to Shamir, which still needs the KMS key.
+    `plugin_image` provides the KMS seal to a server that lacks it.
     """
     joins = "\n".join(
         f"""  retry_join {{
@@ -108,6 +111,8 @@ service_registration "kubernetes" {{}}
     if seal == "awskms" or migrates_from_kms:
         disabled = '  disabled   = "true"\n' if migrates_from_kms else ""
         text += f'\nseal "awskms" {{\n  region     = "{region}"\n  kms_key_id = "{key}"\n{disabled}}}\n'
+    if plugin_image:
+        text += kms_plugin.render_config(plugin_image)
     return text
 
 
@@ -232,6 +237,7 @@ def build_stateful_set(
     config: Manifest | None = None,
     storage_class: str = "",
     nodes: Sequence[str] = (),
+    needs_kms_plugin: bool = False,
 ) -> Manifest:
     """Return the StatefulSet: one pod per machine, updated only on deletion, and Ready only when it can serve.
 
@@ -294,6 +300,7 @@ def build_stateful_set(
         ],
         "securityContext": container["securityContext"],
     }
+    plugin_containers = [kms_plugin.build_init_container(container)] if needs_kms_plugin else []
     pod = {
         "serviceAccountName": STATEFUL_SET,
         "terminationGracePeriodSeconds": grace_s,
@@ -308,7 +315,7 @@ def build_stateful_set(
             "fsGroup": 1000,
             "seccompProfile": {"type": "RuntimeDefault"},
         },
-        "initContainers": [recovery_container],
+        "initContainers": [recovery_container, *plugin_containers],
         "containers": [container],
         "volumes": [
             {"name": "config", "configMap": {"name": "vault-config"}},

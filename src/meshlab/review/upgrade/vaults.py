@@ -76,10 +76,11 @@ CHANGES = (
         "openbao",
         (2, 7),
         "error",
-        "{parts} stays sealed: the awskms seal is no longer built in",
+        "{parts} stays sealed without a plugin: the awskms seal is no longer built in",
         _OPENBAO_NOTES_URL.format(7),
         "Without the KMS plugin, OpenBao cannot unseal its data and does not start.",
-        'While still on OpenBao 2.6, install openbao-plugin-kms-aws and declare it as `plugin "kms" "awskms"`.',
+        "`meshlab apply` adds the plugin to a Vault that it deployed. Otherwise, while still on OpenBao 2.6, "
+        'install openbao-plugin-kms-aws and declare it as `plugin "kms" "awskms"`.',
         _match_vault_workloads(lambda vault: "seal awskms" if vault.seal == "awskms" else ""),
     ),
     VendorChange(

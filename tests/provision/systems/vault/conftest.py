@@ -7,6 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from fakes.fake_operations import make_fast_target
+from meshlab.emulate.pods import commands
+from meshlab.live import kubernetes_streams
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.vault import keys
 from support.provision.operation_context import make_context
@@ -27,3 +29,13 @@ def on_vault(vault_servers: VaultSite, tmp_path_factory: pytest.TempPathFactory)
     ctx = make_context(make_fast_target(tmp_path_factory.mktemp("state")))
     vault_servers.initialize(lambda reply: ctx.secret_store.put(keys.INIT_REPLY, reply))
     return ctx.with_changes(connections=vault_servers.connections)
+
+
+@pytest.fixture
+def pod_exec(vault_servers: VaultSite, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Run the commands that a step sends to a pod in that server's folder."""
+
+    def run(api: object, namespace: str, pod: str, container: str, command: list[str]) -> bytes:
+        return commands.run(command, [("/vault", vault_servers.pod(int(pod[-1])))], lambda _: None).output
+
+    monkeypatch.setattr(kubernetes_streams, "run", run)

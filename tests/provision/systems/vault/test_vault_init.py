@@ -72,3 +72,10 @@ def test_seal_mismatch_is_reported_early(
     changed = Step.from_dict(step.to_dict() | {"settings": {**step.settings, "seal": "awskms"}})
     with pytest.raises(StepFailed, match="shamir seal, but the spec has `seal: awskms`"):
         create_operation(changed).probe(on_vault)
+
+    def refuse_connection(pod: str) -> None:
+        raise StepFailed(f"{pod} is down", "retry", silent=True)
+
+    stopped = on_vault.with_changes(connections=SimpleNamespace(vault=refuse_connection))
+    with pytest.raises(StepFailed, match="shamir seal, but the spec has `seal: awskms`"):
+        create_operation(changed).probe(stopped)

@@ -8,6 +8,7 @@ import os
 import shutil
 import signal
 import subprocess
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -74,6 +75,7 @@ def find_leader(ctx: OperationContext) -> int:
     return retry_on_leader(get_active_ordinal)
 
 
+@pytest.mark.usefixtures("pod_exec")
 def test_standby_snapshot_can_be_restored(on_vault: OperationContext, vault_servers: VaultSite) -> None:
     unseal_all(on_vault, vault_servers)
     pair = vault_servers.authority
@@ -81,15 +83,19 @@ def test_standby_snapshot_can_be_restored(on_vault: OperationContext, vault_serv
         VAULT_AUTHORITY, Secret(f"{pair.certificate}\0{pair.key.reveal()}"), replace=True
     )
     write_secret(on_vault, "of the night")
-    perform_operation(on_vault, "vault.may-save")
     standby = (find_leader(on_vault) + 1) % 3
+    record = vault_servers.pod(standby) / "snapshots/newest"
+    record.write_text(f"{time.time():.0f} of-a-destroyed-vault.snap\n")
+    perform_operation(on_vault, "vault.may-save")
+    assert not record.exists()
     older = [vault_servers.pod(standby) / f"snapshots/vault-2020010{day}T000000Z.snap" for day in (1, 2, 3)]
     for file in older:
         file.write_bytes(os.urandom(400 * 1024))
 
     with run_script(vault_servers, standby, snapshot_kib=1024) as folder:
         until(lambda: not older[0].exists(), "a snapshot to be saved, and room to be made for the next")
-    saved = folder / "snapshots" / (folder / "snapshots/newest").read_text().split()[1]
+    perform_operation(on_vault, "vault.may-save")  # keeps this Vault's own record
+    saved = folder / "snapshots" / record.read_text().split()[1]
     write_secret(on_vault, "of the morning")
     perform_operation(
         on_vault, "vault.restore", file=str(saved), sha256=hashlib.sha256(saved.read_bytes()).hexdigest()

@@ -92,6 +92,7 @@ def get_step(here: OperationContext, name: str) -> Step:
 @pytest.mark.parametrize(
     "name", ["autopilot", "voters", "audit", "policy", "kv", "kubernetes-auth", "may-save", "save"]
 )
+@pytest.mark.usefixtures("pod_exec")
 def test_step_policy_is_sufficient_and_minimal(ctx: OperationContext, name: str) -> None:
     step = get_step(ctx, name)
     if name == "audit":

@@ -26,6 +26,7 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import connect_to_active
+from meshlab.provision.systems.vault.seal_migration import fetch_seal
 from support.provision.operation_context import make_context
 from support.vault_servers import SERVERS, VaultSite, require_server_binary, start_vault_site, until
 
@@ -139,7 +140,7 @@ def test_seal_round_trip_survives_crashes(tmp_path: Path, server: str) -> None:
 
         stanza = f'\nseal "{kind}" {{\n{settings}\n%s\n}}\n'
         for seal, migration_stanza, final_stanza in (
-            (kind, stanza % "", stanza % ""),
+            ("awskms" if kind == "static" else kind, stanza % "", stanza % ""),
             ("shamir", stanza % 'disabled = "true"', ""),
         ):
             kubelet.stanza = migration_stanza
@@ -166,7 +167,7 @@ def test_seal_round_trip_survives_crashes(tmp_path: Path, server: str) -> None:
                 keys, "record_seal_migration", lambda seal=seal: perform(ctx, "vault.shares", seal=seal)
             )
 
-            assert {site.client(number).read_seal().kind for number in range(3)} == {seal}
+            assert {fetch_seal(ctx, pod).kind for pod in PODS} == {seal}
             assert bool(keys.get_current_keys(ctx.secret_store).unseal_keys) == (seal == "shamir")
             assert keys.get_current_keys(ctx.secret_store).shares == first.shares
             with connect_to_active(ctx, PODS) as client:

@@ -32,7 +32,6 @@ from meshlab.provision.systems.vault.steps import (
     VAULT_CALL_DURATION,
     build_server_config_map,
     build_server_stateful_set,
-    find_kms_problem,
 )
 
 if TYPE_CHECKING:
@@ -199,8 +198,6 @@ def _require_migratable(
             f"Vault pods run {', '.join(other_images)}, but the spec has {workload.image}: change the image and seal"
             " separately"
         )
-    if desired_seal == "awskms" and (reason := find_kms_problem(workload)):
-        raise CannotPlan(reason)
     on_premises = sorted({pod.machine for pod in pods} - {machine.name for machine in builder.cloud_machines})
     if desired_seal == "awskms" and on_premises:
         raise CannotPlan(f"{', '.join(on_premises)}: the awskms seal needs an EC2 instance with an IAM role")
@@ -231,14 +228,15 @@ def _add_rolling_restart(
     prerequisites: Sequence[str],
 ) -> str:
     """Add a restart of every pod: to migrate to `target_seal`, or for normal operation if that is empty."""
-    stateful_set = build_server_stateful_set(builder, workload)
+    migrates_from_kms = target_seal == "shamir"
+    stateful_set = build_server_stateful_set(builder, workload, migrates_from_kms=migrates_from_kms)
     phase = "migrating" if target_seal else "usual"
     purpose = f"for migration to the {target_seal} seal" if target_seal else "for normal operation"
     last_steps = list(prerequisites)
     # The ConfigMap goes first, so that any pod that is marked as migrating has the matching configuration.
     for manifest, reason in (
         (
-            build_server_config_map(builder, workload, migrates_from_kms=target_seal == "shamir"),
+            build_server_config_map(builder, workload, migrates_from_kms=migrates_from_kms),
             "Vault reads its seal configuration only at startup.",
         ),
         (

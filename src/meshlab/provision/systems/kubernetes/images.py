@@ -6,6 +6,7 @@ import os
 import re
 from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 from meshlab.live.checks import CheckResult
 from meshlab.live.registry import ImageReference, RegistryError, fetch_architectures, is_loopback
@@ -21,7 +22,7 @@ from meshlab.live.talos.config_schema.minors import (
 from meshlab.live.target import Target
 from meshlab.model import Machine
 from meshlab.model.errors import InputError
-from meshlab.provision.manifests import chains, probe
+from meshlab.provision.manifests import chains, kms_plugin, probe
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.talos.installer import spec_installer_image
@@ -35,6 +36,9 @@ _PLACEHOLDER_HOST_PATTERN = re.compile(
     r"(?:(?:.+\.)?(?:example(?:\.com|\.net|\.org)?|invalid)|registry\.hybrid\.internal)(?::\d+)?"
 )
 """The domains that RFC 2606 reserves for documentation, and the registry of the reference spec."""
+_PLUGIN_FIX = (
+    "Vault's pods must be able to pull it without a login; `versions.images.kms-plugin` can name a copy"
+)
 _FIXES = {
     "invalid": "set `image` in the spec to [HOST/]REPOSITORY:TAG",
     "not-found": "push the image, or correct its name or version in the spec",
@@ -111,6 +115,11 @@ def check_images(context: OperationContext, builder: PlanBuilder) -> list[CheckR
         image_results = list(
             pool.map(lambda image: _check_image(image, images[image], logins, target), images)
         )
+    vault = builder.find_vault()
+    if vault and (plugin := kms_plugin.select_image(builder.topology.versions, vault)):
+        # The pod downloads it, without the nodes' logins.
+        result = _check_image(plugin, list(map(builder.topology.machine, vault.machines)), {}, target)
+        image_results.append(replace(result, fix=_PLUGIN_FIX) if result and result.fix else result)
     results += filter(None, image_results)
     unchecked = []
     if offline_reason:

@@ -23,7 +23,9 @@ def select_config_images(builder: PlanBuilder) -> dict[str, str]:
     CannotPlan
         Omni manages the cluster, and would replace a Kubernetes image with its own at the next upgrade.
     """
-    images = {name: image for name, image in builder.topology.versions.images if name != "probe"}
+    images = {
+        name: image for name, image in builder.topology.versions.images if name not in ("probe", "kms-plugin")
+    }
     if builder.mode == "omni" and (managed := [name for name in images if name in KUBERNETES_IMAGES]):
         raise CannotPlan(
             f"versions.images: Omni chooses the image of {', '.join(managed)}. To pull it from your own registry,"

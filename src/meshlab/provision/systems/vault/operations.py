@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
@@ -36,6 +37,7 @@ from meshlab.provision.systems.permissions import (
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.keys import INIT_REPLY
+from meshlab.provision.systems.vault.seal import read_seal
 
 if TYPE_CHECKING:
     from meshlab.live.vault import Autopilot, Health, VaultClient
@@ -51,6 +53,8 @@ _EXTERNAL_INIT_MESSAGE = (
 )
 
 
+AUTO_UNSEAL_WAIT_S = 15.0
+"""Three of a server's attempts to unseal itself, which it repeats every 5 s."""
 _STUCK_POD_HINT = "a pod that received a wrong unseal key while joining hangs until it is restarted"
 _CONNECTIVITY_HINT = "check that Vault has a leader and that this pod can reach its port 8201"
 _NO_LEADER_HINT = (
@@ -201,10 +205,9 @@ class InitializeVault(WaitsOnVault):
         if not has_keys:
             context.require_present(*self.step.reads)
         states, connection_error = self._fetch_init_states(context)
+        if has_keys:
+            self._require_specified_seal(context, next(filter(states.get, states), ""))
         if has_keys and any(states.values()):
-            self._require_specified_seal(
-                context, next(pod for pod, initialized in states.items() if initialized)
-            )
             return Found({"pods": self.pods})
         if any(states.values()):
             if self._was_reply_lost(context) and not self._was_unsealed(context, states):
@@ -230,11 +233,15 @@ class InitializeVault(WaitsOnVault):
 
         A pod whose configured seal differs from its data's cannot be unsealed until it is migrated (OpenBao and
         Vault, "Seal migration"). Without this check, that would surface only at the next restart.
+        `pod` is an initialised pod. If none responds, the stored keys show the seal.
         """
         if keys.SEAL_MIGRATION_FLAG in context.secret_store:
             raise StepFailed(f"{UNFINISHED_MIGRATION_MESSAGE}; nothing was changed", "needs-you")
-        with translate_vault_errors(f"checking {pod}"), context.connections.vault(pod) as client:
-            actual = client.read_seal().kind
+        if pod:
+            with translate_vault_errors(f"checking {pod}"), context.connections.vault(pod) as client:
+                actual = read_seal(context, client).kind
+        else:
+            actual = "awskms" if keys.get_current_keys(context.secret_store).recovery_keys else "shamir"
         if actual != (wanted := str(self.settings["seal"])):
             raise StepFailed(
                 f"Vault uses the {actual} seal, but the spec has `seal: {wanted}`, which would leave restarted pods"
@@ -327,7 +334,10 @@ class InitializeVault(WaitsOnVault):
 
 
 class UnsealVault(WaitsOnVault):
-    """Unseal one pod with the stored key shares. With auto-unseal, only wait."""
+    """Unseal one pod with the stored key shares.
+
+    With auto-unseal, wait first. A server that an operator sealed does not unseal itself, and needs the recovery keys.
+    """
 
     name = "vault.unseal"
     repeatable = True
@@ -349,15 +359,18 @@ class UnsealVault(WaitsOnVault):
     def perform(self, context: OperationContext) -> Result:
         pod = self.pods[0]
         share_sets = keys.list_unseal_shares(context.secret_store)
+        auto_unseal_deadline = time.monotonic() + AUTO_UNSEAL_WAIT_S
 
         def try_unseal() -> Probe:
-            if share_sets:
-                try:
-                    with translate_vault_errors(self.step.title), context.connections.vault(pod) as client:
+            try:
+                with translate_vault_errors(self.step.title), context.connections.vault(pod) as client:
+                    if share_sets:
                         submit_unseal_keys(client, share_sets)
-                except StepFailed as error:
-                    # A pod rejects keys until it has learned of the init from the leader, so retry.
-                    return Absent(str(error), "" if error.silent else _NO_LEADER_HINT)
+                    elif time.monotonic() >= auto_unseal_deadline and client.health().initialized:
+                        submit_unseal_keys(client, [keys.get_current_keys(context.secret_store).shares])
+            except StepFailed as error:
+                # A pod rejects keys until it has learned of the init from the leader, so retry.
+                return Absent(str(error), "" if error.silent else _NO_LEADER_HINT)
             return self.probe(context)
 
         return self.wait_until(context, try_unseal, context.target.timeouts.vault_voters)

@@ -53,7 +53,7 @@ class AllowSnapshots(ConfigureVault):
             | allow_auth_enable("keeper")
             | allow_vault("read create update", ROLE_PATH)
         )
-        return super().permissions() | setup
+        return super().permissions() | setup | allow_pod_streams("exec", manifests.NAMESPACE, self.pods)
 
     def exists(self, client: VaultClient) -> bool:
         return (
@@ -70,9 +70,25 @@ class AllowSnapshots(ConfigureVault):
     def configure(self, client: VaultClient, context: OperationContext) -> None:
         client.write_policy("snapshots", POLICY)
         if "keeper/" not in client.auth_methods():
+            self._forget_earlier_snapshots(context)
             client.write("sys/auth/keeper", {"type": "cert"})
         token = {"token_policies": ["snapshots"], "token_no_default_policy": True, "token_ttl": "10m"}
         client.write(ROLE_PATH, {"certificate": _get_vault_ca(context), "token_type": "batch", **token})
+
+    def _forget_earlier_snapshots(self, context: OperationContext) -> None:
+        """Delete each pod's record of its latest snapshot, but not the snapshots.
+
+        This Vault cannot have taken one yet. A record that a destroyed Vault left on the volume would postpone it.
+        """
+        with translate_kubernetes_errors(self.step.title):
+            for pod in self.pods:
+                _run_in_pod(context, pod, "rm", "-f", LATEST_SNAPSHOT_FILE)
+
+
+def _run_in_pod(context: OperationContext, pod: str, *command: str) -> bytes:
+    from meshlab.live.kubernetes_streams import run
+
+    return run(context.connections.kubernetes, manifests.NAMESPACE, pod, CONTAINER, list(command))
 
 
 def _get_vault_ca(context: OperationContext) -> str:
@@ -93,6 +109,7 @@ class WaitForSnapshots(PodWatchingOperation, WaitOperation):
         return pod["metadata"]["name"] in self.settings["pods"]
 
     def check(self, context: OperationContext) -> Probe:
+        context.require_present(*self.step.reads)
         newest = {}
         for pod in self.settings["pods"]:
             timestamp, _, newest[pod] = self._read_latest_record(context, pod).partition(" ")
@@ -106,17 +123,10 @@ class WaitForSnapshots(PodWatchingOperation, WaitOperation):
 
     def _read_latest_record(self, context: OperationContext, pod: str) -> str:
         from meshlab.live.kubernetes import KubernetesError
-        from meshlab.live.kubernetes_streams import run
 
         with translate_kubernetes_errors(self.step.title):
             try:
-                output = run(
-                    context.connections.kubernetes,
-                    manifests.NAMESPACE,
-                    pod,
-                    CONTAINER,
-                    ["cat", LATEST_SNAPSHOT_FILE],
-                )
+                output = _run_in_pod(context, pod, "cat", LATEST_SNAPSHOT_FILE)
             except KubernetesError as error:
                 if error.code not in (400, 404):
                     raise

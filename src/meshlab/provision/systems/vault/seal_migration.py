@@ -27,6 +27,7 @@ from meshlab.provision.systems.vault.operations import (
     submit_unseal_keys,
     translate_vault_errors,
 )
+from meshlab.provision.systems.vault.seal import read_seal
 
 if TYPE_CHECKING:
     from meshlab.live.vault import Seal
@@ -38,7 +39,7 @@ _REPLICATION_TEST_PATH = "cubbyhole/meshlab-follows"
 def fetch_seal(context: OperationContext, pod: str) -> Seal:
     """Return a pod's seal status. Raise a retryable `StepFailed` if it does not respond."""
     with translate_vault_errors(f"checking {pod}"), context.connections.vault(pod) as client:
-        return client.read_seal()
+        return read_seal(context, client)
 
 
 class FlagSealMigration(Operation):
@@ -203,7 +204,7 @@ def _try_unseal(context: OperationContext, pod: str, target_seal: str) -> str:
     """
     try:
         with translate_vault_errors(f"unsealing {pod}"), context.connections.vault(pod) as client:
-            seal, shares = client.read_seal(), keys.get_current_keys(context.secret_store).shares
+            seal, shares = read_seal(context, client), keys.get_current_keys(context.secret_store).shares
             if seal.sealed and seal.migrating and seal.kind != target_seal:
                 return f"{pod} is waiting to migrate to the {seal.kind} seal"
             if seal.sealed and seal.migrating:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from meshlab.model import RaftGroup, State, Workload
-from meshlab.provision.manifests import chains, policies, storage, vault
+from meshlab.provision.manifests import chains, kms_plugin, policies, storage, vault
 from meshlab.provision.manifests.vault_maintenance import AUDIT_FILE, VaultMaintenance
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
@@ -21,8 +21,8 @@ from meshlab.provision.systems.kubernetes.steps import (
 )
 from meshlab.provision.systems.talos.settings import get_volume_name
 from meshlab.provision.systems.talos.steps import find_volume_wait_steps
-from meshlab.provision.systems.vault.seal import check_kms_support
 from meshlab.review.compatibility import parse_image
+from meshlab.review.vault import find_auto_unseal_obstacle
 
 STATEFUL_SET_STEP = "kubernetes/vault-statefulset"
 PODS_STEP = "kubernetes/vault-pods"
@@ -57,12 +57,6 @@ def is_openbao(builder: PlanBuilder, workload: Workload) -> bool:
     return "bao" in name or ("vault" not in name and product == "openbao")
 
 
-def find_kms_problem(workload: Workload) -> str:
-    """Return why the workload's image cannot use the AWS KMS seal; empty if no problem is known."""
-    support = check_kms_support(workload)
-    return str(support) if support.status == "fail" else ""
-
-
 def build_server_config_map(
     builder: PlanBuilder, workload: Workload, *, migrates_from_kms: bool = False
 ) -> vault.Manifest:
@@ -77,16 +71,20 @@ def build_server_config_map(
         key=f"alias/{builder.topology.name}-vault",
         multiplier=compute_performance_multiplier(group) if group else vault.DEFAULT_MULTIPLIER,
         migrates_from_kms=migrates_from_kms,
+        plugin_image=kms_plugin.select_image(
+            builder.topology.versions, workload, migrates_from_kms=migrates_from_kms
+        ),
     )
     return vault.build_config_map(text, VaultMaintenance.from_workload(workload))
 
 
 def build_server_stateful_set(
-    builder: PlanBuilder, workload: Workload, *, pinned: bool = False
+    builder: PlanBuilder, workload: Workload, *, pinned: bool = False, migrates_from_kms: bool = False
 ) -> vault.Manifest:
     """Return the StatefulSet of the Vault servers."""
     openbao = is_openbao(builder, workload)
     maintenance = VaultMaintenance.from_workload(workload)
+    plugin = kms_plugin.select_image(builder.topology.versions, workload, migrates_from_kms=migrates_from_kms)
     return vault.build_stateful_set(
         workload.replicas,
         openbao=openbao,
@@ -94,6 +92,7 @@ def build_server_stateful_set(
         config=build_server_config_map(builder, workload),
         storage_class=workload.storage_class,
         nodes=workload.machines if pinned else (),
+        needs_kms_plugin=bool(plugin),
         **get_workload_settings(workload),
     )
 
@@ -205,6 +204,7 @@ def _add_snapshot_steps(builder: PlanBuilder, workload: Workload, audit_step: st
         "Confirms that scheduled snapshots work. Overdue snapshots are later reported as drift.",
         FIRST_SNAPSHOT_DURATION,
         permission_step,
+        reads=(permission_step,),
         settings={"pods": pods, "every_s": round(workload.snapshot_every)},
     )
     return [permission_step]
@@ -223,7 +223,7 @@ def add_vault_steps(builder: PlanBuilder, *, pinned: bool = False, first_directo
     workload = builder.find_vault()
     if workload is None:
         return
-    _require_supported_server(workload)
+    _require_supported_server(builder, workload)
     add_apply_step(
         builder,
         "vault-statefulset",
@@ -250,7 +250,7 @@ def add_vault_steps(builder: PlanBuilder, *, pinned: bool = False, first_directo
         )
 
 
-def _require_supported_server(workload: Workload) -> None:
+def _require_supported_server(builder: PlanBuilder, workload: Workload) -> None:
     if len(set(workload.machines)) < len(workload.machines):
         raise CannotPlan(f"{workload.name}: each Vault pod needs its own node; list each machine once")
     if unsupported := sorted({*workload.audit_devices} - {"file"}):
@@ -266,8 +266,8 @@ def _require_supported_server(workload: Workload) -> None:
         raise CannotPlan(
             f"{workload.name}: {workload.image} has no shell, which the pods need: use the default image"
         )
-    if workload.seal == "awskms" and (problem := find_kms_problem(workload)):
-        raise CannotPlan(f"{workload.name}: {problem}")
+    if workload.seal == "awskms" and (obstacle := find_auto_unseal_obstacle(builder.topology, workload)):
+        raise CannotPlan(f"{workload.name}: {obstacle}; set `seal: shamir`")
 
 
 def _add_namespaced_objects(builder: PlanBuilder, workload: Workload, first_directory: int) -> list[str]:
