@@ -9,13 +9,14 @@ READY := $(VENV)/.ready
 # Always cache bytecode: these commands start many Python processes.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo docs compiled test test-all test-busy test-cluster test-long test-vendor test-talos crash-matrix lab bench field incidents fuzz lint lint-platforms lock wheel-check clean
+.PHONY: demo docs compiled test test-all test-busy test-cluster test-long test-vendor test-talos crash-matrix lab bench incidents fuzz lint lint-platforms lock wheel wheel-check clean
 
 # --no-compile: most installed modules are never imported.
 PIP = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps
 # uv does not read pip's settings, so pass on the package index that pip is configured to use.
 PIP_INDEX = $${PIP_INDEX_URL:-$$($(BIN)/python -m pip config get global.index-url 2>/dev/null)}
-UV = UV_INDEX_URL="$${UV_INDEX_URL:-$(PIP_INDEX)}" $(BIN)/uv pip install --quiet --python $(BIN)/python --no-deps
+WITH_INDEX = UV_INDEX_URL="$${UV_INDEX_URL:-$(PIP_INDEX)}"
+UV = $(WITH_INDEX) $(BIN)/uv pip install --quiet --python $(BIN)/python --no-deps
 LOCK_FILES := locks/installer.txt locks/dev.txt locks/counting.txt locks/compare.txt
 
 # Install with uv, or with pip if uv fails. Both check the hashes. To use only pip: make UV=false.
@@ -107,11 +108,6 @@ lab: $(READY)
 bench: $(READY)
 	@$(BIN)/python benchmarks
 
-# Triage the public incidents, which are not distributed with meshlab, and check the results.
-# MESHLAB_TEST_DATA names the folder that holds field/post.
-field: $(READY)
-	@PYTHONPATH=tests $(BIN)/python tests/incident/field.py
-
 # Reanalyze incidents saved with `meshlab incident keep`, and print the old and new rank. KEPT names another folder.
 incidents: $(READY)
 	@$(BIN)/meshlab incident recheck $(or $(KEPT),$(wildcard incident* out),incidents)
@@ -139,9 +135,13 @@ lint-platforms: $(READY)
 lock: $(READY)
 	@$(BIN)/python scripts/lock.py
 
+wheel: $(READY)
+	@$(BIN)/python -m hatchling build --clean --target wheel --directory build/dist
+
 # Install the built wheel alone and with each extra, in separate environments. Needs a package index.
+# CHECK is passed to the script: make wheel-check CHECK="--lowest jobs".
 wheel-check: $(READY)
-	@$(BIN)/python scripts/wheel_check.py
+	@$(WITH_INDEX) $(BIN)/python scripts/wheel_check.py $(CHECK)
 
 clean:
 	rm -rf $(VENV) out build .mypy_cache .pytest_cache .ruff_cache .hypothesis

@@ -14,8 +14,13 @@ concurrency:
 
 jobs:
   test:
+    name: ${{ matrix.part }}
     runs-on: ubuntu-24.04
     timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [lint, quick, long, cluster, lowest]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -25,7 +30,8 @@ jobs:
         with:
           init-shell: none
       # As root, it also installs the system packages that some tests need.
-      - run: sudo env "PATH=$PATH" .ci/run
+      # The scope makes systemd enable the cgroup controllers that the kubelets need.
+      - run: sudo systemd-run --scope --property=Delegate=yes env "PATH=$PATH" .ci/run ${{ matrix.part }}
 
   platforms:
     name: type check for macOS and Windows

@@ -10,9 +10,13 @@ permissions:
 
 jobs:
   test:
-    name: nightly and vendor tests
+    name: ${{ matrix.part }}
     runs-on: ubuntu-24.04
     timeout-minutes: 350
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [nightly, newest]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -20,8 +24,8 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      # The power loss and TCP tests need root.
-      - run: sudo env "PATH=$PATH" .ci/run nightly
+      # The power loss and TCP tests need root, and the kubelets need cgroup controllers.
+      - run: sudo systemd-run --scope --property=Delegate=yes env "PATH=$PATH" .ci/run ${{ matrix.part }}
 
   demo:
     name: demo and quick tests on Python ${{ matrix.python }}

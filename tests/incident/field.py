@@ -1,6 +1,6 @@
 """Evaluate the diagnosis of published incidents against their expected facts, cause and advice.
 
-    make field          # prints a table; docs/accuracy.md summarizes it
+    PYTHONPATH=tests python tests/incident/field.py
 
 A case is a folder of logs with a ``case.json``. A required phrase is present if all its numbers, names and
 words occur in the findings, or in one classified log line. Advice is matched in the same way. A step that
