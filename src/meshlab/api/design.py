@@ -355,10 +355,12 @@ class Design(Topology):
     def save(self, file: str | Path) -> Path:
         """Write the spec as YAML and return its path. `meshlab.load` reads it back as an equal cluster.
 
+        A cluster that was loaded from a spec keeps that file's comments and layout. Only the edited lines differ.
+
         Parameters
         ----------
         file
-            Where to write. An existing file is replaced; its comments are not kept.
+            Where to write. An existing file is replaced.
 
         Raises
         ------
@@ -372,12 +374,16 @@ class Design(Topology):
         ...     meshlab.load(meshlab.reference().save(f"{folder}/cluster.yaml")).name
         'hybrid'
         """
-        from meshlab.model.spec import dump
+        from meshlab.model.spec.rewrite import dump_like
 
         path = arguments.check_path("file", file)
         spec = edits.relocate_files(self.topology, path.parent)
+        if Path(self.origin).absolute().parent == path.absolute().parent:
+            for key in edits.TABLE_KEYS:
+                if not getattr(self.tables, key):  # a table beside the spec applies without being named
+                    spec.pop(key, None)
         topology = edits.validate_spec(spec, self.name, str(path))
-        text = dump(save_private_patches(topology, path.parent), compact=True)
+        text = dump_like(save_private_patches(topology, path.parent), self.origin)
         saving.replace_file(path, text.encode())
         return path
 

@@ -394,7 +394,7 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
             raise InputError.single("Save", f"the file name cannot be used: {error}") from None
         if needs_confirmation:
             self._replaceable_files.add(path.resolve())
-            return escape(f"▲ {path} exists. Press Save again to replace it; its comments will be lost.")
+            return escape(f"▲ {path} exists. Press Save again to replace it.")
         self.file = self.save(path)
         note = (
             ""

@@ -40,6 +40,28 @@ def compact_lines(data: Mapping[str, Any], comments: Mapping[str, str]) -> Itera
         after_block = len(section) > 1
 
 
+def format_member(key: str | None, value: Any, indent: str | None, anchors: set[str]) -> str:
+    """Format a key with its value or, without `key`, a list item. Without `indent`, it is in a flow collection."""
+    if indent is None:
+        return _format_flow_items([value] if key is None else {key: value})[0]
+    lines = (
+        _format_item("", value, indent, anchors)
+        if key is None
+        else _format_entry(key, value, indent, anchors)
+    )
+    return "\n".join(lines).lstrip()
+
+
+def merge_with_anchor(item: Any, anchored: Mapping[str, dict[str, Any]]) -> Any:
+    """Return the shortest form of an item: itself, or how it differs from one of the items that have an anchor."""
+    forms = [item]
+    for anchor, base in anchored.items():
+        if isinstance(item, dict) and (inherited := _find_inherited_values(base, item)):
+            overrides = {key: value for key, value in item.items() if key not in inherited}
+            forms.append({"<<": _Alias(f"*{anchor}"), **overrides})
+    return min(forms, key=lambda form: len(_format_flow(form)))
+
+
 def _format_entry(key: str, value: Any, indent: str, anchors: set[str]) -> Iterator[str]:
     prefix = f"{indent}{_format_key(key)}:"
     inline_lines = _format_inline(prefix, value, f"{indent}  ")

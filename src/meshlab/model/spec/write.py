@@ -116,14 +116,20 @@ def dump(topology: Topology, comments: Mapping[str, str] | None = None, *, compa
     >>> parse(dump(reference(), compact=True)).components == reference().components
     True
     """
+    data = to_saved_document(topology, pin_versions=compact)
+    layout = compact_lines if compact else iter_block_lines
+    return "".join(f"{line}\n" for line in layout(data, _with_hints(topology, comments or {})))
+
+
+def to_saved_document(topology: Topology, *, pin_versions: bool) -> dict[str, Any]:
+    """Return the data that `dump` writes. `pin_versions` adds the Talos and Kubernetes versions even if default."""
     data = to_spec_dict(without_private_patches(topology))
     _add_assumed_values(topology, data)
-    if compact:
+    if pin_versions:
         pinned_versions = {"talos": topology.versions.talos, "kubernetes": topology.versions.kubernetes}
         head = {key: data[key] for key in ("meshlab", "name")}
         data = {**head, "versions": pinned_versions | data.pop("versions", {}), **data}
-    layout = compact_lines if compact else iter_block_lines
-    return "".join(f"{line}\n" for line in layout(data, _with_hints(topology, comments or {})))
+    return data
 
 
 def _add_assumed_values(topology: Topology, data: dict[str, Any]) -> None:

@@ -1,0 +1,41 @@
+"""Write an edited design in the layout of the file that it came from, so that the diff shows only the edits."""
+
+from __future__ import annotations
+
+import logging
+import os
+from contextlib import suppress
+
+from meshlab.model.errors import InputError
+from meshlab.model.parsing import YAML_LIMITS, read_text
+from meshlab.model.spec.load import parse
+from meshlab.model.spec.text_edit import CannotEdit, edit_text
+from meshlab.model.spec.write import dump, to_saved_document
+from meshlab.model.topology import Topology
+
+_LOG = logging.getLogger(__name__)
+_MAX_ROUNDS = 3
+"""An edit can change a default or uncover a merged value, which the next round corrects."""
+
+
+def dump_like(topology: Topology, original: str) -> str:
+    """Return the spec as an edit of the file `original`, or in the compact layout if that is not a YAML spec."""
+    text = ""
+    if original.endswith((".yaml", ".yml")) and os.path.isfile(original):  # noqa: PTH113 - never raises
+        with suppress(InputError):
+            text = read_text(original, YAML_LIMITS)
+    try:
+        current = to_saved_document(parse(text, original), pin_versions=True)
+    except InputError:
+        return dump(topology, compact=True)
+    wanted = to_saved_document(topology, pin_versions=True)
+    newline = "\r\n" if "\r\n" in text else "\n"
+    text = text.replace("\r\n", "\n").removesuffix("\n") + "\n"
+    with suppress(CannotEdit, InputError):
+        for _ in range(_MAX_ROUNDS):
+            text = edit_text(text, current, wanted)
+            current = to_saved_document(parse(text, topology.origin), pin_versions=True)
+            if current == wanted:
+                return text.replace("\n", newline)
+    _LOG.warning("The comments and layout of %s could not be kept.", original)
+    return dump(topology, compact=True)
