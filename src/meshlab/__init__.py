@@ -56,7 +56,19 @@ _EXPORTS = {
     "simulate": ("Fault", "Prediction", "Scenario", "load_scenario"),
 }
 _HOME = {name: f"meshlab.{module}" for module, names in _EXPORTS.items() for name in names}
-_METHODS = ("availability", "bind", "capacity", "cost", "emulate", "explore", "latency", "plan", "simulate")
+_METHODS = (
+    "availability",
+    "bind",
+    "capacity",
+    "check",
+    "cost",
+    "emulate",
+    "explore",
+    "fail",
+    "latency",
+    "plan",
+    "simulate",
+)
 
 __all__ = [
     "Cluster",
@@ -98,9 +110,12 @@ __all__ = [
 def __getattr__(name: str) -> Any:
     if name in _HOME:
         return getattr(import_module(_HOME[name]), name)
-    from difflib import get_close_matches
+    from meshlab.model.guesses import suggest_by_meaning
 
-    near = [f"cluster.{name}()"] if name in _METHODS else get_close_matches(name, _HOME, n=1)
+    near = [
+        f"cluster.{answer}()" if answer in _METHODS else answer
+        for answer in suggest_by_meaning(name, (*_HOME, *_METHODS))
+    ]
     hint = f"; did you mean {near[0]!r}?" if near else ""
     raise AttributeError(f"module 'meshlab' has no attribute {name!r}{hint}")
 

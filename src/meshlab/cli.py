@@ -46,53 +46,58 @@ app = typer.Typer(
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
-    "Design": {
-        "init": init.init,
-        "review": design.review,
-        "check": check.check,
-        "show": design.show,
-        "import": design.import_,
-        "snapshot": snapshot.snapshot,
+    "Capacity": {
+        "capacity": forecast.capacity,
         "fail": simulate.fail,
         "simulate": simulate.simulate,
-    },
-    "Capacity": {
         "availability": availability.availability,
         "latency": latency.latency,
-        "capacity": forecast.capacity,
         "cost": cost.cost,
-        "rightsize": savings.rightsize,
-        "headroom": savings.headroom,
-        "explore": explore.explore,
         "report": report.report,
-        "site": site.site,
     },
     "Bring-up": {
         "doctor": doctor.doctor,
         "plan": plan_commands.plan,
         "apply": plan_commands.apply,
-        "destroy": plan_commands.destroy,
         "status": cluster_status.status,
         "pause": pause.pause,
         "drift": drift.drift,
+        "destroy": plan_commands.destroy,
+    },
+    "Incident": {
+        "triage": evidence_commands.triage,
+        "snapshot": snapshot.snapshot,
+        "diff": snapshot.diff,
+        "observe": watching.observe,
+    },
+    "Design": {
+        "init": init.init,
+        "import": design.import_,
+        "show": design.show,
+        "review": design.review,
+        "check": check.check,
+    },
+    "Emulate": {"demo": getting_started.demo, "lab": getting_started.lab},
+    "Operations": {
         "media": media.media,
-        "export": export.export,
         "credentials": credential_commands.credentials,
         "backup": credential_commands.backup,
         "restore": credential_commands.restore,
         "share": state.share,
         "journal": journals.journal,
     },
-    "Incident": {
-        "triage": evidence_commands.triage,
-        "diff": snapshot.diff,
-        "observe": watching.observe,
+    "Specialist": {
+        "rightsize": savings.rightsize,
+        "headroom": savings.headroom,
+        "explore": explore.explore,
+        "site": site.site,
+        "export": export.export,
         "advise": advising.advise,
+        "validate": validation.validate,
+        "calibrate": calibration.calibrate,
     },
-    "Emulate": {"demo": getting_started.demo, "lab": getting_started.lab},
-    "Accuracy": {"validate": validation.validate, "calibrate": calibration.calibrate},
 }
-"""The commands by help section, in the order in which `--help` lists them."""
+"""The commands by help section, in the order of `--help`: the three jobs first."""
 GROUPS = {"Incident": {"incident": incidents.app}, "Emulate": {"emulate": emulation.app}}
 """The command groups, which are listed last in their help sections."""
 PASS_THROUGH_SETTINGS = {"allow_extra_args": True, "ignore_unknown_options": True}

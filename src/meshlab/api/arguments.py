@@ -17,9 +17,9 @@ from meshlab.keywords import OMITTED
 from meshlab.model import Component, InputError, MeshlabError, Topology
 from meshlab.model.errors import CallError
 from meshlab.model.extras import require_modules, to_missing_extra_error
+from meshlab.model.guesses import suggest_by_meaning
 from meshlab.model.internet import expand_uplink_name
 from meshlab.model.parsing.files import reject_content
-from meshlab.model.suggestions import suggest_names
 from meshlab.model.units import UnitError, parse_with_unit
 
 Duration = str | timedelta
@@ -97,7 +97,7 @@ def _build_call_error(function: Callable[..., Any], error: TypeError, keywords: 
     takes_any_keyword = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
     for keyword in keywords:
         if keyword not in parameters and not takes_any_keyword:
-            suggestions = suggest_names(keyword, names)
+            suggestions = suggest_by_meaning(keyword, names)
             hint = f"did you mean {suggestions[0]!r}?" if suggestions else usage
             return CallError.single(call, f"unknown argument {keyword!r}", hint)
     if "positional arguments but" in str(error) or "positional argument but" in str(error):

@@ -9,12 +9,14 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
 from meshlab.api.result import MAX_REPR_LENGTH, Result, shorten
+from meshlab.model import InputError, Topology
 from meshlab.model.sanitize import sanitize_text
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.changes.comparison import STATE, SnapshotComparison
 from meshlab.model.snapshot.changes.fields import Difference
 from meshlab.model.snapshot.changes.interface import format_object
 from meshlab.model.snapshot.files import read_snapshot
+from meshlab.model.spec import load
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -68,7 +70,7 @@ class SnapshotDiff(Result):
         """Return the differences by object: as many as fit on one screen, or all of them if `verbose`."""
         lines = list(self._iter_lines(verbose))
         if not verbose:
-            lines = [shorten(line, MAX_WIDTH) for line in lines[:MAX_LINES]]
+            lines = lines[:MAX_LINES]
             if lines and not lines[-1].startswith("  "):  # an object whose differences were cut off
                 lines.pop()
             total = sum(len(differences) for _, differences in self._objects)
@@ -78,9 +80,13 @@ class SnapshotDiff(Result):
 
     def _iter_lines(self, verbose: bool) -> Iterator[str]:
         for key, differences in self._objects:
-            yield sanitize_text(format_object(key), single_line=True)
+            heading = sanitize_text(format_object(key), single_line=True)
+            yield heading if verbose else shorten(heading, MAX_WIDTH)
             for difference in differences if verbose else differences[:MAX_FIELDS_PER_OBJECT]:
-                yield f"  {sanitize_text(difference.describe(in_full=verbose), single_line=True)}"
+                text = sanitize_text(difference.describe(in_full=verbose), single_line=True)
+                if not verbose and len(text) > MAX_WIDTH - 2:  # cut the field's path, and keep both values
+                    text = "…" + text[3 - MAX_WIDTH :]
+                yield f"  {text}"
 
     def __repr__(self) -> str:
         return shorten(self.to_text(), MAX_REPR_LENGTH)
@@ -114,6 +120,18 @@ def diff(before: Snapshot | str | Path, after: Snapshot | str | Path) -> Snapsho
     >>> import meshlab
     >>> meshlab.diff("yesterday.zip", "now.zip").to_frame()  # doctest: +SKIP
     """
-    return SnapshotDiff(
-        SnapshotComparison(resolve_snapshot("before", before), resolve_snapshot("after", after))
-    )
+    try:
+        snapshots = resolve_snapshot("before", before), resolve_snapshot("after", after)
+    except InputError:
+        if _is_design(before) or _is_design(after):
+            hint = "use `meshlab check AFTER --against BEFORE`, or after.check(against=before) in Python"
+            raise InputError.single("diff", "compares snapshots, not specs", hint) from None
+        raise
+    return SnapshotDiff(SnapshotComparison(*snapshots))
+
+
+def _is_design(source: object) -> bool:
+    try:
+        return isinstance(load(source) if isinstance(source, str | Path) else source, Topology)
+    except InputError:
+        return False

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, overload
 
 from meshlab.api import arguments, saving
-from meshlab.model.suggestions import suggest_names
+from meshlab.model.guesses import suggest_by_meaning
 from meshlab.views.terminal import SCREEN_LINES, SCREEN_WIDTH, count_screen_lines
 from meshlab.views.text_table import text_table
 
@@ -157,12 +157,11 @@ def raise_missing_attribute(owner: object, name: str) -> Any:
     if hasattr(type(owner), name):
         # A property raised AttributeError itself; raise that error rather than hide it.
         return object.__getattribute__(owner, name)
-    suggestions = (
-        []
-        if name.startswith("_")
-        else suggest_names(name, (attribute for attribute in dir(owner) if not attribute.startswith("_")))
-    )
-    hint = f"; did you mean {suggestions[0]!r}?" if suggestions else ""
+    hint = ""
+    if not name.startswith("_"):
+        known = [attribute for attribute in dir(owner) if not attribute.startswith("_")]
+        suggestions = suggest_by_meaning(name, known)
+        hint = f"; did you mean {suggestions[0]!r}?" if suggestions else f"; it has {', '.join(known)}"
     raise AttributeError(f"{type(owner).__name__} has no attribute {name!r}{hint}")
 
 

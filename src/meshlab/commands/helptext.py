@@ -9,6 +9,7 @@ from typing import Any
 from typer.core import TyperCommand, TyperGroup
 
 from meshlab.model.call_log import enable_call_log
+from meshlab.model.guesses import suggest_by_meaning
 
 FORMER_OPTIONS = {
     "--wipe-ephemeral": "--make-room",
@@ -60,7 +61,15 @@ class Command(TyperCommand):
 
 
 class Group(TyperGroup):
-    """A group with the same help style as `Command`."""
+    """A group with the same help style as `Command`, which suggests a command for an unknown one."""
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        name = args[0]
+        if name not in self.commands and not name.startswith("-") and not ctx.resilient_parsing:
+            visible = [other for other, command in self.commands.items() if not command.hidden]
+            for suggestion in suggest_by_meaning(name, visible):
+                ctx.fail(f"No such command {name!r}. Did you mean {suggestion!r}?")
+        return super().resolve_command(ctx, args)
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         _hide_types(self.get_params(ctx))

@@ -43,7 +43,8 @@ def init(
         typer.Option(
             "--from",
             metavar="FILE…",
-            help="files that `meshlab import` reads (Omni template, talconfig, diagram), a spec, or `reference`",
+            help="files that `meshlab import` reads (Omni template, talconfig, diagram), a spec,"
+            " `reference` or `hardened`",
         ),
     ] = None,
     as_json: Json = False,

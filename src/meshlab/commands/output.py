@@ -31,7 +31,9 @@ table = text_table
 _SHARED_ARGUMENTS = ("budget", "growth", "load", "replicates", "samples", "seed", "workers")
 """Python arguments whose command-line option has the same name."""
 
-Spec = Annotated[Path, typer.Argument(metavar="SPEC", help="a spec file, or `reference` for the example")]
+Spec = Annotated[
+    Path, typer.Argument(metavar="SPEC", help="a spec file, or `starter`, `reference` or `hardened`")
+]
 Json = Annotated[bool, typer.Option("--json", help="print the result as JSON")]
 Sources = Annotated[bool, typer.Option("--sources", help="show the source of each number")]
 Samples = Annotated[int, typer.Option(min=100, help="number of Monte Carlo samples")]

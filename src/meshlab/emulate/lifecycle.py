@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Literal
 
+from meshlab import __version__
 from meshlab.emulate import host_loopback, requirements, reservations, running
 from meshlab.emulate.control import CONTROL_FILE, EmulatorNotRunningError, SupervisorClient
 from meshlab.emulate.reservations import TALOS_PORT as TALOS_PORT
@@ -50,6 +51,7 @@ def attach(topology: Topology, *, state: Path | None = None, mode: str | None = 
     emulator = running.find(topology) if state is None else Emulator.from_directory(state)
     if emulator is None or not (emulator.directory / "target.json").exists():
         return None
+    running.warn_about_other_release(emulator.directory)
     target = Target.embedded(emulator.directory)
     differences = emulator.differences(topology)
     if mode not in (None, target.mode or "direct"):
@@ -225,7 +227,7 @@ def _is_legacy_state_dir(folder: Path) -> bool:
 def _write_pid_file(folder: Path, pid: int) -> None:
     import psutil
 
-    record = {"pid": pid, "started": psutil.Process(pid).create_time()}
+    record = {"pid": pid, "started": psutil.Process(pid).create_time(), "version": __version__}
     (folder / SUPERVISOR_FILE).write_text(json.dumps(record))
 
 

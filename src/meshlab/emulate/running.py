@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import logging
 import shlex
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,6 +16,7 @@ from meshlab.live.target import NoTarget, Target, state_root
 from meshlab.model import MeshlabError, Topology
 from meshlab.model.spec import load
 from meshlab.model.suggestions import suggest_names
+from meshlab.version import __version__
 
 SUPERVISOR_FILE = "supervisor.json"
 SUPERVISOR_MODULE = "meshlab.emulate.supervisor"
@@ -22,6 +24,7 @@ SPEC_FILE = "spec.yaml"
 """In a state directory: the spec as it was when the emulator started."""
 MARKER_FILE = "made-by-meshlab-emulate-up"
 """In a state directory: marks it as created by ``up``, so that ``down`` may remove it."""
+_LOG = logging.getLogger(__name__)
 
 
 class EmulatorConflict(MeshlabError):
@@ -128,6 +131,22 @@ def supervisor_pid(folder: Path) -> int | None:
         return None
 
 
+def warn_about_other_release(directory: Path) -> None:
+    """Log a warning if another release started the emulator in a state directory. It still runs that code."""
+    try:
+        version = json.loads((directory / SUPERVISOR_FILE).read_text()).get("version", "0.3.0 or earlier")
+    except (OSError, ValueError):
+        return
+    if version != __version__ and supervisor_pid(directory) is not None:
+        _LOG.warning(
+            "warning: meshlab %s started this emulator, so it may lack what %s needs. "
+            "Stop it with `%s`, which deletes its state, and start it again",
+            version,
+            __version__,
+            Emulator(directory, None).stop_command,
+        )
+
+
 def list_state_dirs() -> list[Path]:
     """The emulators' state directories in the state root, including those left by a crash."""
     candidates = [default_directory(), *sorted(state_root().glob("embedded-[0-9]*"))]
@@ -170,6 +189,7 @@ def target_for(topology: Topology) -> Target:
     emulators = list_emulators()
     for emulator in emulators:
         if emulator.shares_addresses(topology):
+            warn_about_other_release(emulator.directory)
             return Target.embedded(emulator.directory)
     if emulators and all(emulator.topology is not None for emulator in emulators):
         raise NoTarget(

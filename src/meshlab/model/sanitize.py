@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from os.path import commonprefix
 
 _CONTROL_CHARACTERS = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 """C0 and C1 control characters, and Unicode bidirectional controls."""
@@ -18,6 +19,16 @@ def sanitize_text(text: str, *, single_line: bool = False) -> str:
     if single_line and any(c in text for c in "\n\r\t\v\f\x85\u2028\u2029"):
         text = " ".join(text.split())
     return _CONTROL_CHARACTERS.sub("\ufffd", text.replace("\r\n", "\n"))
+
+
+def cut_at_difference(values: Sequence[str], width: int) -> list[str]:
+    """Cut long values to `width` characters around the place where they begin to differ, and mark each cut."""
+    if all(len(value) <= width for value in values):
+        return list(values)
+    shared = len(commonprefix(values)) if len(set(values)) > 1 else 0  # noqa: RUF071 (not paths)
+    start = max(shared - width // 3, 0)
+    end = start + width
+    return [("…" if start else "") + value[start:end] + ("…" if end < len(value) else "") for value in values]
 
 
 def join_truncated(names: Iterable[str], limit: int = 8) -> str:

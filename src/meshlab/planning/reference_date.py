@@ -47,7 +47,9 @@ def parse_date_option(option: str, text: str) -> date | None:
 
 
 def reject_mistyped_months(argument: str, value: object) -> None:
-    """Raise `InputError` for a planning period such as ``12m``, which means minutes."""
+    """Raise `InputError` for a planning period such as ``12m``, which means minutes, or ``12``."""
+    if re.fullmatch(r"[1-9]\d{0,2}(\.\d+)?", str(value)):
+        raise InputError.single(argument, f"{value} has no unit", f"add one, such as {value}mo for months")
     if match := re.fullmatch(r"\s*([\d.]+)\s*[mM]\s*", str(value)):
         raise InputError.single(argument, f"{value} is not in months", f"did you mean {match[1]}mo?")
 

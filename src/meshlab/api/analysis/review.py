@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api.result import Result, build_frame
@@ -35,6 +35,9 @@ class Review(Result):
         )
         self.coverage = compute_scope(topology)
         self._subject = f"Upgrade to {upgrade}" if upgrade else f"Review of {topology.name}"
+
+    def __iter__(self) -> Iterator[Finding]:
+        return iter(self.findings)
 
     @property
     def title(self) -> str:

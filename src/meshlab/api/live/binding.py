@@ -275,7 +275,10 @@ def _resolve_target(topology: Topology, target: object, directory: Path | None) 
     elif target == "embedded":
         from meshlab.emulate import running
 
-        return running.target_for(topology) if directory is None else Target.embedded(directory)
+        if directory is None:
+            return running.target_for(topology)
+        running.warn_about_other_release(directory)
+        return Target.embedded(directory)
     else:
         reject_content(target, "target")
         name = str(Path(target).expanduser())

@@ -5,9 +5,11 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
+from itertools import zip_longest
 from typing import Any
 
 from meshlab.live.secret import Secret
+from meshlab.model.sanitize import cut_at_difference
 
 MAX_LINE_CHARS = 160
 """Longer diff lines are truncated."""
@@ -54,18 +56,22 @@ class FieldDiff:
             return f"{self.path} is not set"
         if isinstance(self.desired, Secret):
             return f"{self.path} differs (value hidden)"
-        current = _truncate(_format_value(self.current), _MAX_VALUE_CHARS)
-        desired = _truncate(_format_value(self.desired), _MAX_VALUE_CHARS)
+        values = [_format_value(self.current), _format_value(self.desired)]
+        current, desired = cut_at_difference(values, _MAX_VALUE_CHARS)
         return f"{self.path} is {current}, not {desired}"
 
     def lines(self) -> list[str]:
         """Return unified diff lines, removals first."""
-        width = max(MAX_LINE_CHARS, len(self.path) + _MAX_VALUE_CHARS)  # a long path must not hide the value
+        # A long path must not hide the value.
+        width = max(MAX_LINE_CHARS - len(f"- {self.path}: ……"), _MAX_VALUE_CHARS)
+        old, new = (
+            [] if value is None else _format_value(value).splitlines()
+            for value in (self.current, self.desired)
+        )
+        pairs = [cut_at_difference(pair, width) for pair in zip_longest(old, new, fillvalue="")]
         return [
-            _truncate(f"{sign} {self.path}: {line}", width)
-            for sign, value in (("-", self.current), ("+", self.desired))
-            if value is not None
-            for line in _format_value(value).splitlines()
+            *(f"- {self.path}: {line}" for line, _ in pairs[: len(old)]),
+            *(f"+ {self.path}: {line}" for _, line in pairs[: len(new)]),
         ]
 
     def to_dict(self) -> dict[str, Any]:
@@ -106,7 +112,3 @@ def _format_value(value: Any) -> str:
     if isinstance(value, (str, Secret)):
         return str(value)
     return json.dumps(value, default=Secret.mask, sort_keys=True)
-
-
-def _truncate(text: str, max_chars: int) -> str:
-    return text if len(text) <= max_chars else text[: max_chars - 1] + "…"

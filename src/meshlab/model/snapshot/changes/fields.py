@@ -6,11 +6,11 @@ import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from difflib import SequenceMatcher
-from os.path import commonprefix
 from typing import Any, NamedTuple
 
 from meshlab.model.masking.text import MASK
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, dig
+from meshlab.model.sanitize import cut_at_difference
 from meshlab.model.snapshot.records import Record
 from meshlab.model.snapshot.revisions import get_pod_template
 
@@ -37,15 +37,9 @@ class Difference(NamedTuple):
         if self.before == self.after:
             return f"{self.field} changed (values are masked)"
         values = [" ".join(value.split()) or "(none)" for value in (self.before, self.after)]
-        if not in_full and max(map(len, values)) > MAX_VALUE_LENGTH:
-            start = max(len(commonprefix(values)) - MAX_VALUE_LENGTH // 3, 0)  # noqa: RUF071 (not paths)
-            values = [_excerpt(value, start) for value in values]
+        if not in_full:
+            values = cut_at_difference(values, MAX_VALUE_LENGTH)
         return f"{self.field}: {' -> '.join(values)}"
-
-
-def _excerpt(value: str, start: int) -> str:
-    end = start + MAX_VALUE_LENGTH
-    return ("…" if start else "") + value[start:end] + ("…" if end < len(value) else "")
 
 
 def describe_differences(differences: Sequence[Difference]) -> str:

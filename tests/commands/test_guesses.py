@@ -1,0 +1,86 @@
+"""A new user's guesses lead to the answer."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Callable
+from inspect import signature
+from pathlib import Path
+
+import pytest
+from command_line import CliResult
+
+import meshlab as package
+from meshlab import cli
+from meshlab.api.analysis.check import DesignCheck
+from meshlab.emulate import lifecycle, running
+from meshlab.model.guesses import GUESSES_BY_ANSWER
+from meshlab.provision.plan.field_diff import FieldDiff
+
+
+@pytest.mark.parametrize(
+    ("guess", "answer"),
+    [
+        (lambda c: c.nodes, "'machines'"),
+        (lambda c: c.get_nodes, "'machines'"),
+        (lambda c: c.diff, "'check'"),
+        (lambda c: c.add_disk, "update(name, disks="),
+        (lambda c: c.capacity(horizon=24), "24mo"),
+        (lambda c: c.capacity(months=24), "'horizon'"),
+        (lambda c: c.review().df, "'to_frame'"),
+        (lambda c: c.review().xyz, "findings"),
+        (lambda c: package.diff(c, c), "check(against="),
+        (lambda c: package.forecast, "cluster.capacity()"),
+        (lambda c: package.hardened, 'load("hardened")'),
+    ],
+)
+def test_python_guesses(guess: Callable, answer: str) -> None:
+    with pytest.raises((AttributeError, package.InputError), match=re.escape(answer)):
+        guess(package.reference())
+
+
+@pytest.mark.parametrize(
+    ("guess", "answer"),
+    [
+        ("nodes", "'show'"),
+        ("deploy", "'apply'"),
+        ("post-mortem", "'incident'"),
+        ("diff data/starter.yaml reference", "meshlab check"),
+        ("capacity starter --horizon 36", "36mo"),
+    ],
+)
+def test_command_guesses(meshlab: Callable[..., CliResult], guess: str, answer: str) -> None:
+    result = meshlab(*guess.split())
+    assert result.returncode == 2
+    assert answer in result.stderr
+
+
+def test_every_suggestion_exists() -> None:
+    owners = (package, package.reference(), package.Incident, DesignCheck)
+    arguments = (signature(method).parameters for method in (package.Cluster.simulate, package.Cluster.check))
+    known = set().union(*map(dir, owners), *arguments, *cli.COMMANDS.values(), *cli.GROUPS.values())
+    assert {answer.partition("(")[0] for answer in GUESSES_BY_ANSWER} <= known
+
+
+def test_long_values_are_cut_where_they_differ() -> None:
+    image = f"factory.talos.dev/installer/{'ab' * 100}"
+    diff = FieldDiff("machine.install.image", f"{image}:v1.13.8", f"{image}:v1.13.9")
+    for text in (str(diff), "\n".join(diff.lines())):
+        assert re.findall(r"v1\.13\.\d", text) == ["v1.13.8", "v1.13.9"]
+        assert image not in text
+
+
+def test_an_emulator_of_an_older_release_says_so(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    lifecycle._write_pid_file(tmp_path, os.getpid())
+    running.warn_about_other_release(tmp_path)
+    assert not caplog.text
+    file = tmp_path / running.SUPERVISOR_FILE
+    record = json.loads(file.read_text())
+    del record["version"]
+    file.write_text(json.dumps(record))
+    running.warn_about_other_release(tmp_path)
+    file.unlink()
+    assert "0.3.0 or earlier" in caplog.text
+    assert f"meshlab emulate down {tmp_path}" in caplog.text
