@@ -121,8 +121,24 @@ def test_the_commands_only_read_and_keep_no_credential_or_state(api_server, tmp_
     assert running.PASSWORD.encode() not in written
     events = [json.loads(line) for line in api_server.audit_log.read_text().split("\n")[:-1]]
     assert {event["verb"] for event in events} == {"get", "list"}
-    assert not {"secrets", "configmaps"} & {event.get("objectRef", {}).get("resource") for event in events}
+    assert "secrets" not in {event.get("objectRef", {}).get("resource") for event in events}
     assert not state.exists()
+
+
+def test_only_referenced_config_maps_are_read_and_no_value_is_kept(api_server):
+    data = {"DB_URL": f"postgres://ann:{running.PASSWORD}@db:5432/orders"}
+    for name in ("used", "unused"):
+        api_server.call("POST", "namespaces/shop/configmaps", {"metadata": {"name": name}, "data": data})
+    sources = [{"configMapRef": {"name": name}} for name in ("used", "deleted")]
+    pod = {"restartPolicy": "Never", "containers": [{"name": "job", "image": "job", "envFrom": sources}]}
+    spec = {"schedule": "@daily", "suspend": True, "jobTemplate": {"spec": {"template": {"spec": pod}}}}
+    api_server.create({"kind": "CronJob", "metadata": {"name": "job", "namespace": "shop"}, "spec": spec})
+
+    snapshot = meshlab.connect(api_server.reader).snapshot()
+    (used,) = snapshot.get_records("ConfigMap")
+    assert used.get("addresses") == [{"name": "DB_URL", "address": "db:5432"}]
+    assert running.PASSWORD not in str(used.data)
+    assert snapshot.covers("ConfigMap", "shop/deleted") and not snapshot.covers("ConfigMap", "shop/unused")
 
 
 def test_lists_are_paged_with_progress(api_server, monkeypatch):

@@ -84,7 +84,7 @@ def connect(
 ) -> Cluster:
     """Return a running cluster with its machines, workloads and usage, bound to the systems that you pass.
 
-    It needs no spec and no state directory. Only reads are sent, and none of them for Secrets or ConfigMaps.
+    It needs no spec and no state directory. Only reads are sent, and none of them for Secrets.
 
     Parameters
     ----------

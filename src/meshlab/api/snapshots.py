@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 class Snapshot(snapshot.Snapshot, Result):
     """One record per Kubernetes object, Talos service, Raft member and instance, plus the outcome of each read.
 
-    Get one from `Cluster.snapshot` or `meshlab.load_snapshot`. It holds no Secrets, ConfigMaps or environment
+    Get one from `Cluster.snapshot` or `meshlab.load_snapshot`. It holds no Secrets, ConfigMap or environment
     values.
 
     Examples

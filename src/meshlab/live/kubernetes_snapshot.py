@@ -1,13 +1,15 @@
-"""Fill a snapshot from the Kubernetes API. Only list requests are made, and never for Secrets or ConfigMaps."""
+"""Fill a snapshot from the Kubernetes API. Only reads are sent, and none for Secrets."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable
 from typing import Any
+from urllib.parse import quote
 
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError
 from meshlab.model.snapshot import Coverage, Outcome, Record, Snapshot, kubernetes_record
+from meshlab.model.snapshot.config_maps import CONFIG_MAP
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 
 SOURCE = "Kubernetes"
@@ -44,10 +46,7 @@ def list_kind(
             # etcd compacted the revision of the continue token.
             records = _list_records(api, kind, namespace, node, progress)
     except KubernetesError as error:
-        detail = str(error).removeprefix(f"{SOURCE}: ")[:400]
-        return Snapshot(
-            (), [Coverage(kind, _classify_error(kind, error), scope, time.time(), SOURCE, detail)]
-        )
+        return Snapshot((), [_describe_error(kind, scope, error)])
     return Snapshot(records, [Coverage(kind, Outcome.READ, scope, time.time(), SOURCE)])
 
 
@@ -67,12 +66,30 @@ def _list_records(
     return records
 
 
+def read_config_maps(api: KubernetesApi, namespace: str, names: Iterable[str]) -> Snapshot:
+    """Get ConfigMaps by name. One that is missing or unreadable has a coverage with the scope ``NAMESPACE/NAME``."""
+    records = []
+    reads = []
+    for name in names:
+        path = f"/api/v1/namespaces/{quote(namespace, safe='')}/configmaps/{quote(name, safe='')}"
+        try:
+            records.append(kubernetes_record(CONFIG_MAP, api.request("GET", path), SOURCE))
+        except KubernetesError as error:
+            reads.append(_describe_error(CONFIG_MAP, f"{namespace}/{name}", error))
+    return Snapshot(records, reads)
+
+
+def _describe_error(kind: str, scope: str, error: KubernetesError) -> Coverage:
+    detail = str(error).removeprefix(f"{SOURCE}: ")[:400]
+    return Coverage(kind, _classify_error(kind, error), scope, time.time(), SOURCE, detail)
+
+
 def _classify_error(kind: str, error: KubernetesError) -> Outcome:
     if error.code in (401, 403):
         return Outcome.DENIED
     # Every cluster serves nodes and pods, so a 404 for them is a failure.
     if error.code == 404 and kind not in ("Node", "Pod"):
-        return Outcome.NOT_SERVED
+        return Outcome.READ if kind == CONFIG_MAP else Outcome.NOT_SERVED
     return Outcome.FAILED
 
 
@@ -81,12 +98,13 @@ def reader_role() -> dict[str, Any]:
     resources: dict[str, list[str]] = {}
     for resource in KUBERNETES_KINDS.values():
         resources.setdefault(resource.group, []).append(resource.plural)
+    rules = [
+        {"apiGroups": [group], "resources": sorted(names), "verbs": ["list"]}
+        for group, names in resources.items()
+    ]
     return {
         "apiVersion": "rbac.authorization.k8s.io/v1",
         "kind": "ClusterRole",
         "metadata": {"name": ROLE_NAME},
-        "rules": [
-            {"apiGroups": [group], "resources": sorted(names), "verbs": ["list"]}
-            for group, names in resources.items()
-        ],
+        "rules": [*rules, {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get"]}],
     }

@@ -104,7 +104,12 @@ def test_credentials_never_reach_a_record():
             make_live_object("Pod", "a", spec={"containers": [{"env": [{"name": "A", "value": "hunter2"}]}]}),
         )
     )
-    assert [record.kind for record in snapshot] == ["HelmRelease", "Service.serving.knative.dev", "Pod"]
+    assert [record.kind for record in snapshot] == [
+        "ConfigMap",
+        "HelmRelease",
+        "Service.serving.knative.dev",
+        "Pod",
+    ]
     assert snapshot.get_records("HelmRelease")[0].health.state == "up"
     assert "hunter2" not in json.dumps([record.data for record in snapshot])
 

@@ -70,18 +70,31 @@ def list_needed_logs(
     logs += _list_client_logs(diagnosis, objects, clients)
     for failure in applications.values():
         logs += _list_server_logs(failure, clients)
-    logs += _list_ready_logs(_list_applications(objects, diagnosis), objects)
+    logs += _list_ready_logs(_order_workloads(clients, diagnosis), objects)
     return list(islice(dict.fromkeys(logs), MAX_LOGS))
 
 
-def _list_applications(objects: ObjectIndex, diagnosis: ObjectDiagnosis) -> list[Record]:
-    """Return the workloads outside kube-system: first those near a failure, and then StatefulSets."""
+def _order_workloads(clients: Clients, diagnosis: ObjectDiagnosis) -> list[Record]:
+    """Return the cluster DNS, the workloads near a failure, other applications, and then the rest of kube-system."""
+    objects = clients.objects
     affected = {failure.check.namespace for failure in diagnosis.failures}
-    applications = [workload for workload in objects.controllers if workload.namespace != "kube-system"]
-    applications.sort(
-        key=lambda workload: (workload.namespace not in affected, workload.kind != "StatefulSet")
+    dns = set(clients.list_servers(clients.dns))
+    # An operator's pods have no built-in controller, so one of them stands for their owner.
+    others = {
+        pod.owner or pod.key: pod
+        for pod in objects.pods
+        if pod.health.state == "up" and not (objects.get_controller(pod) or objects.is_static(pod))
+    }
+    return sorted(
+        (*objects.controllers, *others.values()),
+        key=lambda workload: (
+            workload not in dns,
+            workload.namespace not in affected,
+            workload.namespace == "kube-system",
+            workload.kind != "StatefulSet",
+            workload.kind == "Pod",
+        ),
     )
-    return applications
 
 
 def _list_ready_logs(workloads: list[Record], objects: ObjectIndex) -> Iterator[ContainerLog]:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string
 from meshlab.model.snapshot import Record, Snapshot
-from meshlab.model.snapshot.addresses import iter_container_addresses
+from meshlab.model.snapshot.addresses import iter_container_addresses, list_recorded_addresses
+from meshlab.model.snapshot.config_maps import CONFIG_MAP, list_config_map_uses
 
 _NAME_PATTERN = re.compile(r"([a-z][a-z0-9-]*(?:\.[a-z0-9-]+){0,2}?)(\.svc(?:\.[a-z0-9-]+)*)?\.?")
 
@@ -22,16 +23,22 @@ class ServiceAddress(NamedTuple):
 
 
 class ServiceReference(NamedTuple):
-    """A container's setting that points to a Service. `kind` is ``env`` or ``arg``, and `text` the address in it."""
+    """A container's setting that points to a Service.
+
+    `kind` is ``env``, ``arg`` or ``file``, and `text` the address. `config_map` is None for a literal setting.
+    """
 
     address: ServiceAddress
     kind: str
     setting: str
     text: str
+    config_map: Record | None = None
 
     @property
     def source(self) -> str:
         """Where the dependency comes from, such as ``env DB_HOST``."""
+        if self.config_map:
+            return f"configmap {self.config_map.name}/{self.setting}"
         return f"{self.kind} {self.setting or self.text}"
 
 
@@ -79,14 +86,35 @@ class ServiceResolver:
     def list_references(self, pod_spec: Mapping[str, Any], namespace: str) -> list[ServiceReference]:
         """Return the Services that a pod's containers name. Only a variable may name one that does not exist."""
         references = []
-        for key in ("containers", "initContainers"):
-            for container in as_mappings(pod_spec.get(key)):
-                for kind, setting, text in iter_container_addresses(container):
-                    host, _, port = text.partition(":")
-                    address = self.resolve(host, int(port[:5]) if port.isdecimal() else 0, namespace)
-                    if address and (kind == "env" or self.find_service(address)):
-                        references.append(ServiceReference(address, kind, setting, text))
+        for kind, setting, text, config_map in self._iter_settings(pod_spec, namespace):
+            host, _, port = text.partition(":")
+            address = self.resolve(host, int(port[:5]) if port.isdecimal() else 0, namespace)
+            if address and (kind == "env" or self.find_service(address)):
+                references.append(ServiceReference(address, kind, setting, text, config_map))
         return list(dict.fromkeys(references))
+
+    def _iter_settings(
+        self, pod_spec: Mapping[str, Any], namespace: str
+    ) -> Iterator[tuple[str, str, str, Record | None]]:
+        for group in ("containers", "initContainers"):
+            for container in as_mappings(pod_spec.get(group)):
+                yield from ((*setting, None) for setting in iter_container_addresses(container))
+        for use in list_config_map_uses(pod_spec):
+            config_map = self._snapshot.find(CONFIG_MAP, namespace, use.name)
+            for entry in as_mappings(config_map.get("addresses")) if config_map else ():
+                key = as_string(entry.get("name"))
+                kind = "file" if use.is_mounted or entry.get("inFile") else "env"
+                if use.includes(key):
+                    yield from ((kind, key, text, config_map) for text in list_recorded_addresses(entry))
+
+    def list_unread_config_maps(self, pod_spec: Mapping[str, Any], namespace: str) -> list[str]:
+        """Return the ConfigMaps of a pod that are neither in the snapshot nor known to be absent."""
+        return [
+            name
+            for name in sorted({use.name for use in list_config_map_uses(pod_spec)})
+            if not self._snapshot.find(CONFIG_MAP, namespace, name)
+            if not self._snapshot.covers(CONFIG_MAP, f"{namespace}/{name}")
+        ]
 
 
 def selects(service: Record, labels: Mapping[str, Any]) -> bool:

@@ -1,4 +1,4 @@
-"""Find the in-cluster addresses in a container's environment and arguments.
+"""Find the in-cluster addresses in a container's environment, arguments and configuration files.
 
 An environment value is masked when it is read, and its addresses are the only part that a snapshot keeps. The patterns
 therefore accept only values that cannot be mistaken for a credential.
@@ -34,19 +34,23 @@ _HOST_NAME_PATTERN = re.compile(r"(?:host|hostname|addr|address)(?:e?s)?$", re.I
 _ADDRESS_NAME_PATTERN = re.compile(
     r"(?:endpoint|server|ur[il]|broker|upstream|backend|service|target|node|connect)s?$", re.IGNORECASE
 )
-_CREDENTIAL_NAME_PATTERN = re.compile(r"pass|pwd|secret|token|credential|mnemonic|seed|key$", re.IGNORECASE)
+CREDENTIAL_NAME_PATTERN = re.compile(r"pass|pwd|secret|token|credential|mnemonic|seed|key$", re.IGNORECASE)
 _INBOUND_NAME_PATTERN = re.compile(
     r"no.?proxy|allowed|trusted|cors|origins|advertise|listen|(?:^|[_-])bind|issuer|audience", re.IGNORECASE
 )
 """Settings that name callers or the program itself."""
 _POSSIBLE_RANDOM_PATTERN = re.compile(r"[a-z][0-9]+[a-z]+[0-9]|[0-9]{6}")
 _WORD_SEPARATOR_PATTERN = re.compile(r"""[\s"'`;|]+""")
+_FILE_WORD_PATTERN = re.compile(r"""[^\s"'`;|,=<>{}\[\]]+""")
+_COMMENT_PATTERN = re.compile(r"(?:^|\s)(?:#|//).*|^\s*;.*")
+_PORT_PATTERN = re.compile(r":[0-9]{2,5}(?:/|$)")
+_MAX_FILE_ADDRESSES = 100
 
 
 def record_addresses(variable: dict[str, Any]) -> None:
     """Store the addresses in a variable's value beside it, before the value is masked."""
     name = str(variable.get("name"))
-    if _CREDENTIAL_NAME_PATTERN.search(name):
+    if CREDENTIAL_NAME_PATTERN.search(name):
         return
     addresses = extract_addresses(name, str(variable["value"]))
     if kept := [address for address in addresses if not _POSSIBLE_RANDOM_PATTERN.search(address)]:
@@ -57,6 +61,12 @@ def record_addresses(variable: dict[str, Any]) -> None:
             variable[BARE_NAME_KEY] = True
 
 
+def list_recorded_addresses(variable: Mapping[str, Any]) -> list[str]:
+    """Return what `record_addresses` stored."""
+    address = as_string(variable.get("address"))
+    return [address, *as_strings(variable.get("otherAddresses"))] if address else []
+
+
 def without_unconfirmed_names(value: Any, known_names: Container[str]) -> Any:
     """Return a copy of an object without the bare names that no object or namespace has. They may be passwords."""
     if isinstance(value, list):
@@ -64,8 +74,8 @@ def without_unconfirmed_names(value: Any, known_names: Container[str]) -> Any:
     if not isinstance(value, dict):
         return value
     if value.get(BARE_NAME_KEY) is True:
-        hosts = (as_string(value.get("address")), *as_strings(value.get("otherAddresses")))
-        if not all(label in known_names for host in hosts for label in host.split(".")):
+        hosts = list_recorded_addresses(value)
+        if not all(label in known_names for host in hosts for label in host.partition(":")[0].split(".")):
             return {key: value[key] for key in ("name", "value") if key in value}
     return {key: without_unconfirmed_names(child, known_names) for key, child in value.items()}
 
@@ -100,12 +110,31 @@ def extract_addresses(name: str, value: str) -> list[str]:
     return addresses
 
 
+def find_file_addresses(text: str) -> list[str]:
+    """Return the possible addresses in a configuration file of any format. Only a Service's name confirms one.
+
+    Examples
+    --------
+    >>> find_file_addresses("proxy_pass http://api:8000;  # was old:80\\nreplicaof cache 6379\\nhost = db")
+    ['api:8000', 'cache:6379', 'db']
+    """
+    addresses = []
+    for line in text.splitlines():
+        words = _FILE_WORD_PATTERN.findall(_COMMENT_PATTERN.sub("", line[:_MAX_VALUE_LENGTH]))
+        words = [word.rstrip(":") for word in words if word != ":"]
+        for name, word, following in zip(["", *words], words, [*words[1:], ""], strict=False):
+            if name == "server_name" or (CREDENTIAL_NAME_PATTERN.search(name) and not name.endswith("_pass")):
+                break
+            value = f"{word}:{following}" if name.endswith(("replicaof", "slaveof")) else word
+            addresses += extract_addresses(f"{name} host" if _PORT_PATTERN.search(value) else name, value)
+    return list(dict.fromkeys(addresses))[:_MAX_FILE_ADDRESSES]
+
+
 def iter_container_addresses(container: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
     """Yield ``env`` or ``arg``, the variable or flag, and the address, for each address of a masked container."""
     for variable in as_mappings(container.get("env")):
-        if address := as_string(variable.get("address")):
-            for entry in (address, *as_strings(variable.get("otherAddresses"))):
-                yield "env", as_string(variable.get("name")), entry
+        for address in list_recorded_addresses(variable):
+            yield "env", as_string(variable.get("name")), address
     if arguments := (*as_strings(container.get("command")), *as_strings(container.get("args"))):
         for flag, address in _find_argument_addresses(" ".join(arguments)):
             yield "arg", flag, address
@@ -120,7 +149,7 @@ def _find_argument_addresses(command: str) -> tuple[tuple[str, str], ...]:
         if not has_value or ":" in flag:
             flag, value = previous if re.fullmatch(r"-[\w.-]+", previous) else "", word
         # Arguments stay in the snapshot anyway, so a port is evidence enough. -h is psql's, and -z is netcat's.
-        is_host = flag in ("-h", "-z") or re.search(r":[0-9]{2,5}(?:/|$)", value)
+        is_host = flag in ("-h", "-z") or _PORT_PATTERN.search(value)
         name = f"{flag} host" if is_host else flag
         found += [(flag, address) for address in extract_addresses(name, value)]
     return tuple(found)

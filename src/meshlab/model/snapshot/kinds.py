@@ -62,7 +62,7 @@ KUBERNETES_KINDS = {
     "NodeMetrics": Resource("metrics.k8s.io/v1beta1", "nodes", namespaced=False),
     "PodMetrics": Resource("metrics.k8s.io/v1beta1", "pods"),
 }
-"""Everything that is listed on a live cluster. Secrets and ConfigMaps are not among them."""
+"""Everything that is listed on a live cluster. ConfigMaps are read by name, and Secrets never."""
 
 SYSTEM_KINDS = {
     "ApiServer": "kubernetes",

@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import Any
 
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
+from meshlab.model.snapshot.config_maps import CONFIG_MAP, reduce_config_map
 from meshlab.model.snapshot.health import Health, derive_health, find_status_condition
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS
 from meshlab.model.snapshot.redaction import redact
@@ -95,6 +96,12 @@ class Record:
         return as_string(self.get("spec", "nodeName"))
 
     @property
+    def pod_spec(self) -> dict[str, Any]:
+        """The spec of a pod, or of a controller's pod template."""
+        pod = self.data if self.kind == "Pod" else get_pod_template(self.kind, self.data)
+        return as_mapping(pod.get("spec"))
+
+    @property
     def owners(self) -> list[Key]:
         """The keys of the owners, with the controller first."""
         references = as_mappings(self.get("metadata", "ownerReferences"))
@@ -149,6 +156,8 @@ def kubernetes_record(
     """
     fingerprints = fingerprint_template(get_pod_template(kind, data))
     keep_history(kind, data)
+    if kind == CONFIG_MAP:
+        reduce_config_map(data)
     redact(data)
     data["kind"] = kind
     group = as_string(data.get("apiVersion")).rpartition("/")[0]

@@ -54,6 +54,7 @@ def keep_history(kind: str, data: dict[str, Any]) -> None:
     """Reduce a ControllerRevision to its pod template, and managed fields to ``metadata.specWrites``, in place.
 
     Each write has a ``manager``, the ``time`` of its last change, and the top-level spec ``fields`` that it owns.
+    The fields of a ConfigMap are its keys.
     """
     if kind == "ControllerRevision":
         # Operators store any document in a ControllerRevision, such as a virtual machine with its cloud-init data.
@@ -64,7 +65,7 @@ def keep_history(kind: str, data: dict[str, Any]) -> None:
     metadata = as_mapping(data.get("metadata"))
     writes = []
     for entry in as_mappings(metadata.get("managedFields")):
-        owned = as_mapping(dig(entry, "fieldsV1", "f:spec"))
+        owned = as_mapping(dig(entry, "fieldsV1", "f:data" if kind == "ConfigMap" else "f:spec"))
         fields = [key[2:] for key in map(str, owned) if key.startswith("f:")]
         time = as_string(entry.get("time"))
         if fields and time > as_string(metadata.get("creationTimestamp")):

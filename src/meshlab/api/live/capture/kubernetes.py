@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import partial
+from itertools import groupby
 
 from meshlab.api.live.capture.parallel import ParallelReads
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError
-from meshlab.live.kubernetes_snapshot import SOURCE, list_kind
+from meshlab.live.kubernetes_snapshot import SOURCE, list_kind, read_config_maps
 from meshlab.model import LiveError
 from meshlab.model.snapshot import Health, Outcome, Record, Snapshot, kubernetes_record, system_record
-from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
+from meshlab.model.snapshot.config_maps import CONFIG_MAP, list_config_map_uses
+from meshlab.model.snapshot.kinds import IMPORT_KINDS, KUBERNETES_KINDS
 
 LEASES = {"controller-manager": "kube-controller-manager", "scheduler": "kube-scheduler"}
 """The leader election Lease in kube-system, by service name."""
@@ -19,10 +21,14 @@ _MAX_PARALLEL_LISTS = 8
 
 
 def start_reads(
-    reads: ParallelReads, api: KubernetesApi, kinds: Iterable[str], on_pods: Callable[[Snapshot], None]
+    reads: ParallelReads, api: KubernetesApi, kinds: Collection[str], on_pods: Callable[[Snapshot], None]
 ) -> None:
-    """Start a list of each kind. `on_pods` receives the pods as soon as they have been listed."""
+    """Start a list of each kind. `on_pods` receives the pods as soon as they have been listed.
+
+    If `kinds` suffice for an import, the ConfigMaps that pods and controllers refer to are read too.
+    """
     slots = threading.Semaphore(_MAX_PARALLEL_LISTS)
+    config_maps = _ConfigMapReader(reads, api) if IMPORT_KINDS.keys() <= set(kinds) else None
 
     def report_page(kind: str, count: int) -> None:
         reads.activity = f"{count:,} {kind} objects"
@@ -32,6 +38,8 @@ def start_reads(
             listing = list_kind(api, kind, progress=report_page)
         if kind == "Pod":
             on_pods(listing)
+        if config_maps and kind in ("Pod", "Deployment", "StatefulSet", "DaemonSet", "CronJob"):
+            config_maps.start(listing)
         if kind == "Lease" and listing.reads[0].outcome == Outcome.DENIED:
             return _read_leader_leases(api)
         return listing
@@ -39,6 +47,30 @@ def start_reads(
     reads.start("ApiServer", "", partial(_read_readiness, api))
     for kind in kinds:
         reads.start(kind, KUBERNETES_KINDS[kind].only_in, partial(read, kind))
+
+
+class _ConfigMapReader:
+    """Reads each referenced ConfigMap once, without delaying the lists."""
+
+    def __init__(self, reads: ParallelReads, api: KubernetesApi) -> None:
+        self._reads = reads
+        self._api = api
+        self._slots = threading.Semaphore(_MAX_PARALLEL_LISTS)
+        self._lock = threading.Lock()
+        self._requested: set[tuple[str, str]] = set()
+
+    def start(self, users: Iterable[Record]) -> None:
+        keys = {(user.namespace, use.name) for user in users for use in list_config_map_uses(user.pod_spec)}
+        with self._lock:
+            keys -= self._requested
+            self._requested |= keys
+        for namespace, group in groupby(sorted(keys), lambda key: key[0]):
+            names = [name for _, name in group]
+            self._reads.start(CONFIG_MAP, namespace, partial(self._read, namespace, names))
+
+    def _read(self, namespace: str, names: list[str]) -> Snapshot:
+        with self._slots:
+            return read_config_maps(self._api, namespace, names)
 
 
 def _read_leader_leases(api: KubernetesApi) -> Iterator[Record]:

@@ -8,6 +8,7 @@ from typing import Any
 from meshlab.model.masking.text import MASK
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string
 from meshlab.model.sanitize import join_truncated
+from meshlab.model.snapshot.addresses import BARE_NAME_KEY, list_recorded_addresses
 from meshlab.model.snapshot.changes.fields import (
     RESTARTED_AT,
     Difference,
@@ -18,6 +19,7 @@ from meshlab.model.snapshot.changes.fields import (
 )
 from meshlab.model.snapshot.changes.interface import format_object
 from meshlab.model.snapshot.changes.rollouts import group_revisions
+from meshlab.model.snapshot.config_maps import CONFIG_MAP
 from meshlab.model.snapshot.health import unix_time
 from meshlab.model.snapshot.kinds import SYSTEM_KINDS
 from meshlab.model.snapshot.records import Detail, Key, Record
@@ -60,6 +62,7 @@ class SnapshotComparison:
         old, new = self.before.find(*key), self.after.find(*key)
         record = new or old
         assert record is not None
+        scope = f"{record.namespace}/{record.name}" if record.kind == CONFIG_MAP else record.namespace
         if _is_generated(record):
             is_comparable = old is not None or self.before.covers(record.kind, record.namespace)
             if new and is_comparable and key[0] != "ReplicaSet" and self.after.health(new).state == "down":
@@ -70,7 +73,7 @@ class SnapshotComparison:
             if not old.detail == new.detail == Detail.FULL:
                 self._partial_kinds.add(record.kind)
             yield from self._compare_states(old, new)
-        elif (self.after if old else self.before).covers(record.kind, record.namespace):
+        elif (self.after if old else self.before).covers(record.kind, scope):
             yield Difference(OBJECT, "present" if old else "", "present" if new else "")
         else:
             self._unread_kinds.add(record.kind)
@@ -132,7 +135,10 @@ class SnapshotComparison:
         if self._partial_kinds:
             kinds = join_truncated(sorted(self._partial_kinds), 5)
             yield f"Only some fields were compared, for lack of JSON or YAML: {kinds}."
-        yield "Snapshots hold no ConfigMaps or Secrets, so changes to those cannot be seen."
+        if self.before.get_records(CONFIG_MAP) and self.after.get_records(CONFIG_MAP):
+            yield "Snapshots hold no Secrets or other credentials, so changes to those cannot be seen."
+        else:
+            yield "A snapshot holds no ConfigMaps or Secrets, so changes to those cannot be seen."
 
 
 def _has_same_generation(old: Record, new: Record) -> bool:
@@ -153,6 +159,8 @@ def _flatten_settings(record: Record) -> Fields:
     """Return the fields of an object, without its pod template and most of its status."""
     if record.kind in SYSTEM_KINDS:
         return flatten({key: record.status.get(key) for key in _SYSTEM_STATUS})
+    if record.kind == CONFIG_MAP:
+        return _flatten_config_map(record)
     data: dict[str, Any] = {
         key: value for key, value in record.data.items() if key not in ("apiVersion", "metadata", "status")
     }
@@ -173,3 +181,13 @@ def _flatten_settings(record: Record) -> Fields:
         for field, value in fields.items()
         if not field.startswith("spec.jobTemplate.spec.template.") and "[kube-api-access-" not in field
     }
+
+
+def _flatten_config_map(record: Record) -> Fields:
+    """Return the digest, and the addresses that cannot be passwords."""
+    addresses: dict[str, tuple[str, ...]] = {}
+    for entry in as_mappings(record.get("addresses")):
+        if entry.get("address") and not entry.get(BARE_NAME_KEY):
+            field = f"data[{entry.get('name')}]"
+            addresses[field] = (*addresses.get(field, ()), *list_recorded_addresses(entry))
+    return {**addresses, "digest": as_string(record.get("digest"))}

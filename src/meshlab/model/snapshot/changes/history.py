@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from meshlab.model.parsing.coercion import as_mappings, as_number, as_string, as_strings
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.snapshot.changes.fields import Difference
 from meshlab.model.snapshot.changes.interface import ObjectChange, build_kubectl
 from meshlab.model.snapshot.changes.outcomes import Outcomes, get_creation, get_event_time
@@ -28,7 +29,15 @@ _SCALING_PATTERN = re.compile(
 """Kubernetes versions write "to 3", "to 3 from 1" or "from 1 to 3"."""
 _DELETED_POD_PATTERN = re.compile(r"delete Pod \S+-(\d{1,9}) in StatefulSet", re.IGNORECASE)
 _CORDON_TAINT = "node.kubernetes.io/unschedulable"
-_EDITED_KINDS = ("Service", "ResourceQuota", "LimitRange", "HorizontalPodAutoscaler", "CronJob", "Node")
+_EDITED_KINDS = (
+    "Service",
+    "ResourceQuota",
+    "LimitRange",
+    "HorizontalPodAutoscaler",
+    "CronJob",
+    "Node",
+    "ConfigMap",
+)
 _CONTROLLERS = ("kube-apiserver", "kube-controller-manager", "kubelet", "machined")
 
 
@@ -152,8 +161,11 @@ def _iter_node_changes(node: Record, events: Sequence[tuple[float, Record]]) -> 
 
 def _iter_edits(record: Record) -> Iterator[ObjectChange]:
     """Managed fields show who wrote last and which fields that writer owns, but not the earlier values."""
+    section = "data" if record.kind == "ConfigMap" else "spec"
     for write in as_mappings(record.get("metadata", "specWrites")):
-        fields = [f"spec.{field}" for field in as_strings(write.get("fields")) if field != "unschedulable"]
+        fields = [
+            f"{section}.{field}" for field in as_strings(write.get("fields")) if field != "unschedulable"
+        ]
         if fields and write.get("manager") not in _CONTROLLERS:
-            text = f"was edited by {write.get('manager')}, which manages {', '.join(fields)}"
+            text = f"was edited by {write.get('manager')}, which manages {join_truncated(fields, 5)}"
             yield ObjectChange(record.key, "edit", unix_time(write.get("time")), text, record.source)

@@ -97,6 +97,8 @@ def _parse_yaml(document_text: str, file: str) -> Any:
         # Charts often repeat a label, and kubectl accepts that.
         return parse_yaml(document_text, file, JSON_LIMITS, unique=False)
     except InputError:
+        if kind and kind[1] == "ConfigMap":  # Often a template. Its users have unknown dependencies.
+            return None
         if template := _HELM_TEMPLATE_PATTERN.search(document_text):
             line = document_text.count("\n", 0, template.start()) + 1
             raise InputError.single(file, "is an unrendered Helm template", HELM_HINT, line) from None

@@ -59,7 +59,7 @@ def has_objects(content: str) -> bool:
 
 
 def parse_objects(content: str, file: str) -> list[Record]:
-    """Return the masked objects of a text, with lists flattened. Secrets, ConfigMaps and the like are dropped.
+    """Return the masked objects of a text, with lists flattened. Secrets and the like are dropped.
 
     Raises
     ------

@@ -10,7 +10,7 @@ from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.model.snapshot.records import Record, kubernetes_record
 
 DISCARDED_KINDS = re.compile(
-    r"\w*Secret(?:Store)?|ConfigMap|CustomResourceDefinition|ServiceAccount|Endpoints|EndpointSlice"
+    r"\w*Secret(?:Store)?|CustomResourceDefinition|ServiceAccount|Endpoints|EndpointSlice"
     r"|(?:Cluster)?Role(?:Binding)?|Ingress\w*|\w+Route|\w*NetworkPolicy|APIService"
     r"|\w+Monitor|PrometheusRule|Certificate|\w*Issuer|\w+Repository|CSIDriver"
 )
@@ -73,7 +73,7 @@ def object_record(kind: str, data: dict[str, Any], file: str, line: int = 0) -> 
     if DISCARDED_KINDS.fullmatch(kind):
         return None
     record = kubernetes_record(kind, data, file, line)
-    if record.kind in KUBERNETES_KINDS:
+    if record.kind in KUBERNETES_KINDS or record.kind == "ConfigMap":
         return record
     return Record(record.kind, _reduce_custom_resource(record), file, line)
 

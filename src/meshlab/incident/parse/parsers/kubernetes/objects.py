@@ -57,7 +57,7 @@ def parse_object(item: Item) -> Iterable[LogRecord] | None:
         kind = "Node"
     elif not kind:
         kind = "Lease" if "holderIdentity" in spec else kind_by_shape(dict(item))
-    if kind in KUBERNETES_KINDS:
+    if kind in KUBERNETES_KINDS or kind == "ConfigMap":
         return convert_to_log_records(kubernetes_record(kind, strip_positions(item), ""))
     return _convert_generic(kind, meta, status) if kind and item.get("apiVersion") else None
 
