@@ -66,6 +66,7 @@ nav:
       - reference/capacity.md
       - reference/latency.md
       - reference/drains.md
+      - reference/backups.md
       - reference/clients.md
       - reference/diagnosis.md
       - reference/emulator.md

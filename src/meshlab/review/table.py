@@ -84,6 +84,7 @@ RULES: tuple[Rule, ...] = (
     management.check_discovery_embedded,
     management.check_omni_only_access,
     management.check_omni_kms_reboot,
+    management.check_etcd_backups,
     firewall.check_api_public,
     firewall.check_etcd_ports_public,
     firewall.check_worker_firewall,

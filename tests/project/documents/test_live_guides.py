@@ -20,7 +20,6 @@ from meshlab.emulate.network.ports import free_port
 from meshlab.live.aws.credentials import AwsCredentials
 from meshlab.live.target import Target
 from meshlab.model.spec import dump, load
-from meshlab.provision.observed_state import observe_cluster
 from meshlab.provision.state.workspace import Workspace
 from support import needs
 from support.clock import retry_timeouts, until
@@ -272,18 +271,9 @@ def test_etcd_recovery():
 
 def test_vault_recovery():
     *_, replace_nodes = read_example("# names the unreachable members")
-    stop, recover = read_example("meshlab pause cluster.yaml")
-
-    def has_two_empty_pods():
-        with observe_cluster(load(SPEC), Target.load("prod.json")) as observed:
-            statuses = observed.read_vault_statuses(["vault-0", "vault-1", "vault-2"])
-        return sorted(statuses.values()) == ["empty", "empty", "has data"]
-
-    with subprocess.Popen([*replace_nodes, "--yes"]):
-        until(has_two_empty_pods, "Vault's pods on the new nodes", pause_s=3)
-        run(stop)
-    assert run_json(recover)["outcome"] == "done"
-    run(replace_nodes)
+    stopped = subprocess.run([*replace_nodes, "--yes"], capture_output=True, text=True)
+    assert stopped.returncode and "--recover vault" in stopped.stderr
+    run_example("# finishes the replacement")
     assert set(read_nodes("bootID")) == MACHINES - {"worker-4"}
 
 

@@ -453,14 +453,8 @@ def test_permanent_loss_of_two_control_plane_nodes(harness: ClusterHarness, sour
     for name in lost.lost:
         terminate_instance(harness.spec, harness.target, name)
     harness.run(lost)
-    waiting = start(APPLY.plan(harness.spec, harness.target), harness.spec, harness.target)
-
-    def has_two_empty_pods() -> bool:
-        with observe_cluster(harness.spec, harness.target) as observed:
-            return sorted(observed.read_vault_statuses(PODS).values()) == ["empty", "empty", "has data"]
-
-    until(has_two_empty_pods, "new masters")
-    waiting.end()
+    replacement = start(APPLY.plan(harness.spec, harness.target), harness.spec, harness.target)
+    assert replacement.wait() is Outcome.NEEDS_YOU, replacement.text
     harness.run(PlanRequest(recover="vault"))
     harness.run()
     harness.assert_matches_spec()

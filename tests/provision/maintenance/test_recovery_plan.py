@@ -81,6 +81,8 @@ def test_newest_data_is_saved_before_any_wipe(set_states: object, cluster: Topol
     assert all(
         "etcd/save" in plan.ancestors(step.id) for step in plan if step.operation == "talos.empty-etcd"
     )
+    workers = [machine.address for machine in cluster.workers]
+    assert list(plan["talos/kubelets-after-recovery"].settings["addresses"]) == workers
     rulings = {verdict.step: verdict.ruling for verdict in Guard(cluster).verdicts(plan)}
     assert rulings["etcd/empty-master-1"] == "declared"
     assert format_approval_phrase(plan) == f"recover {plan.short}"

@@ -86,3 +86,9 @@ def test_hash_distinguishes_snapshot_from_database(size: int) -> None:
         _ = inspect_in_chunks(DATABASE + bytes(32), size).kind
     with pytest.raises(InvalidEtcdBackupError, match="not an etcd snapshot"):
         _ = inspect_in_chunks(b"apiVersion: v1\n", size).kind
+
+
+def test_invalid_snapshot_is_not_kept(snapshot_store: EncryptedSnapshotStore) -> None:
+    with pytest.raises(InvalidEtcdBackupError):
+        snapshot_store.save("etcd-1", CHUNKS, lambda chunks: inspect_in_chunks(b"".join(chunks), 512).kind)
+    assert snapshot_store.names() == ()

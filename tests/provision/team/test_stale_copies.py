@@ -4,14 +4,21 @@ from __future__ import annotations
 
 import pytest
 
+from fakes.fake_operations import make_plan
 from fakes.team import TOPOLOGY, Team
+from meshlab.api.live.cluster_status import ClusterStatus
+from meshlab.api.live.managed_state import read_managed_state
 from meshlab.model import InputError
+from meshlab.model.snapshot import Snapshot
+from meshlab.provision.notices import describe_unreachable_steps
+from meshlab.provision.request import PlanRequest
 from meshlab.provision.run import handover, start
 from meshlab.provision.state.backups import describe_outdated_backup, record_backup, restore_over
 from meshlab.provision.state.lease import Busy
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.revision import Revision, StaleState
 from meshlab.provision.state.secret_store import SecretStore
+from support.clock import WAIT_TIMEOUT_S
 
 
 @pytest.fixture
@@ -78,3 +85,13 @@ def test_run_without_the_lease_warns_and_its_copy_is_recognized_as_diverged(team
     assert Revision.read(team.alice.store).serial > Revision.read(team.bob.store).serial
     with pytest.raises(StaleState):
         team.alice.plan("reboot")
+
+
+@pytest.mark.parametrize("is_reachable", [True, False])
+def test_plan_and_status_say_when_the_revision_was_not_checked(team, monkeypatch, is_reachable):
+    team.is_lease_reachable = is_reachable
+    monkeypatch.setattr(PlanRequest, "_build_plan", lambda *_: make_plan())
+    plan = PlanRequest().plan(TOPOLOGY, team.alice.target)
+    managed = read_managed_state(TOPOLOGY, team.alice.target, Snapshot(), WAIT_TIMEOUT_S)
+    for lines in (describe_unreachable_steps(plan), ClusterStatus(TOPOLOGY, Snapshot(), managed).notes):
+        assert (handover.UNCHECKED_REVISION_MESSAGE in lines) != is_reachable

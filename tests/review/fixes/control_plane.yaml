@@ -37,6 +37,7 @@ vault-pods-unprotected: Probes and the update strategy are not in the spec; brin
 vault-voters-elsewhere: [{raft-groups: {vault: {voters: *masters}}}]
 vault-audit-device-alone: [{workloads: {vault-server: {audit-devices: [file, file], audit-storage: 2GiB}}}]
 autopilot-removes-too-soon: [{raft-groups: {vault: {dead-server-after: 24h}}}]
+etcd-without-backups: [{raft-groups: {etcd: {backup-every: 6h}}}, {orchestrator: {backup-every: 1h}}]
 omni-kms-reboot: [{orchestrator: {disk-encryption: false}}]
 omni-is-the-only-door: Break-glass credentials are kept outside the spec.
 discovery-embedded: [{discovery: {within: null}}]

@@ -336,6 +336,7 @@ class AwsSession:
             "iam": ("Marker", "Marker"),
             "kms": ("Marker", "NextMarker"),
             "route53": ("Marker", "NextMarker"),
+            "s3": ("ContinuationToken", "NextContinuationToken"),
         }.get(service, ("NextToken", "NextToken"))
         while True:
             response = self.call(service, operation, **params)

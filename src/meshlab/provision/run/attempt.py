@@ -191,7 +191,8 @@ class StepAttempt:
             timestamp = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(completions[-1].time))
             raise StepFailed(
                 f"{self._step.title}: the journal records this step as done at {timestamp} (run {completions[-1].run}),"
-                " but its result is missing. The step cannot be repeated. If the cluster is lost, destroy it first",
+                " but its result is missing. The step cannot be repeated. Restore a snapshot with --recover and"
+                " --snapshot. If there is none and the cluster is lost, destroy it first",
                 "needs-you",
             )
 

@@ -218,7 +218,7 @@ class InitializeVault(WaitsOnVault):
         if has_keys:
             return Unclear(
                 "the secret store has Vault keys, but no pod is initialised: Vault's volumes were wiped or replaced."
-                " Restore them, or destroy the cluster before initialising Vault again"
+                " Restore a snapshot with `--recover vault --snapshot NAME`, or destroy the cluster"
             )
         return Absent("no Vault pod is initialised")
 
@@ -361,7 +361,10 @@ class UnsealVault(WaitsOnVault):
         share_sets = keys.list_unseal_shares(context.secret_store)
         auto_unseal_deadline = time.monotonic() + AUTO_UNSEAL_WAIT_S
 
+        voters = _list_recorded_voters(context) if "vault/init" in self.step.needs else []
+
         def try_unseal() -> Probe:
+            _refuse_lost_quorum(context, voters)
             try:
                 with translate_vault_errors(self.step.title), context.connections.vault(pod) as client:
                     if share_sets:
@@ -374,6 +377,29 @@ class UnsealVault(WaitsOnVault):
             return self.probe(context)
 
         return self.wait_until(context, try_unseal, context.target.timeouts.vault_voters)
+
+
+def _list_recorded_voters(context: OperationContext) -> list[str]:
+    """Return the pods that were voters when a run last checked; none during the first bring-up."""
+    for row in reversed(context.ownership.current_rows):
+        if row.step == "vault/voters" and row.kind in COMPLETION_KINDS:
+            return list(row.data.get("voters", ()))
+    return []
+
+
+def _refuse_lost_quorum(context: OperationContext, voters: Sequence[str]) -> None:
+    """Raise `StepFailed` if Vault has no leader, and too few of its voters have data to elect one."""
+    try:
+        reports = {pod: fetch_health(context, pod) for pod in voters}
+    except StepFailed:  # An unreachable pod may have data.
+        return
+    empty = [pod for pod, report in reports.items() if not report.initialized]
+    if empty and 2 * len(empty) >= len(voters) and not any(report.active for report in reports.values()):
+        raise StepFailed(
+            f"Vault cannot elect a leader, because the data of {', '.join(empty)} is lost: run `meshlab apply"
+            " --recover vault`, then repeat this command",
+            "needs-you",
+        )
 
 
 def submit_unseal_keys(client: VaultClient, share_sets: Sequence[Sequence[Secret[str]]]) -> bool:
