@@ -8,7 +8,7 @@ versions: {talos: v1.13.9, kubernetes: v1.36.3, cni: flannel}
 
 networks:
   endpoint: https://kubernetes.starter.internal:6443
-  operators: [10.50.0.0/24]  # where kubectl and talosctl connect from; the firewalls and patches repeat it
+  operators: [10.50.0.0/24]  # where kubectl and talosctl connect from; the firewalls open the APIs to it
   pod-mtu: 1370  # KubeSpan's 1420 minus 50 for VXLAN
 
 # `fails` is a failure rate. `repair` is the time to recover: fixed (2h) or lognormal ({median: 2h, sigma: 1}).
@@ -57,13 +57,6 @@ machines:
     fails: 0.08/y
     repair: {median: 8h, sigma: 1}
     source: "meshlab estimate [E]"
-    # The Talos ingress firewall, with the rules of worker-firewall below. It never blocks KubeSpan or Omni.
-    # Add a rule for each port that you expose, such as the peer ports of a chain node.
-    patches:
-      - {apiVersion: v1alpha1, kind: NetworkDefaultActionConfig, ingress: block}
-      - {apiVersion: v1alpha1, kind: NetworkRuleConfig, name: kubespan, portSelector: {protocol: udp, ports: [51820]}, ingress: [{subnet: 0.0.0.0/0}]}
-      - {apiVersion: v1alpha1, kind: NetworkRuleConfig, name: talos-api, portSelector: {protocol: tcp, ports: [50000]}, ingress: [{subnet: 10.50.0.0/24}]}
-      - {apiVersion: v1alpha1, kind: NetworkRuleConfig, name: kubelet, portSelector: {protocol: tcp, ports: [10250]}, ingress: [{subnet: 10.244.0.0/16}]}
   - {<<: *worker, name: worker-2, address: 10.41.0.12}
 
 # Latency is one way. A link from a site to itself is its internal network.
@@ -120,14 +113,14 @@ growth:
   - {<<: *growth, workload: jobs}
   - {<<: *growth, workload: db}
 
-# Inbound rules; on EC2 they become a security group. On bare metal, only `patches` enforce them.
+# Inbound rules: a security group on EC2, and the Talos ingress firewall on bare metal. A plan adds the rules for
+# `operators`, pods and the peers of chain nodes. Add a rule for any other port that you expose.
 firewalls:
   - name: cp-firewall
     machines: *control-plane
     rules:
       - {protocol: udp, ports: 51820, sources: [0.0.0.0/0], reason: KubeSpan}
-      - {protocol: tcp, ports: 50000, sources: [10.50.0.0/24], reason: Talos API}
-      - {protocol: tcp, ports: 6443, sources: [cp-firewall, 10.50.0.0/24], reason: Kubernetes API}
+      - {protocol: tcp, ports: 6443, sources: [cp-firewall], reason: Kubernetes API}
       - {protocol: tcp, ports: 50001, sources: [cp-firewall, on-prem], reason: trustd}
       - {protocol: tcp, ports: 2379-2380, sources: [cp-firewall], reason: etcd}
       - {protocol: tcp, ports: 10250, sources: [cp-firewall], reason: kubelet}
@@ -136,8 +129,6 @@ firewalls:
     machines: [worker-1, worker-2]
     rules:
       - {protocol: udp, ports: 51820, sources: [0.0.0.0/0], reason: KubeSpan}
-      - {protocol: tcp, ports: 50000, sources: [10.50.0.0/24], reason: Talos API}
-      - {protocol: tcp, ports: 10250, sources: [10.244.0.0/16], reason: kubelet metrics}
 
 # Trade-offs of this design; decide on them before production. Without its entry, each is a warning in `meshlab review`.
 accepted-risks:

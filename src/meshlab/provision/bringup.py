@@ -20,6 +20,7 @@ from meshlab.provision.adopt import (
     is_adopted,
     require_created_by_meshlab,
 )
+from meshlab.provision.connectivity import require_connectivity
 from meshlab.provision.doctor.checklist import Checklist, check_plan, check_unplannable
 from meshlab.provision.maintenance.config_rollout import (
     Rollout,
@@ -145,6 +146,8 @@ def plan_bringup(
         require_supported_design(builder)
         for system in SYSTEMS:
             system.bring_up(builder)
+        if not report_only:
+            require_connectivity(builder, compare_live=compare_live)
         if compare_live:
             add_rollout(builder, observed, rollout, drain)
             add_vault_rollout(builder, observed.context, report_only=report_only)

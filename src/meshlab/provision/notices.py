@@ -59,6 +59,7 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     """Return the notices to show before approval: a bring-up's omissions, or the effect of maintenance on pods."""
     from meshlab.model.components import Firewall, LoadBalancer
     from meshlab.provision.compare import has_only_checks
+    from meshlab.provision.connectivity import describe_firewalls
     from meshlab.provision.drain_preview import format_drain_notices
     from meshlab.provision.protection.summary import format_protection_notices
     from meshlab.provision.systems.aws.unsupported import list_scaling_groups
@@ -95,13 +96,16 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
         for disk in machine.disks
         if machine.site in aws_sites and disk.system and disk.medium not in ("gp3", "io2")
     ]
-    for firewall in topology.get_components(Firewall):
-        bare_metal = [name for name in firewall.machines if topology.machine(name).site not in aws_sites]
-        if unprotected := [name for name in bare_metal if _lacks_firewall_patch(plan, name)]:
-            lines.append(
-                f"this plan does not enforce {firewall.name} on {join_truncated(unprotected)}:"
-                " use NetworkRuleConfig patches or a firewall"
-            )
+    on_ec2 = [
+        firewall.name
+        for firewall in topology.get_components(Firewall)
+        if any(topology.machine(name).site in aws_sites for name in firewall.machines)
+    ]
+    lines += [
+        f"this plan does not apply {name} on EC2: all instances share the rules of {on_ec2[0]}"
+        for name in on_ec2[1:]
+    ]
+    lines += describe_firewalls(plan, topology)
     orchestrator = topology.orchestrator
     if orchestrator is not None and plan.mode == "direct":
         omissions = ", without disk encryption" if orchestrator.disk_encryption else ""
@@ -134,6 +138,8 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
 
 
 def _describe_workload_omissions(topology: Topology) -> list[str]:
+    from meshlab.provision.connectivity import describe_port_forwarding
+
     lines = [
         f"{workload.name} has no machine, so it is not deployed"
         for workload in topology.workloads
@@ -150,7 +156,7 @@ def _describe_workload_omissions(topology: Topology) -> list[str]:
             )
     if topology.workloads and not topology.versions.enforces_network_policies:
         lines.append(f"no NetworkPolicies are created: {topology.versions.network_policy_warning}")
-    return lines
+    return [*lines, *describe_port_forwarding(topology)]
 
 
 def _format_workload_notices(plan: Plan, topology: Topology) -> list[str]:
@@ -173,16 +179,6 @@ def _format_workload_notices(plan: Plan, topology: Topology) -> list[str]:
         *describe_unapplied_settings(Topology(topology.name, topology.workloads)),
         *describe_resyncs(plan, topology),
     ]
-
-
-def _lacks_firewall_patch(plan: Plan, machine: str) -> bool:
-    """Return whether the plan is known to give a machine no Talos ingress firewall rule."""
-    from meshlab.provision.systems.talos.patches.references import iter_references, list_planned_documents
-
-    documents = list_planned_documents(plan, machine)
-    if not documents and any(iter_references(plan, machine)):
-        return False  # a resumed plan has only the digests of its patches
-    return not any(document.get("kind") == "NetworkRuleConfig" for document in documents)
 
 
 def describe_unreachable_steps(plan: Plan) -> list[str]:

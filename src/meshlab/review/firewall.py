@@ -107,9 +107,8 @@ def check_worker_firewall(topology: Topology) -> Iterator[Finding]:
     """Flag workers without a firewall, which expose the kubelet and NodePorts to their whole network."""
     unprotected_workers = tuple(m.name for m in topology.workers if not find_firewalls(topology, m))
     if unprotected_workers:
-        has_chain_nodes = any(not workload.group for workload in topology.workloads)
         ports = ["UDP 51820"] if topology.overlay else ["the ports that nodes use to reach each other"]
-        ports.append("blockchain peer ports" if has_chain_nodes else "those of your exposed Services")
+        ports.append("those of your exposed Services")
         yield Finding(
             "no-worker-firewall",
             "warning",
@@ -118,8 +117,8 @@ def check_worker_firewall(topology: Topology) -> Iterator[Finding]:
             "The Talos API (50000), the kubelet (10250), unauthenticated VXLAN (4789) and all NodePorts are open to "
             "the whole data centre network.",
             "no `firewalls` entry lists these machines",
-            "Enable the Talos ingress firewall: NetworkDefaultActionConfig ingress: block, plus NetworkRuleConfig for "
-            f"{join_names(ports)}. The kubespan and siderolink interfaces stay open.",
+            f"List them in `firewalls`, with rules for {join_names(ports)}. A bring-up generates the Talos ingress "
+            "firewall from it, and adds the rules for `networks.operators` and the peers of chain nodes.",
             lacks_input=True,
         )
 

@@ -18,7 +18,6 @@ from meshlab.live.talos.disks import BlockDevice, Partition
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import data_file, load
-from meshlab.model.spec.talos_options import without_patches
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.export.files import export_files
 from meshlab.provision.notices import format_approval_notices
@@ -262,26 +261,6 @@ def test_documented_diff(tmp_path: Path, target: Target) -> None:
     plan = replace(preview(write_spec(tmp_path, patch), target), edits={"talos/wk-config": tuple(edits)})
     sample = find_block("diff", "(planned)").text.replace("worker-1", "wk")
     assert format_diff(plan, plan["talos/wk-config"]) == sample.splitlines()
-
-
-def test_the_starter_enforces_its_worker_firewall(target: Target) -> None:
-    starter = load("starter")
-    plan = preview(starter, target)
-    config = view(plan, target, "worker-2")
-    assert config.get_documents("NetworkDefaultActionConfig")[0]["ingress"] == "block"
-    enforced = {
-        (rule["portSelector"]["protocol"], *rule["portSelector"]["ports"], source["subnet"])
-        for rule in config.get_documents("NetworkRuleConfig")
-        for source in rule["ingress"]
-    }
-    assert enforced == {
-        (rule.protocol, rule.ports[0], *rule.sources) for rule in starter["worker-firewall"].rules
-    }
-    for shown in (plan, Plan.from_dict(json.loads(json.dumps(plan.to_dict())))):
-        assert "worker-firewall" not in "".join(format_approval_notices(shown, starter))
-
-    unpatched = without_patches(starter)
-    assert "worker-firewall" in "".join(format_approval_notices(preview(unpatched, target), unpatched))
 
 
 def test_diff_masks_secrets_on_both_sides(tmp_path: Path, target: Target) -> None:

@@ -100,7 +100,7 @@ def build_node_documents(node: NodeSettings) -> list[Document]:
         endpoints = list(node.extra_announced_endpoints)
         documents.append(_build_document("KubeSpanEndpointsConfig", extraAnnouncedEndpoints=endpoints))
     documents += [_build_user_volume(volume) for volume in node.user_volumes]
-    return [*documents, *(dict(document) for document in node.extra_documents)]
+    return [*documents, *(dict(document) for document in (*node.extra_documents, *node.firewall))]
 
 
 def _build_document(kind: str, **content: Any) -> Document:

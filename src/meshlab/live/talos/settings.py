@@ -122,6 +122,8 @@ class NodeSettings:
         Node taints, ``key[=value]:Effect``. A worker gets them only when its Node is first registered.
     shutdown_grace_s
         How long ordinary pods may take to stop when the machine shuts down. 0 keeps the 20 seconds of Talos.
+    firewall
+        The documents of the ingress firewall.
     """
 
     role: Role
@@ -137,3 +139,4 @@ class NodeSettings:
     extra_documents: tuple[Mapping[str, Any], ...] = ()
     taints: tuple[str, ...] = ()
     shutdown_grace_s: int = 0
+    firewall: tuple[Mapping[str, Any], ...] = ()

@@ -92,7 +92,7 @@ class ChainDeployment(NamedTuple):
     required_sysctls, recommended_sysctls
         Kernel limits that are set on its machine. The client does not start below a required one.
     inbound_ports
-        The ports on which peers must reach the client for it to start, as text for the user.
+        The protocol, first and last port of each range on which peers must reach the client for it to start.
     """
 
     images: tuple[str, ...]
@@ -104,7 +104,13 @@ class ChainDeployment(NamedTuple):
     log_directory: str = ""
     required_sysctls: Mapping[str, int] = {}
     recommended_sysctls: Mapping[str, int] = {}
-    inbound_ports: str = ""
+    inbound_ports: tuple[tuple[str, int, int], ...] = ()
+
+    @property
+    def peer_port_ranges(self) -> tuple[tuple[str, int, int], ...]:
+        """The protocol, first and last port of each range on which peers connect to the machine."""
+        host_ports = (peer for container in self.containers for peer in container.peer_ports)
+        return (*self.inbound_ports, *((protocol, port, port) for protocol, port in host_ports))
 
     @property
     def port(self) -> int:

@@ -78,7 +78,7 @@ _DEPLOYMENT = ChainDeployment(
         "vm.max_map_count": 1000000,
     },
     recommended_sysctls={"fs.nr_open": 1000000},
-    inbound_ports="TCP and UDP 8000-8030",
+    inbound_ports=(("TCP", 8000, 8030), ("UDP", 8000, 8030)),
 )
 
 

@@ -166,9 +166,11 @@ def check_disk_selector(value: Any) -> str:
 
 def check_ports(value: Any) -> str:
     """Require ports or port ranges."""
-    for entry in value if isinstance(value, list) else [value]:
+    if not isinstance(value, list):
+        return "must be a list"
+    for entry in value:
         low, _, high = str(entry).partition("-")
-        if not (low.isdigit() and (high or low).isdigit() and int(low) <= int(high or low) <= 65535):
+        if not (low.isdecimal() and (high or low).isdecimal() and int(low) <= int(high or low) <= 65535):
             return f"{entry!r} is no port and no range of ports"
     return ""
 
@@ -183,10 +185,17 @@ def check_endpoints(value: Any) -> str:
 
 
 def check_ingress_rules(value: Any) -> str:
-    """Require a valid source subnet in each rule."""
-    for rule in value if isinstance(value, list) else []:
-        if isinstance(rule, Mapping) and (error := check_subnets([rule.get("subnet")])):
+    """Require a source subnet in each rule, and a valid exception if it has one."""
+    if not isinstance(value, list) or not all(isinstance(rule, Mapping) for rule in value):
+        return "must be a list of mappings with a subnet"
+    for subnet in (
+        *(rule.get("subnet") for rule in value),
+        *filter(None, (rule.get("except") for rule in value)),
+    ):
+        if error := check_subnets([subnet]):
             return error
+        if "/" not in subnet or subnet.startswith("!"):
+            return f"{subnet!r} is not in CIDR notation"
     return ""
 
 

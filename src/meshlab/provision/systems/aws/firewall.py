@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Any
 
 from meshlab.model import EgressRule, Firewall, FirewallRule, Topology
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.systems import ingress
 from meshlab.review.interface import is_specified
 
 _ANYWHERE = ("0.0.0.0/0", "::/0")
@@ -19,7 +21,7 @@ _AWS_TIME_SYNC_ADDRESS = "169.254.169.123"
 
 
 def build_ingress_rules(builder: PlanBuilder) -> list[dict[str, Any]]:
-    """Return the inbound security group rules of the EC2 machines.
+    """Return the inbound security group rules of the EC2 machines, including those for operators and chain peers.
 
     Raises
     ------
@@ -33,18 +35,35 @@ def build_ingress_rules(builder: PlanBuilder) -> list[dict[str, Any]]:
             raise CannotPlan(
                 f"{firewall.name} opens {purpose} (tcp {port}) to the internet; allow only your operators' CIDRs"
             )
-    return rules
+    return rules + [
+        _convert_rule(builder.topology, firewall, rule, rule.sources)
+        for rule in _list_missing_rules(builder, rules)
+    ]
+
+
+def _list_missing_rules(builder: PlanBuilder, stated: Sequence[dict[str, Any]]) -> list[FirewallRule]:
+    """Return one rule for each source that an API or a chain node still lacks, since EC2 rejects duplicates."""
+    topology = builder.topology
+    rules = [
+        FirewallRule(rule["protocol"], (rule["first"], rule["last"]), tuple(set(rule["peers"]) - {"self"}))
+        for rule in stated
+    ]
+    for machine in builder.cloud_machines:
+        peers = ingress.list_peer_rules(ingress.list_chain_nodes(topology, machine))
+        for need in (*ingress.list_operator_rules(topology, machine), *peers):
+            rules += ingress.find_blocked((replace(need, sources=(cidr,)) for cidr in need.sources), rules)
+    return rules[len(stated) :]
 
 
 def build_egress_rules(builder: PlanBuilder) -> list[dict[str, Any]]:
-    """Return the outbound rules, or raise `CannotPlan` if they block a port that control-plane nodes need."""
+    """Return the outbound rules, or raise `CannotPlan` if they block a port that the EC2 machines need."""
     firewall = _require_firewall(builder)
     if not firewall.egress:
         return [dict(ALLOW_ALL_EGRESS)]
     rules = [_convert_rule(builder.topology, firewall, rule, rule.destinations) for rule in firewall.egress]
     blocked = [
         f"{protocol} {port} ({purpose})"
-        for protocol, port, purpose in _iter_required_egress(builder.topology)
+        for protocol, port, purpose in _iter_required_egress(builder)
         if not any(_allows_port(rule, protocol, port) for rule in rules)
     ]
     if blocked:
@@ -54,8 +73,9 @@ def build_egress_rules(builder: PlanBuilder) -> list[dict[str, Any]]:
     return rules
 
 
-def _iter_required_egress(topology: Topology) -> Iterator[tuple[str, int, str]]:
-    """Yield the protocol, port and purpose of each outbound connection that a control-plane node needs."""
+def _iter_required_egress(builder: PlanBuilder) -> Iterator[tuple[str, int, str]]:
+    """Yield the protocol, port and purpose of each outbound connection that the EC2 machines need."""
+    topology = builder.topology
     yield "tcp", 443, "images, discovery"
     if topology.overlay is not None:
         yield "udp", 51820, "KubeSpan"
@@ -63,6 +83,13 @@ def _iter_required_egress(topology: Topology) -> Iterator[tuple[str, int, str]]:
         yield from (("tcp", 2380, "etcd"), ("tcp", 10250, "kubelets"), ("tcp", 50000, "the Talos API"))
     if set(topology.networks.time_servers) - {_AWS_TIME_SYNC_ADDRESS}:
         yield "udp", 123, "NTP"
+    chains = {
+        chain.name: chain
+        for machine in builder.cloud_machines
+        for chain in ingress.list_chain_nodes(topology, machine)
+    }
+    for rule in ingress.list_peer_rules(chains.values()):
+        yield from ((rule.protocol, port, rule.reason) for port in dict.fromkeys(rule.ports))
 
 
 def uses_default_rules(builder: PlanBuilder) -> bool:

@@ -52,6 +52,6 @@ def _require_public_source(builder: PlanBuilder) -> None:
         if all(ipaddress.ip_network(peer).is_private for peer in peers):
             raise CannotPlan(
                 f"the target connects over public IPs, but the firewall allows {api_name} (tcp {port}) only from"
-                f" {', '.join(peers) or 'nowhere'}: add your public IP (such as 198.51.100.7/32) to that rule's"
-                " sources"
+                f" {', '.join(peers) or 'nowhere'}: add your public IP (such as 198.51.100.7/32) to"
+                " `networks.operators`"
             )

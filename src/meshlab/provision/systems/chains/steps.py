@@ -79,7 +79,7 @@ def add_chain_steps(builder: PlanBuilder) -> None:
                     **sizes,
                 ),
                 "Runs one replica, pinned to its node: two blockchain nodes with the same identity risk"
-                " slashing (loss of stake)." + _describe_port_forwarding(builder, role, machine),
+                " slashing (loss of stake).",
                 *prerequisites,
             )
             builder.add(
@@ -156,12 +156,3 @@ def _require_supported_client(workload: Workload) -> None:
             f"{workload.name}: {workload.role} nodes can only be provisioned in mode {mode}, not"
             f" {workload.mode}: set `mode: {mode}` on this blockchain workload in the spec"
         )
-
-
-def _describe_port_forwarding(builder: PlanBuilder, role: str, machine: str) -> str:
-    """Return a warning for a node behind NAT whose client exits at startup unless its peers can reach it."""
-    chain = CHAINS[role]
-    ports = chain.deployment.inbound_ports
-    if not ports or not builder.topology.machine(machine).nat:
-        return ""
-    return f" {machine} is behind NAT: forward {ports} to it, or {chain.title} exits at startup."

@@ -11,6 +11,7 @@ from meshlab.model.components import Versions
 from meshlab.provision.manifests.chains import CHAINS
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.systems.talos.configuration import parse_cluster_settings, parse_node_settings
+from meshlab.provision.systems.talos.firewall import build_firewall_documents
 from meshlab.provision.systems.talos.installer import list_schematic_extensions, spec_installer_image
 from meshlab.provision.systems.talos.layout import build_disk_layout, build_disk_settings
 from meshlab.provision.systems.talos.node_metadata import select_labels, select_taints
@@ -110,7 +111,7 @@ def _build_etcd_flags(topology: Topology) -> dict[str, str]:
 
 
 def build_node_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any]:
-    """Return one machine's settings: role, certificate SANs, labels, taints, sysctls, disks and patches.
+    """Return one machine's settings: role, certificate SANs, labels, taints, sysctls, disks, firewall and patches.
 
     Raises
     ------
@@ -142,6 +143,8 @@ def build_node_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any
     }
     if grace_s := _get_shutdown_grace_s(builder, machine):
         node["shutdown_grace_s"] = grace_s
+    if firewall := build_firewall_documents(builder, machine):
+        node["firewall"] = firewall
     installer = {
         "install_image": spec_installer_image(builder.topology, machine),
         "schematic_extensions": list_schematic_extensions(builder.topology, machine),

@@ -42,14 +42,19 @@ class PatchDigest(str):
         return digest
 
 
-def iter_references(steps: Iterable[Step], machine: str = "") -> Iterator[Mapping[str, Any]]:
-    """Yield the ``{source, digest}`` of each patch that the steps apply to `machine`, or by default to any."""
+def iter_nodes(steps: Iterable[Step]) -> Iterator[Mapping[str, Any]]:
+    """Yield the settings of each machine that the steps configure."""
     for step in steps:
         if step.operation in ("talos.config", "omni.cluster"):
             settings = step.settings
-            for node in [settings["node"]] if "node" in settings else settings.get("nodes", {}).values():
-                if not machine or node["hostname"] == machine:
-                    yield from node.get("patches", ())
+            yield from [settings["node"]] if "node" in settings else settings.get("nodes", {}).values()
+
+
+def iter_references(steps: Iterable[Step], machine: str = "") -> Iterator[Mapping[str, Any]]:
+    """Yield the ``{source, digest}`` of each patch that the steps apply to `machine`, or by default to any."""
+    for node in iter_nodes(steps):
+        if not machine or node["hostname"] == machine:
+            yield from node.get("patches", ())
 
 
 def list_planned_documents(steps: Iterable[Step], machine: str = "") -> list[Document]:

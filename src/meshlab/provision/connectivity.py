@@ -1,0 +1,188 @@
+"""Compare the ingress firewalls that a plan gives to its machines with what must connect."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from meshlab.live.talos.patch import parse_documents
+from meshlab.model import Firewall, FirewallRule, Machine, Topology
+from meshlab.model.profiles import CHAINS
+from meshlab.model.reachability import API_PORT, find_closed_port, find_pairs, lacks_route
+from meshlab.model.sanitize import join_truncated
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Step
+from meshlab.provision.systems import ingress
+from meshlab.provision.systems.talos import firewall
+from meshlab.provision.systems.talos.patches.references import PatchDigest, iter_nodes, read_patch_texts
+from meshlab.review.ingress import find_firewalls
+from meshlab.review.node_ports import find_blocked_pairs, iter_node_services
+
+_TALOS_API_PORT = ingress.TALOS_API_PORTS[0]
+
+
+def require_connectivity(builder: PlanBuilder, *, compare_live: bool) -> None:
+    """Refuse firewalls that lock meshlab out, separate nodes, or block a port that a chain client needs."""
+    topology = builder.topology
+    allowed = {name: rules for name, rules in _read_firewalls(builder.steps).items() if rules is not None}
+    for name, rules in allowed.items():
+        machine = topology.machine(name)
+        needs = ingress.list_peer_rules(ingress.list_chain_nodes(topology, machine))
+        _require_open(machine, needs, rules, "which a chain node needs")
+        if builder.mode == "direct":
+            _require_access(builder, machine, rules, compare_live)
+    if allowed:
+        _require_node_traffic(topology, allowed)
+
+
+def _read_firewalls(steps: Iterable[Step]) -> dict[str, list[FirewallRule] | None]:
+    """Return what each machine accepts. A resumed plan lacks the text of patches, so their machines are left out."""
+    allowed = {}
+    for node in iter_nodes(steps):
+        if all(isinstance(reference["digest"], PatchDigest) for reference in node.get("patches", ())):
+            patches = [document for text in read_patch_texts(node) for document in parse_documents(text)]
+            allowed[node["hostname"]] = firewall.read_allowed_traffic([*node.get("firewall", ()), *patches])
+    return allowed
+
+
+def _require_open(
+    machine: Machine, needs: Sequence[FirewallRule], rules: Sequence[FirewallRule], consequence: str
+) -> None:
+    if blocked := ingress.find_blocked(needs, rules):
+        raise CannotPlan(
+            f"the firewall patches of {machine.name} block {_describe_rules(blocked)}, {consequence}. Allow it in a"
+            " NetworkRuleConfig patch. Or remove the firewall patches and list the machine in `firewalls`, so that"
+            " its rules are generated"
+        )
+
+
+def _require_access(
+    builder: PlanBuilder, machine: Machine, rules: Sequence[FirewallRule], compare_live: bool
+) -> None:
+    """Refuse rules that would lock out direct mode. A machine's first config has no try mode to revert it."""
+    topology, target = builder.topology, builder.target
+    reach = target.get_reach_rule(machine.address)
+    consequence = "which would lock meshlab out"
+    if reach.by == "endpoint" and machine.role == "worker":
+        proxies = () if topology.overlay else tuple(builder.control_plane)
+        needs = [FirewallRule("tcp", ingress.TALOS_API_PORTS, proxies, "Talos API")]
+        return _require_open(machine, needs, rules, consequence)
+    stated = [
+        rule for rule in ingress.list_stated_rules(topology, machine) if rule.ports == ingress.TALOS_API_PORTS
+    ]
+    _require_open(machine, ingress.list_operator_rules(topology, machine) or stated, rules, consequence)
+    own_address = ""
+    if compare_live and target.real and reach.by == "private":
+        own_address = _find_own_address(topology, machine, target.dial(machine.address))
+    cluster = [topology.networks.pods, *(node.address for node in topology.machines)]
+    for port in (_TALOS_API_PORT, API_PORT) if machine.role == "control-plane" else (_TALOS_API_PORT,):
+        sources = ingress.subtract_networks(ingress.list_sources(rules, "tcp", port), cluster)
+        if not sources or (own_address and ingress.subtract_networks([own_address], sources)):
+            raise CannotPlan(
+                f"the firewall of {machine.name} blocks TCP {port} from {own_address or 'outside the cluster'},"
+                f" {consequence}: add the address from which meshlab connects to `networks.operators`"
+            )
+
+
+def _find_own_address(topology: Topology, machine: Machine, destination: str) -> str:
+    """Return this host's address if it is in the machine's site. From anywhere else, a NAT may replace it."""
+    try:
+        with socket.socket(
+            socket.AF_INET6 if ":" in destination else socket.AF_INET, socket.SOCK_DGRAM
+        ) as route:
+            route.connect((destination, _TALOS_API_PORT))  # Selects a route, and sends nothing.
+            address = str(route.getsockname()[0])
+    except OSError:
+        return ""
+    networks = [site.network for site in topology.sites if site.name == machine.site and site.network]
+    return "" if ingress.subtract_networks([address], networks) else address
+
+
+def _require_node_traffic(topology: Topology, allowed: Mapping[str, Sequence[FirewallRule]]) -> None:
+    """Put the Talos rules into the model in place of the spec's, and look for nodes that they separate."""
+    machines: dict[tuple[FirewallRule, ...], list[str]] = {}
+    for name, rules in allowed.items():
+        machines.setdefault(tuple(rules), []).append(name)
+    firewalls = [
+        Firewall(name=f"ingress of {names[0]}", machines=tuple(names), rules=rules)
+        for rules, names in machines.items()
+    ]
+    others = [component for component in topology.components if not isinstance(component, Firewall)]
+    planned = replace(topology, components=(*others, *firewalls))
+    if planned.overlay:
+        pairs = (pair for pair in find_pairs(planned, find_closed_port) if not lacks_route(planned, *pair))
+        blocked = ((f"KubeSpan (UDP {planned.overlay.port})", pair) for pair in pairs)
+    else:
+        blocked = (
+            (service.description, pair)
+            for service in iter_node_services(planned)
+            for pair in find_blocked_pairs(planned, service)
+        )
+    for description, (source, target) in blocked:
+        raise CannotPlan(
+            f"the Talos firewall would block {description} between {source.name} and {target.name}: allow it in"
+            " `firewalls`, or in the patches if they set the default action"
+        )
+
+
+def describe_firewalls(plan: Plan, topology: Topology) -> list[str]:
+    """Return notices about what the planned firewalls leave open, and what they block without stopping the cluster."""
+    aws_sites = {site.name for site in topology.sites if site.place == "aws-region"}
+    machines: dict[str, list[str]] = {}
+    for name, rules in _read_firewalls(plan).items():
+        machine = topology.machine(name)
+        notices = [] if rules is None else list(_describe_blocked(plan, topology, machine, rules))
+        if machine.site not in aws_sites:
+            notices += _describe_unenforced(topology, machine, rules)
+        for notice in notices:
+            machines.setdefault(notice, []).append(name)
+    return [f"{join_truncated(names, 3)}: {notice}" for notice, names in machines.items()]
+
+
+def _describe_blocked(
+    plan: Plan, topology: Topology, machine: Machine, rules: Sequence[FirewallRule]
+) -> Iterator[str]:
+    if blocked := ingress.find_blocked(firewall.list_intended_rules(topology, machine), rules):
+        yield f"the firewall patches block all or part of {_describe_rules(blocked)}"
+    sources = ingress.list_sources(rules, "tcp", _TALOS_API_PORT)
+    outside = [source for source in sources if source != topology.networks.pods]
+    if plan.mode == "direct" and outside and ingress.ANYWHERE not in outside:
+        yield f"the Talos API will accept only {join_truncated(outside, 3)}; run meshlab from there"
+
+
+def _describe_unenforced(
+    topology: Topology, machine: Machine, rules: Sequence[FirewallRule] | None
+) -> Iterator[str]:
+    for stated in find_firewalls(topology, machine):
+        if rules is None or ingress.find_blocked(rules, firewall.list_intended_rules(topology, machine)):
+            yield f"the patches allow traffic that {stated.name} does not list"
+        if stated.egress:
+            yield f"this plan does not apply the `egress` of {stated.name}: Talos filters only inbound traffic"
+
+
+def _describe_rules(rules: Sequence[FirewallRule]) -> str:
+    groups: dict[str, list[FirewallRule]] = {}
+    for rule in rules:
+        origin = join_truncated(rule.sources, 3) + (f" ({rule.reason})" if rule.reason else "")
+        groups.setdefault(origin, []).append(rule)
+    return "; ".join(f"{ingress.format_ports(group)} from {origin}" for origin, group in groups.items())
+
+
+def describe_port_forwarding(topology: Topology) -> Iterator[str]:
+    """Yield the ports that a NAT must forward to each chain's nodes."""
+    for role, chain in CHAINS.items():
+        workloads = [workload for workload in topology.workloads if workload.role == role]
+        machines = [
+            machine
+            for machine in topology.machines
+            if machine.nat and any(machine.name in workload.machines for workload in workloads)
+        ]
+        if machines and (ports := ingress.format_ports(ingress.list_peer_rules(workloads))):
+            effect = "exits at startup" if chain.deployment.inbound_ports else "gets no inbound peers"
+            share_a_site = len({machine.site for machine in machines}) < len(machines)
+            yield (
+                f"forward {ports} through the NAT to {join_truncated([machine.name for machine in machines], 3)}"
+                f"{', each from its own public address' if share_a_site else ''}, or {chain.title} {effect}"
+            )
