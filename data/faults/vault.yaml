@@ -105,7 +105,7 @@ keeper-away:
   signatures:
     - program: [vault]
       event: [crash, sealed, unhealthy, timeout, dns, refused, certificate]
-      error: fetching stored unseal keys failed|decrypt encrypted stored keys|error (?:de|en)crypting data|(?-i:KMS)|seal (?:health test|backend may be unreachable)|error (?:parsing Seal|finalizing seals|creating auto seal)|unseal with stored key failed|seal wrapper|transit seal
+      error: fetching stored unseal keys failed|decrypt encrypted stored keys|error (?:de|en)crypting data|(?-i:KMS)|seal (?:health test|backend may be unreachable)|error (?:parsing Seal|finalizing seals|creating auto seal)|unseal with stored key failed|seal wrapper|transit seal|error configuring seal|download plugin "kms-
       unless: message authentication failed|Unseal failed, invalid key
       matches: '2026-05-02T03:04:05.120Z [ERROR] failed to unseal core: error="fetching stored unseal keys failed: AccessDeniedException"'
       ignores: '2026-05-02T03:04:05.120Z [ERROR] failed to unseal core: error="fetching stored unseal keys failed: cipher: message authentication failed"'
@@ -116,7 +116,7 @@ keeper-away:
     - kubectl -n {namespace} logs {pod}
     - kubectl get pods -A -o wide -l 'app.kubernetes.io/name in (vault,openbao)'
   advice:
-    do: check that {component} can reach the key service (KMS or transit) and is allowed to use the key
+    do: check that {component} can reach the key service (KMS or transit), is allowed to use the key and, from OpenBao 2.7, has the seal's plugin
     why: a server with auto-unseal needs its key at every start
     never: do not restart unsealed servers, and never delete the key
   injection:

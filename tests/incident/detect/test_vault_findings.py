@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 
+import pytest
 from detector_harness import make_detector, mentions, run_detectors
 
 from meshlab.incident.detect.vault import elections, peers, seals, servers
@@ -313,6 +314,19 @@ def test_loopback_address_is_a_fault_only_with_peers() -> None:
     (finding,) = run_detectors(peers.detect_loopback_addresses, {"vault.log": loopback + routable})
     assert (finding.component, finding.fault) == ("s1", "vault-loopback")
     assert not run_detectors(peers.detect_loopback_addresses, {"vault.log": loopback})
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        'Error configuring seal "awskms": unknown wrapper: awskms',
+        'Error downloading plugins: failed to download plugin "kms-awskms": connection refused',
+    ],
+)
+def test_missing_kms_plugin_is_an_auto_unseal_failure(line: str) -> None:
+    log = make_line(1, "core: vault is sealed", "WARN").rstrip()
+    (finding,) = run_detectors([make_detector("keeper-away")], {"vault-0.log": f"{log}\n{line}\n"})
+    assert (finding.component, finding.fault) == ("vault-0", "keeper-away")
 
 
 def test_wrong_keys_differ_from_unreachable_kms() -> None:

@@ -94,7 +94,7 @@ CHANGES: tuple[tuple[str, Callable[[Topology], Topology]], ...] = (
 SPEC_CHANGES = {
     "five control-plane nodes": "five 'machines' with 'role: control-plane', all listed as 'voters' in 'raft-groups'",
     "a control plane in three zones": "a different 'zone' for each of the control plane's 'machines'",
-    KMS_UNSEAL: "'seal: awskms' in Vault's entry of 'workloads'",
+    KMS_UNSEAL: "'seal: awskms' in Vault's entry of 'workloads', applied with --migrate-seal",
     "PreVote in every Raft group": "'prevote: true' in 'raft-groups'",
     "Vault on the workers": "workers as Vault's 'machines' in 'workloads' and as its 'voters' in 'raft-groups'",
     "two nodes of each chain": "'replicas: 2' and a second entry in 'machines' for each chain in 'workloads'",

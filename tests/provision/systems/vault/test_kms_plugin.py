@@ -33,9 +33,11 @@ from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.vault import keys, operations
 from meshlab.provision.systems.vault.steps import build_server_config_map, build_server_stateful_set
 from support import needs
+from support.provision.aws_account import instant
 from support.provision.operation_context import make_context
 from support.vault_servers import require_server_binary, until
 
+__all__ = ["instant"]
 pytestmark = pytest.mark.long
 OCI = "application/vnd.oci.image"
 CREDENTIALS = "/latest/meta-data/iam/security-credentials/"

@@ -75,7 +75,8 @@ _BANNER = re.compile(r"==> (Vault|OpenBao) (\w+ configuration:|[^\n]*)|Administr
 _BANNER_KEYS = ("version", "api_address", "cluster_address", "storage", "recovery_mode")
 _FATAL_ERROR = re.compile(
     r"[Ee]rror (?:initializing (?:storage|listener) of type|initializing core:|parsing Seal configuration:"
-    r"|finalizing seals:|detecting api address:)|Failed to initiate raft retry join,"
+    r"|configuring seal \"|downloading plugins:|finalizing seals:|detecting api address:)"
+    r"|Failed to initiate raft retry join,"
 )
 _INDENTED_LINE = re.compile(r"\s+\S")
 _API_ERROR = re.compile(r"(?:Error [\w ]{1,60}: )?Error making API request\.")
@@ -85,7 +86,7 @@ _API_ERROR_CONTINUATION = re.compile(r"URL: |Code: \d|\* |[a-z][\w ]{8,80}: ")
 _AUTO_UNSEAL_ERROR = re.compile(
     r"fetching stored unseal keys failed|decrypt encrypted stored keys|error (?:decrypting|encrypting) data|KMS"
     r"|seal (?:health test|backend may be unreachable)|[Ee]rror (?:parsing Seal|finalizing seals|creating auto seal)"
-    r"|unseal with stored key failed|seal wrapper|transit seal"
+    r"|unseal with stored key failed|seal wrapper|transit seal|Error configuring seal|download plugin \"kms-"
 )
 """Errors from the external key service that auto-unseal depends on (vault/seal.go).
 

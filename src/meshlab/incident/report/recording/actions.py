@@ -176,7 +176,7 @@ def _list_recovery_actions(incident: Incident, explanation: Explanation) -> list
             )
             proposed.append(_convert_advice(part, cite_last_failures(observed, [name, *affected])))
     if sealed := sorted(condition.get_components_in("sealed")):
-        why = "a Shamir-sealed pod neither votes nor serves requests until an operator unseals it"
+        why = "a sealed pod neither votes nor serves requests"
         proposed.append(
             Action(
                 "now", f"unseal Vault on {', '.join(sealed)}", why, cite_last_failures(observed, ["vault"])
