@@ -61,6 +61,8 @@ nav:
       - reference/target.md
       - reference/import.md
       - reference/snapshot.md
+      - reference/check.md
+      - reference/plugins.md
       - reference/json.md
       - reference/models.md
       - reference/capacity.md

@@ -22,7 +22,7 @@ EDITS = {
     "new key in an anchor": (lambda c: c.update("worker-1", labels={"rack": "a"}), 3),
     "aliased list": (lambda c: c.remove("cp-3"), 5),
     "removed anchor": (lambda c: c.remove("worker-1"), 25),
-    "new section": (lambda c: c.update("control-plane", allow_scheduling=True), 1),
+    "new section": (lambda c: c.update("settings", allow_scheduling=True), 1),
 }
 
 

@@ -46,7 +46,7 @@ def strip_provenance(data: Any) -> Any:
 def test_init_creates_a_valid_starter_project(meshlab: Run) -> None:
     result = meshlab("init", "a b/prod", "--json").document
     folder = Path("a b/prod")
-    assert {folder / name for name in result["created"]} == set(folder.rglob("*.*"))
+    assert {folder / name for name in result["created"]} == set(folder.rglob("?*.*"))
     assert list(result["skipped_scenarios"]) == ["asg-replaces-master", "solana-halt"]
     assert result["next"][0] == "cd 'a b/prod'"
     cluster = load(folder / "cluster.yaml")

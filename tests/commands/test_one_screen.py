@@ -26,6 +26,8 @@ EXAMPLES = (
     "review reference --fail-on never",
     "review crowded.yaml --fail-on never",
     "review starter --to talos=1.14,kubernetes=1.37",
+    "check reference --against reference",
+    "fail reference us-east-1a worker-1",
     "simulate starter --scenario rolling-upgrade --replicates 1",
     "simulate crowded.yaml --scenario lose-worker --replicates 1",
     "availability starter --mission 30d",

@@ -30,7 +30,7 @@ def check(
     as_json: Json = False,
     verbose: Verbose = False,
 ) -> None:
-    """Check a change to a spec for regressions. Example: `meshlab check cluster.yaml --against starter`
+    """Check a change to a spec for regressions. Example: `meshlab check cluster.yaml --against main.yaml`
 
     Prints a Markdown comment on review findings, quorum, N+1 and other capacity, downtime and cost.
     Exits with 1 on a regression, or on a budget that is exceeded or cannot be checked.

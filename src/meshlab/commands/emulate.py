@@ -108,13 +108,14 @@ def status(as_json: Json = False, which: EmulatorName = None, verbose: Verbose =
     """List the emulated machines and active faults. Example: `meshlab emulate status`"""
     from meshlab.emulate.control import EmulatorNotRunningError
     from meshlab.emulate.lifecycle import status as read_status
-    from meshlab.emulate.running import list_emulators
+    from meshlab.emulate.running import list_emulators, warn_about_other_release
 
     running_directories = (
         [] if which or _selected_emulator.get() else [emulator.directory for emulator in list_emulators()]
     )
     reports = []
     for directory in running_directories or [_find_state_directory(which)]:
+        warn_about_other_release(directory)
         with suppress(EmulatorNotRunningError):
             reports.append({**read_status(directory), "directory": str(directory)})
     if not reports:
@@ -461,8 +462,11 @@ def _inject_fault(body: dict[str, Any], as_json: bool) -> None:
     ``narrow`` is `mtu-blackhole`.
     """
     from meshlab.emulate.control import SupervisorClient
+    from meshlab.emulate.running import warn_about_other_release
 
-    response = SupervisorClient.load(_find_state_directory()).call("/fault", body)
+    directory = _find_state_directory()
+    warn_about_other_release(directory)
+    response = SupervisorClient.load(directory).call("/fault", body)
     print_result(response, as_json, response["text"])
 
 

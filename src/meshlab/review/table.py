@@ -25,6 +25,7 @@ from meshlab.review import (
     workloads,
 )
 from meshlab.review.interface import SEVERITY_ORDER, Finding, ReviewRule, Rule, RuleFunction
+from meshlab.review.plugins import load_rule_plugins, run_rule_plugins
 
 RULES: tuple[Rule, ...] = (
     network.check_cilium_bypasses_kubespan,
@@ -133,7 +134,7 @@ def review(topology: Topology) -> tuple[Finding, ...]:
     """
     topology = drop_stale_gaps(topology)
     findings = [finding for rule in RULES for finding in _get_rule_function(rule)(topology)]
-    findings = _apply_accepted_risks(findings, topology)
+    findings = _apply_accepted_risks([*findings, *run_rule_plugins(topology)], topology)
     return tuple(sorted(findings, key=lambda f: (SEVERITY_ORDER.index(f.severity), f.rule, f.components)))
 
 
@@ -142,8 +143,11 @@ def _apply_accepted_risks(findings: list[Finding], topology: Topology) -> list[F
     reasons = {risk.rule: risk.reason for risk in topology.accepted_risks}
     known_rules = {rule_id(rule) for rule in RULES if hasattr(rule, "__name__")}  # a custom rule may lack one
     known_rules |= {finding.rule for finding in findings}
+    plugins = load_rule_plugins()
+    known_rules |= {rule.id for plugin in plugins for rule in plugin.value or ()}
+    all_rules_loaded = all(plugin.value is not None for plugin in plugins)
     for rule in reasons:
-        if rule not in known_rules:
+        if rule not in known_rules and all_rules_loaded:
             similar = get_close_matches(rule, known_rules, n=1)
             hint = f"did you mean {similar[0]!r}?" if similar else "use an id that `meshlab review` prints"
             raise InputError.single(

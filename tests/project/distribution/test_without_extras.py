@@ -45,6 +45,8 @@ BASE_COMMANDS = {
     "report": [SPEC, "-o", "plan.html", "--samples", "100"],
     "review": [SPEC, "--fail-on", "never", "--to", "talos=1.14"],
     "rightsize": ["data/starter.yaml"],
+    "check": ["data/starter.yaml"],
+    "fail": [SPEC, "master-1"],
     "show": [SPEC],
     "site": [SPEC, "-o", "demo.html", "--samples", "100"],
     "simulate": [SPEC, "--scenario", "data/scenarios/lose-master.yaml", "--replicates", "5"],

@@ -118,6 +118,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Return a folder with a reader's own files, and nothing from a checkout."""
     shutil.copytree(ROOT / "data" / "scenarios", tmp_path / "scenarios")
     shutil.copy(ROOT / "data" / "reference.yaml", tmp_path / "cluster.yaml")
+    shutil.copy(ROOT / "data" / "reference.yaml", tmp_path / "main.yaml")
     shutil.copy(ROOT / "tests" / "commands" / "own-design.yaml", tmp_path / "cheaper.yaml")
     shutil.copy(ROOT / "tests" / "data" / "design.md", tmp_path / "design.md")
     (tmp_path / "pair.yaml").write_text(find_block("yaml", "two-things-at-once").text)

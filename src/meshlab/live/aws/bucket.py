@@ -15,6 +15,7 @@ from meshlab.live.aws.session import AwsSession
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import LiveError
+from meshlab.model.call_log import log_call
 
 RETRY_DELAYS_S = (0.0, 0.5, 2.0)
 """The pause before each attempt of a write."""
@@ -146,7 +147,8 @@ class Bucket:
 
         transfer = getattr(self._s3.client("s3"), operation)
         try:
-            transfer(Bucket=self._name, Key=self._prefix + name, Filename=str(path))
+            with log_call("aws", f"s3.{operation}", name):
+                transfer(Bucket=self._name, Key=self._prefix + name, Filename=str(path))
         except (Boto3Error, BotoCoreError, ClientError) as error:
             # The SDK's message can quote credentials, so only the error code is kept.
             cause = error if isinstance(error, ClientError) else error.__context__

@@ -1,0 +1,65 @@
+"""`Cluster.check` fails on what a change makes worse, and only on that."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+import meshlab
+
+pytestmark = [pytest.mark.long, pytest.mark.filterwarnings("ignore::UserWarning")]
+
+
+def find_problems(cluster: meshlab.Cluster, base: Any = None, **options: Any) -> dict[str, str]:
+    result = cluster.check(against=base, on="2027-01-01", **options)
+    frame = result.to_frame()
+    assert result.passed == bool(result) == frame["passed"].all()
+    assert len(result.to_markdown().split()) < 200
+    return frame.loc[~frame["passed"], "problems"].to_dict()
+
+
+def with_data_disk(cluster: meshlab.Cluster, machine: str, size: str) -> meshlab.Cluster:
+    disks = [{"name": "sda", "size": "480GB", "system": True}, {"name": "nvme0n1", "size": size}]
+    return cluster.update(machine, disks=disks)
+
+
+def test_known_flaws_fail_only_without_a_base() -> None:
+    cluster = meshlab.reference().add_machine("worker-4", like="worker-3")
+    assert find_problems(cluster, "reference") == {}
+    assert "asg-around-etcd" in find_problems(cluster)["review"]
+
+
+def test_undoing_the_hardening_fails() -> None:
+    assert {"review", "downtime"} <= set(find_problems(meshlab.reference(), "hardened"))
+
+
+def test_a_full_disk_does_not_hide_another() -> None:
+    base = with_data_disk(meshlab.reference(), "worker-2", "500GB")
+    problems = find_problems(with_data_disk(base, "worker-3", "4.5TB"), base)["capacity"]
+    assert "worker-3" in problems
+    assert "worker-2" not in problems
+
+
+def test_an_earlier_date_counts_only_within_the_horizon() -> None:
+    cluster = meshlab.starter().update("web", replicas=5)
+    assert list(find_problems(cluster, "starter")) == ["N+1"]
+    assert find_problems(cluster, "starter", horizon="3mo") == {}
+
+
+def test_voters_in_one_zone_lose_quorum() -> None:
+    cluster = meshlab.starter().update("cp-2", zone="us-east-1a", address="10.21.1.12")
+    assert "us-east-1a" in find_problems(cluster, "starter")["quorum"]
+
+
+def test_deleting_an_input_is_no_improvement() -> None:
+    cluster = meshlab.starter().update("omni", fails=None, repair=None).update("worker-2", memory=None)
+    assert {"downtime", "capacity", "N+1"} <= set(find_problems(cluster, "starter"))
+
+
+def test_a_budget_needs_every_price_and_agrees_with_cost() -> None:
+    assert "orchestrator.monthly-cost" in find_problems(meshlab.reference(), budget=1e6)["cost"]
+    cluster = meshlab.reference().update("omni", monthly_cost=100)
+    total = cluster.cost().to_dict()["total"]["mid"]
+    assert "cost" not in find_problems(cluster, budget=total + 1)
+    assert "cost" in find_problems(cluster, budget=total - 1)
