@@ -9,7 +9,6 @@ versions: {talos: v1.13.9, kubernetes: v1.36.3, cni: flannel}
 networks:
   endpoint: https://kubernetes.starter.internal:6443
   operators: [10.50.0.0/24]  # where kubectl and talosctl connect from; the firewalls open the APIs to it
-  pod-mtu: 1370  # KubeSpan's 1420 minus 50 for VXLAN
 
 # `fails` is a failure rate. `repair` is the time to recover: fixed (2h) or lognormal ({median: 2h, sigma: 1}).
 # `<<: *zone` copies the entry marked `&zone`; the keys beside it override the copy.
@@ -134,3 +133,4 @@ firewalls:
 accepted-risks:
   - {rule: shared-fate-vault-etcd, reason: Dedicated nodes for Vault would need three more instances.}
   - {rule: shamir-seal-needs-people, reason: OpenBao 2.7 has no built-in AWS seal. `meshlab apply` unseals a restarted pod.}
+  - {rule: mtu-pod-overlay, reason: "Large pod packets are fragmented in the tunnel. Talos 1.14 corrects that, and needs Omni 1.11."}

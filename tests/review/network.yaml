@@ -6,7 +6,7 @@ nat-peers-cannot-meet:
     machines: {worker-2: {site: barn, address: 10.41.0.12}}
     links: {to-barn: {between: [region, barn], latency: 4ms}, hall-to-barn: {between: [hall, barn], latency: 4ms}}
 mtu-pod-overlay:
-  warning: {networks: {pod-mtu: 0}}
+  warning: {versions: {talos: v1.13.9}}
 underlay-mtu-too-small:
   warning: {links: {uplink: {mtu: 1492}}}
 clear-text-bypass:

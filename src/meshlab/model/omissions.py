@@ -14,6 +14,7 @@ from meshlab.model.components import Firewall, Link, Uplink
 from meshlab.model.internet import get_internet_routes, list_chain_sites
 from meshlab.model.reachability import assumes_private_route, find_pairs
 from meshlab.model.sanitize import join_truncated
+from meshlab.model.settings import VXLAN_OVERHEAD_BYTES
 from meshlab.model.topology import Topology
 
 Analysis = Literal["fail", "simulate", "availability"]
@@ -26,7 +27,6 @@ _SLOW_LINK_S = 0.25
 _DEFAULT_ETCD_QUOTA = 2 * 2**30
 _MIN_CONTROL_PLANE_MEMORY = 2 * 2**30
 _MIN_CONTROL_PLANE_CORES = 2
-_VXLAN_OVERHEAD = 50
 _SLOW_DOWNLOAD_S = 12 * 3600
 
 
@@ -93,7 +93,7 @@ def _find_oversized_pod_mtu(topology: Topology) -> Iterable[str]:
     path_mtu = (
         topology.overlay.mtu if topology.overlay else min((link.mtu for link in topology.links), default=1500)
     )
-    return ["networks"] if topology.networks.pod_mtu > path_mtu - _VXLAN_OVERHEAD else []
+    return ["networks"] if topology.networks.pod_mtu > path_mtu - VXLAN_OVERHEAD_BYTES else []
 
 
 def _find_slow_voter_disks(topology: Topology) -> Iterable[str]:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 
 from meshlab.model.constraints import Labels
+
+VXLAN_OVERHEAD_BYTES = 50
+"""The outer Ethernet, IPv4, UDP and VXLAN headers."""
 
 
 @dataclass(frozen=True)
@@ -28,6 +32,17 @@ class Versions:
     def enforces_network_policies(self) -> bool:
         """Whether the CNI is known to enforce Kubernetes' network policies."""
         return self.cni in ("cilium", "calico") or (self.cni == "flannel" and self.flannel_policies)
+
+    @property
+    def applies_pod_mtu(self) -> bool:
+        """Whether Talos sets the pod MTU. It does so only for flannel, and only from version 1.14."""
+        return self.cni == "flannel" and [int(part) for part in re.findall(r"\d+", self.talos)[:2]] >= [1, 14]
+
+    @property
+    def pod_mtu_limitation(self) -> str:
+        """Why the pods cannot have the spec's `pod-mtu`; empty if Talos or the user's own CNI can set it."""
+        is_fixed = self.cni == "flannel" and not self.applies_pod_mtu
+        return f"Talos {self.talos} cannot set flannel's MTU, which needs Talos 1.14" if is_fixed else ""
 
     @property
     def network_policy_warning(self) -> str:

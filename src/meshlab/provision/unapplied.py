@@ -35,6 +35,9 @@ def describe_unapplied_settings(topology: Topology) -> Iterator[str]:
             components.setdefault(", ".join(customized).replace("_", "-"), []).append(component.name)
     for keys, names in components.items():
         yield f"this plan does not apply these settings of {first_few(names)}: {keys}"
+    if topology.networks.pod_mtu and not topology.versions.applies_pod_mtu:
+        reason = topology.versions.pod_mtu_limitation or "set it in the CNI's own configuration"
+        yield f"this plan does not apply `pod-mtu`: {reason}"
     yield from _describe_node_settings(topology)
     yield from format_size_notices(topology)
     if notice := describe_unencrypted_volumes(topology):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from itertools import combinations
 
@@ -13,12 +12,12 @@ from meshlab.model.reachability import (
     is_publicly_reachable,
     lacks_route,
 )
+from meshlab.model.settings import VXLAN_OVERHEAD_BYTES
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, is_specified, join_names, list_location_fields, review_rule
 
 MAX_PACKET_LOSS = 0.2
-VXLAN_OVERHEAD_BYTES = 50
-"""The outer Ethernet, IPv4, UDP and VXLAN headers."""
+_EC2_MTU = 9001
 _DEFAULT_POD_MTU = {"flannel": 1450, "cilium": 1450, "calico": 1450}
 WIREGUARD_OVERHEAD_BYTES = 80
 """The overhead over IPv6, which is the worst case. The KubeSpan documentation uses the same figure."""
@@ -108,38 +107,31 @@ def check_pod_mtu(topology: Topology) -> Iterator[Finding]:
     overlay = topology.overlay
     if overlay is None or topology.versions.cni not in _DEFAULT_POD_MTU:
         return
-    configured_mtu = topology.networks.pod_mtu
-    pod_mtu = configured_mtu or _DEFAULT_POD_MTU[topology.versions.cni]
     max_mtu = overlay.mtu - VXLAN_OVERHEAD_BYTES
-    if (
-        not configured_mtu
-        and topology.versions.cni == "flannel"
-        and _parse_minor_version(topology.versions.talos) >= (1, 14)
-    ):
-        pod_mtu = min(pod_mtu, 1370)  # Talos PR 13547
-    mtu_origin = (
-        f"{topology.versions.cni} defaults to {pod_mtu}"
-        if not configured_mtu
-        else f"pod-mtu is {configured_mtu}"
-    )
+    pod_mtu, mtu_origin = _predict_pod_mtu(topology, max_mtu)
     if not all(is_specified(component, "cni") for component in topology):
         mtu_origin += " (assuming the default Talos CNI)"
-    known_issue_note = f"Talos issue 13457, not fixed in {topology.versions.talos}"
     evidence = f"overlay {overlay.name}: mtu {overlay.mtu}; {mtu_origin}; VXLAN adds {VXLAN_OVERHEAD_BYTES}"
     reason = (
         "Pod traffic between sites is encapsulated in both VXLAN and WireGuard. Oversized packets are fragmented or "
         "dropped, so small requests work and large responses hang. KubeSpan does not clamp TCP MSS for pods."
     )
     if pod_mtu > max_mtu:
+        if topology.versions.pod_mtu_limitation:
+            fix = "Use Talos 1.14 or later, which fits flannel's MTU to the tunnel"
+            fix += ", and remove networks.pod-mtu." if topology.networks.pod_mtu > max_mtu else "."
+        elif topology.versions.applies_pod_mtu:
+            fix = f"Set networks.pod-mtu to {max_mtu}."
+        else:
+            fix = f"Configure {topology.versions.cni} for a pod MTU of {max_mtu}, and state it in networks.pod-mtu."
         yield Finding(
             "mtu-pod-overlay",
             "warning",
             (overlay.name,),
             f"the pod MTU is {pod_mtu}, but only {max_mtu} bytes fit the KubeSpan tunnel after VXLAN overhead",
             reason,
-            evidence
-            + ("" if configured_mtu or topology.versions.cni != "flannel" else f"; {known_issue_note}"),
-            f"Set networks.pod-mtu and the CNI's MTU to {max_mtu} (flannel: net-conf Backend MTU).",
+            evidence,
+            fix,
         ).downgrade_if_assumed((overlay, "overlay"))
     else:
         yield Finding(
@@ -153,9 +145,17 @@ def check_pod_mtu(topology: Topology) -> Iterator[Finding]:
         )
 
 
-def _parse_minor_version(version: str) -> tuple[int, int]:
-    match = re.match(r"v?(\d+)\.(\d+)", version)
-    return (int(match[1]), int(match[2])) if match else (0, 0)
+def _predict_pod_mtu(topology: Topology, max_mtu: int) -> tuple[int, str]:
+    """Return the MTU that pods get over KubeSpan, and its origin."""
+    versions, stated = topology.versions, topology.networks.pod_mtu
+    default = max_mtu if versions.applies_pod_mtu else _DEFAULT_POD_MTU[versions.cni]
+    if limitation := versions.pod_mtu_limitation:
+        # Flannel then follows each node's interface, so a larger tunnel does not help on EC2.
+        if default <= max_mtu and any(site.place == "aws-region" for site in topology.sites):
+            default = _EC2_MTU - VXLAN_OVERHEAD_BYTES
+        ignored = f"pod-mtu {stated} has no effect: " if stated else ""
+        return default, f"flannel defaults to {default}; {ignored}{limitation}"
+    return (stated, f"pod-mtu is {stated}") if stated else (default, f"{versions.cni} defaults to {default}")
 
 
 @review_rule(

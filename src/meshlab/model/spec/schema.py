@@ -480,7 +480,12 @@ class NetworksSpec(SpecModel):
     services: Prefix = Field(default="10.96.0.0/12", description="Service CIDR.")
     operators: tuple[Prefix, ...] = Field(default=(), description="CIDRs that administrators connect from.")
     endpoint: str = Field(default="", description="Kubernetes API URL.")
-    pod_mtu: int = Field(default=0, ge=0, le=9216, description="Pod MTU in bytes; 0: the CNI's default.")
+    pod_mtu: int = Field(
+        default=0,
+        ge=0,
+        le=9216,
+        description="Pod MTU in bytes; 0: the CNI's default. Applied to flannel on Talos 1.14+.",
+    )
     time_servers: tuple[str, ...] = Field(default=(), description="NTP servers; empty: time.cloudflare.com.")
 
 
@@ -529,7 +534,9 @@ class Spec(SpecModel):
     applications: tuple[ApplicationSpec, ...] = Field((), description="Workloads without a `role`.")
     load_balancers: tuple[LoadBalancerSpec, ...] = Field((), description="Load balancers and virtual IPs.")
     groups: tuple[GroupSpec, ...] = Field((), description="Machine groups, such as Auto Scaling groups.")
-    firewalls: tuple[FirewallSpec, ...] = Field((), description="Firewalls; on EC2, security groups.")
+    firewalls: tuple[FirewallSpec, ...] = Field(
+        (), description="Security groups on EC2; elsewhere the Talos ingress firewall."
+    )
     drawn: tuple[DrawnEdgeSpec, ...] = Field(
         (), description="Imported diagram arrows, for the design review."
     )

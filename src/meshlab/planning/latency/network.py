@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Distribution, Link, Topology
 from meshlab.model.reachability import WIREGUARD_OVERHEAD
+from meshlab.model.settings import VXLAN_OVERHEAD_BYTES
 from meshlab.planning.latency.all_pairs import NEIGHBOUR
 from meshlab.planning.latency.tcp import TcpPath, sample_transfer_time
-from meshlab.review.network import VXLAN_OVERHEAD_BYTES
 
 if TYPE_CHECKING:
     import numpy as np

@@ -48,6 +48,8 @@ def describe_connections(topology: Topology, connections: Iterable[Connection]) 
                 f"`pod-mtu` {pod_mtu} does not fit the path, so large messages between pods may hang. "
                 f"The estimate assumes {path.mtu}."
             )
+        elif connection.between_pods and pod_mtu and (limitation := topology.versions.pod_mtu_limitation):
+            notes.append(f"The estimate assumes `pod-mtu` {pod_mtu}, but {limitation}.")
         elif connection.between_pods and not pod_mtu and topology.overlay:
             notes.append(
                 f"`pod-mtu` is not stated, and is assumed to be {path.mtu}. "
