@@ -131,6 +131,8 @@ def plan_bringup(
                 if observed.context.connections.is_foreign_cluster
                 else add_adopted_cluster_steps(builder)
             )
+        if compare_live and not report_only:
+            _require_supported_mode(builder)
         builder.revoke_root = revoke_root
         if KUBECONFIG not in observed.context.secret_store and workloads.list_deployed_steps(
             topology, target
@@ -176,6 +178,19 @@ def plan_bringup(
     return plan
 
 
+def _require_supported_mode(builder: PlanBuilder) -> None:
+    """Refuse a mode in which the run would wait for machines that never appear."""
+    topology, target = builder.topology, builder.target
+    has_bare_metal = len(builder.cloud_machines) < len(topology.machines)
+    if not target.real and has_bare_metal and target.mode not in ("", builder.mode):
+        raise CannotPlan(
+            f"the emulator booted its bare-metal machines for {target.mode} mode: omit --mode {builder.mode}, or run"
+            f" `meshlab emulate down` and `meshlab emulate up{' --omni' if builder.mode == 'omni' else ''}`"
+        )
+    if builder.mode == "omni" and not (target.omni_endpoint or topology.orchestrator or target.clients):
+        raise CannotPlan("Omni mode needs Omni's URL: add `orchestrator` to the spec, or use --mode direct")
+
+
 def _require_control_plane_routes(topology: Topology) -> None:
     """Reject a topology in which a worker cannot reach any control-plane node."""
     for machine in topology.machines:
@@ -217,6 +232,7 @@ def doctor(topology: Topology, target: Target, mode: Mode | None = None) -> Chec
         builder = PlanBuilder(topology, target, mode=observed.resolve_mode(mode))
         context = observed.context
         try:
+            _require_supported_mode(builder)
             plan = plan_bringup(topology, target, builder.mode, fresh=True, compare_live=False)
         except (CannotPlan, InputError) as error:
             return check_unplannable(error, context, builder)

@@ -65,6 +65,7 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     from meshlab.provision.systems.aws.unsupported import list_scaling_groups
     from meshlab.provision.systems.chains.resync import describe_resyncs
     from meshlab.provision.systems.talos.installer import describe_unapplied_extensions
+    from meshlab.provision.systems.talos.manifest_sync import describe_manifest_sync
     from meshlab.provision.systems.talos.patches.conflicts import list_virtual_ips
     from meshlab.provision.systems.talos.patches.references import list_planned_documents
     from meshlab.provision.systems.talos.patches.validation import list_unknown_kinds
@@ -84,7 +85,8 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
         return [*format_drain_notices(plan, topology), *format_protection_notices(plan, topology)]
     documents = list_planned_documents(plan)
     virtual_ips = list_virtual_ips(documents)
-    lines = [
+    lines = describe_manifest_sync(plan, topology)
+    lines += [
         f"this plan does not create load balancer {balancer.name}: create it before using it to reach the API"
         for balancer in topology.get_components(LoadBalancer)
         if balancer.address not in virtual_ips
@@ -110,8 +112,9 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     if orchestrator is not None and plan.mode == "direct":
         omissions = ", without disk encryption" if orchestrator.disk_encryption else ""
         omissions += ", without etcd backups" if orchestrator.backup_every else ""
+        remark = " (after `emulate up --omni`)" if plan.target == "embedded" else ""
         lines.append(
-            f"machines are configured directly{omissions}; use --mode omni to go through {orchestrator.name}"
+            f"machines are configured directly{omissions}; use --mode omni{remark} to go through {orchestrator.name}"
         )
     if unknown_kinds := list_unknown_kinds(documents):
         lines.append(f"meshlab does not know {', '.join(unknown_kinds)}; Talos will check these documents")

@@ -21,7 +21,9 @@ IMMEDIATE_FEATURES = frozenset(
     ("kubernetesTalosAPIAccess", "kubePrism", "hostDNS", "imageCache", "nodeAddressSortAlgorithm")
 )
 _NETWORK_PATH_PATTERN = re.compile(
-    r"machine\.network\b|machine\.sysctls\.net[./]|machine\.kubelet\.nodeIP\b"
+    r"machine\.network\b|(?:machine\.kubelet\.|KubeNodeConfig[.:])nodeIP\b"
+    r"|(?:machine\.sysctls|SysctlConfig(?:[.:]params)?)[.:](?:/?net[./]|\$patch)"
+    r"|(?:machine\.sysfs|SysfsConfig(?:[.:]params)?)[.:](?:.*\bnet[./]|\$patch)"
     r"|(?:Link|LinkAlias|DummyLink|Bond|Bridge|VLAN|VRF|Veth|Wireguard|DHCPv[46]|Ethernet|Layer2VIP|HCloudVIP|Resolver"
     r"|RoutingRule|BlackholeRoute|BGPInstance|NetworkRule|NetworkDefaultAction|KubeSpan|KubeSpanEndpoints)Config\b"
 )

@@ -3,6 +3,8 @@
 Sources: Talos v1.12.11, v1.13.9 and v1.14.0-rc.1, ``internal/app/machined``. ``CanApplyImmediate`` lists what needs a
 reboot. Another setting applies at once if a controller acts on it, and at boot if only a sequencer task or a starting
 service reads it. ``controllers/block`` leaves a volume alone once it is ready.
+``k8s/manifest_apply.go`` skips Kubernetes objects that exist. ``etcd/advertised_peer.go`` changes a member's peer URL
+at once, although etcd listens on the new address only after a boot.
 """
 
 from __future__ import annotations
@@ -10,6 +12,7 @@ from __future__ import annotations
 import re
 from enum import StrEnum
 
+from meshlab.live.talos.apply_modes import affects_network
 from meshlab.live.talos.config_schema.minors import get_nearest_minor
 
 
@@ -18,6 +21,7 @@ class SettingEffect(StrEnum):
 
     NEXT_INSTALL = "next-install"
     IMMEDIATE = "immediate"
+    MANIFEST_SYNC = "manifest-sync"
     RESTARTS_KUBELET = "restarts-kubelet"
     DISRUPTIVE = "disruptive"
     RESTARTS = "restarts"
@@ -31,6 +35,7 @@ class SettingEffect(StrEnum):
 
 EFFECT_DESCRIPTIONS = {
     SettingEffect.NEXT_INSTALL: "takes effect only when Talos is installed or the volume is created",
+    SettingEffect.MANIFEST_SYNC: "takes effect only after a manifest sync",
     SettingEffect.RESTARTS_KUBELET: "restarts the kubelet; pods keep running",
     SettingEffect.DISRUPTIVE: "applies at once, and can interrupt the node or its pods",
     SettingEffect.RESTARTS: "restarts a component",
@@ -53,19 +58,22 @@ _SETTINGS = {
         SysfsConfig TimeSyncConfig EventSinkConfig KmsgLogConfig FilesystemTrimConfig FilesystemScrubConfig
         VolumeConfig.trim VolumeConfig.scrub UserVolumeConfig.trim UserVolumeConfig.scrub
     """,
+    SettingEffect.MANIFEST_SYNC: """
+        cluster.proxy cluster.coreDNS cluster.network.cni.flannel KubeProxyConfig KubeCoreDNSConfig KubeFlannelCNIConfig
+    """,
     SettingEffect.RESTARTS_KUBELET: "machine.kubelet.extraConfig KubeletConfig.config",
     SettingEffect.DISRUPTIVE: """
         machine.ca machine.acceptedCAs machine.network machine.kernel machine.registries
         machine.features.kubernetesTalosAPIAccess machine.features.hostDNS machine.features.imageCache
         machine.features.nodeAddressSortAlgorithm
-        cluster.id cluster.secret cluster.discovery cluster.proxy cluster.coreDNS cluster.network.cni
+        cluster.id cluster.secret cluster.discovery cluster.proxy.disabled cluster.coreDNS.disabled cluster.network.cni
         cluster.extraManifests cluster.extraManifestHeaders cluster.inlineManifests
         LinkConfig LinkAliasConfig DummyLinkConfig BondConfig BridgeConfig VLANConfig VRFConfig VethConfig
         WireguardConfig DHCPv4Config DHCPv6Config EthernetConfig Layer2VIPConfig HCloudVIPConfig ResolverConfig
         StaticHostConfig RoutingRuleConfig BlackholeRouteConfig BGPInstanceConfig NetworkRuleConfig
         NetworkDefaultActionConfig KubeSpanConfig KubeSpanEndpointsConfig TCPProbeConfig HTTPProbeConfig
         SideroLinkConfig DiscoveryIdentityConfig DiscoveryServiceConfig
-        KubeProxyConfig KubeCoreDNSConfig KubeFlannelCNIConfig KubeInlineManifestConfig KubeExternalManifestConfig
+        KubeProxyConfig.enabled KubeCoreDNSConfig.enabled KubeInlineManifestConfig KubeExternalManifestConfig
         KubeTalosAPIAccessConfig RegistryMirrorConfig RegistryTLSConfig ImageCacheConfig ImageVerificationConfig
         TrustedRootsConfig EtcFileConfig UdevRulesConfig KernelModuleConfig PCIDriverRebindConfig OOMConfig
         WatchdogTimerConfig ZswapConfig ExistingVolumeConfig ExternalVolumeConfig LVMVolumeGroupConfig
@@ -89,7 +97,7 @@ _SETTINGS = {
     """,
     SettingEffect.REBOOT: """
         version persist machine.type machine.token machine.files machine.env machine.disks machine.udev
-        machine.baseRuntimeSpecOverrides machine.features
+        machine.baseRuntimeSpecOverrides machine.features cluster.etcd.advertisedSubnets cluster.etcd.subnet
     """,
     SettingEffect.VOLUME_FORMAT: """
         machine.systemDiskEncryption VolumeConfig.encryption UserVolumeConfig.encryption RawVolumeConfig.encryption
@@ -103,6 +111,17 @@ _EFFECTS_BY_MINOR = {
     (1, 14): _EFFECTS
     | {"machine.udev": SettingEffect.DISRUPTIVE, "machine.baseRuntimeSpecOverrides": SettingEffect.RESTARTS},
 }
+_MANIFEST_INPUTS = (
+    r"cluster\.(?:proxy|coreDNS|network|inlineManifests|extraManifests|externalCloudProvider\.manifests)"
+    r"|machine\.features\.kubePrism|Kube(?:Proxy|CoreDNS|FlannelCNI|Network|Prism|InlineManifest|ExternalManifest)Config"
+)
+
+
+def changes_manifests(path: str, version: str) -> bool:
+    """Return whether a path contains a setting from which Talos renders its Kubernetes manifests."""
+    if re.search(r"(?:KubeSpanConfig|network\.kubespan)[.:](?:mtu|enabled)\b|document KubeSpanConfig", path):
+        return "KubeFlannelCNIConfig" not in get_nearest_minor(version).unsupported_documents
+    return bool(re.search(rf"\b(?:{_MANIFEST_INPUTS})\b", path))
 
 
 def get_setting_effect(path: str, version: str = "") -> SettingEffect:
@@ -114,7 +133,8 @@ def get_setting_effect(path: str, version: str = "") -> SettingEffect:
     ('next-boot', 'unknown')
     """
     effects = _EFFECTS_BY_MINOR[get_nearest_minor(version).number]
-    path = re.sub(r"\[\d+\]", "", path)
-    while path and path not in effects:
-        path = path.rpartition(".")[0]
-    return effects.get(path, SettingEffect.UNKNOWN)
+    prefix = re.sub(r"\[\d+\]", "", path)
+    while prefix and prefix not in effects:
+        prefix = prefix.rpartition(".")[0]
+    effect = effects.get(prefix, SettingEffect.UNKNOWN)
+    return SettingEffect.DISRUPTIVE if effect is SettingEffect.IMMEDIATE and affects_network(path) else effect

@@ -39,7 +39,8 @@ _OMNI_CREDENTIAL_STEPS = ("omni/talosconfig", "omni/kubeconfig")
 _ROLLOUT_SETTINGS = {"may_reboot", "unchecked", "omni_rollout"}
 _OMNI_ROLLOUT_CAUTION = (
     "Omni rolls out config changes itself (--omni-rollout): pods are not drained, no boot is tested, and a failing"
-    " component does not stop it. Afterwards, `--reboot` one machine as a test"
+    " component does not stop it. Afterwards, `--reboot` one machine as a test. New advertised subnets for etcd can"
+    " cost its quorum until every control-plane node has rebooted"
 )
 _NO_TRIAL_CAUTION = (
     "Omni has no try mode, so a machine that loses its network must be repaired at its console"

@@ -77,7 +77,8 @@ def diff_by_machine(
 
 def needs_turn(edits: Iterable[FieldDiff]) -> bool:
     """Return whether these differences must prove harmless on one machine before they reach the next."""
-    return any(edit.effect not in (SettingEffect.IMMEDIATE, SettingEffect.NEXT_INSTALL) for edit in edits)
+    harmless = (SettingEffect.IMMEDIATE, SettingEffect.NEXT_INSTALL, SettingEffect.MANIFEST_SYNC)
+    return any(edit.effect not in harmless for edit in edits)
 
 
 def without_turns(changes: Sequence[TemplateChange], nodes: Mapping[str, Resource]) -> list[TemplateChange]:

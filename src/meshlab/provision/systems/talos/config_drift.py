@@ -21,6 +21,7 @@ _Difference = tuple[str, str, Any, Any]
 """The path, the field, the live value and the desired value."""
 _IN_PLACE_EFFECTS = (
     SettingEffect.IMMEDIATE,
+    SettingEffect.MANIFEST_SYNC,
     SettingEffect.RESTARTS_KUBELET,
     SettingEffect.NEXT_BOOT,
     SettingEffect.NEXT_INSTALL,
@@ -46,6 +47,8 @@ def needs_boot_test(edit: FieldDiff) -> bool:
 
 def changes_network(edit: FieldDiff) -> bool:
     """Return whether a mistake in this difference could make the machine unreachable."""
+    if edit.path in ("document SysctlConfig", "document SysfsConfig"):  # The path does not show their keys.
+        return edit.effect == SettingEffect.DISRUPTIVE
     return affects_network(edit.path.removeprefix("document "))
 
 
@@ -101,11 +104,15 @@ def _find_effect(field: str, live: Any, desired: Any, version: str) -> SettingEf
     if get_setting_effect(field, version) is SettingEffect.DISRUPTIVE:
         return SettingEffect.DISRUPTIVE
     value = live if desired is None else desired
-    keys = value.keys() - {"apiVersion", "kind", "name"} if isinstance(value, Mapping) else set()
-    effects = [get_setting_effect(path, version) for path in [_join(field, key) for key in keys] or [field]]
+    effects = [get_setting_effect(path, version) for path in _list_fields(value, field)]
     if "NoExecute" in str(desired):  # Such a taint evicts pods.
         effects.append(SettingEffect.DISRUPTIVE)
     return max(effects, key=list(SettingEffect).index)
+
+
+def _list_fields(value: Any, field: str) -> list[str]:
+    keys = value.keys() - {"apiVersion", "kind", "name"} if isinstance(value, Mapping) else set()
+    return [path for key in keys for path in _list_fields(value[key], _join(field, key))] or [field]
 
 
 def _parse_documents(text: Secret[str]) -> dict[str, Any]:
