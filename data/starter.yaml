@@ -68,7 +68,8 @@ links:
 
 overlay: {name: kubespan, discovery: discovery}
 discovery: {name: discovery, fails: 1/y, repair: 50m, source: "meshlab estimate [E]"}
-orchestrator: {name: omni, endpoint: "https://omni.example.com", fails: 2/y, repair: 1h, source: "meshlab estimate [E]"}
+# Omni restores etcd only from its own backups. Give it a store for them (Settings > Backups).
+orchestrator: {name: omni, endpoint: "https://omni.example.com", backup-every: 1h, fails: 2/y, repair: 1h, source: "meshlab estimate [E]"}
 
 # Availability is reported for these.
 raft-groups:

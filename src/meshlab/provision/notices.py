@@ -111,11 +111,14 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     orchestrator = topology.orchestrator
     if orchestrator is not None and plan.mode == "direct":
         omissions = ", without disk encryption" if orchestrator.disk_encryption else ""
-        omissions += ", without etcd backups" if orchestrator.backup_every else ""
         remark = " (after `emulate up --omni`)" if plan.target == "embedded" else ""
         lines.append(
             f"machines are configured directly{omissions}; use --mode omni{remark} to go through {orchestrator.name}"
         )
+    if plan.mode == "direct":
+        lines.append("this plan schedules no etcd backups: run `meshlab apply --snapshot etcd` regularly")
+    elif not (orchestrator and orchestrator.backup_every):
+        lines.append("etcd will have no backups, so Omni cannot restore it: set `orchestrator.backup-every`")
     if unknown_kinds := list_unknown_kinds(documents):
         lines.append(f"meshlab does not know {', '.join(unknown_kinds)}; Talos will check these documents")
     if not topology.overlay and any(step.operation == "talos.mesh" for step in plan):
@@ -185,10 +188,13 @@ def _format_workload_notices(plan: Plan, topology: Topology) -> list[str]:
 
 
 def describe_unreachable_steps(plan: Plan) -> list[str]:
-    """Return the distinct reasons why steps could not be checked, most common first."""
+    """Return the distinct reasons why steps, or the state itself, could not be checked, most common first."""
+    from meshlab.provision.run.handover import UNCHECKED_REVISION_MESSAGE
+
     reasons = Counter(plan.reasons.get(step.id, "") for step in plan.unreachable_steps)
-    return [
+    lines = [
         f"{count} step{'' if count == 1 else 's'} {reason}"
         for reason, count in reasons.most_common(MAX_REASONS)
         if reason
     ]
+    return [*lines, UNCHECKED_REVISION_MESSAGE] if plan.is_revision_unchecked else lines
