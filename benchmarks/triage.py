@@ -9,7 +9,12 @@ worker processes; memory is that of the largest process.
 
 Two further cases are kubectl dumps of 1,000 and 10,000 pods, with a Deployment and a Service for every five. One node
 is down, which triage must find, and every tenth Deployment is in a crash loop and has a log. Budget: twelve times as
-long for ten times the pods. `--small` runs one case of each kind at a reduced size.
+long for ten times the pods.
+
+The last two are 1,000 and 10,000 Prometheus series of 1,000 points, in responses of 100 series. One pod leaks memory,
+which triage must find. Budget: twelve times the time and memory for ten times the series.
+
+`--small` runs one case of each kind at a reduced size.
 """
 
 from __future__ import annotations
@@ -23,6 +28,7 @@ import tempfile
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+import orjson
 from common import Document, Row, parse_options, print_results
 from kube_scheduler import running
 
@@ -143,6 +149,40 @@ def write_dump(folder: Path, pod_count: int) -> None:
     (folder / "objects.json").write_text(json.dumps(document, indent=4), encoding="utf-8")
 
 
+def write_series(file: Path, count: int) -> None:
+    """Write noisy memory series, of which the first grows in its second half."""
+    rng = random.Random(0)
+    start = int(START.timestamp())
+
+    def build_series(number: int) -> dict[str, object]:
+        growth = 0 if number else 4_000_000
+        values = [
+            [start + 15 * n, str(int(2e8 + 4e7 * rng.random()) + growth * max(n - 500, 0))]
+            for n in range(1_000)
+        ]
+        return {
+            "metric": {"__name__": "container_memory_working_set_bytes", "pod": f"app-{number}"},
+            "values": values,
+        }
+
+    with file.open("wb") as stream:
+        for first in range(0, count, 100):
+            data = {"resultType": "matrix", "result": list(map(build_series, range(first, first + 100)))}
+            stream.write(orjson.dumps({"status": "success", "data": data}) + b"\n")
+
+
+def measure_series(count: int) -> tuple[float, float]:
+    """Return the CPU seconds and peak MiB for the triage of this many series."""
+    with tempfile.TemporaryDirectory() as directory:
+        write_series(Path(directory, "series.json"), count)
+        seconds, peak, output = run(
+            [sys.executable, "-m", "meshlab", "triage", "series.json", "--json"], Path(directory)
+        )
+    if [cause["components"] for cause in json.loads(output)["causes"]] != [["app-0"]]:
+        raise SystemExit(f"{count} series: triage did not name only the leaking pod")
+    return seconds, peak
+
+
 def run(command: list[str], folder: Path) -> tuple[float, float, bytes]:
     """Return the CPU seconds, the peak memory in MiB and the output of a command."""
     with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE) as process:
@@ -186,6 +226,10 @@ def measure(small: bool) -> list[Document]:
         memory[f"{pod_count} pods"] = round(peak)
         note = f"grep for error words, which prints {len(matches.splitlines()):,} lines"
         rows.append(Row(f"triage of {pod_count:,} pods", triage_s, grep_s, "s", note=note))
+    for count in (100,) if small else (1_000, 10_000):
+        triage_s, peak = measure_series(count)
+        memory[f"{count} series"] = round(peak)
+        rows.append(Row(f"triage of {count:,} series", triage_s, None, "s", note="budget: linear growth"))
     return [{"benchmark": "triage", "peak_memory_mib": memory, "rows": rows}]
 
 

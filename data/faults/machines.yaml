@@ -684,6 +684,73 @@ throttled:
     effect: throttle etcd master-1
     limitation: detection needs Prometheus, which the emulated cluster lacks
 
+resource-use-grows:
+  title: '{component} uses far more resources than before'
+  kind: overload
+  role: intermediate
+  severity: major
+  subject: pod
+  leads-to: [slow, timeout, unhealthy, oom-kill]
+  check:
+    - kubectl -n {namespace} top pod {pod} --containers
+    - kubectl get pods -A -o wide
+  advice:
+    do: compare the use of {component} with its limits, and check what changed in its load or version at that time
+    why: at its limit, a container is throttled or OOM-killed
+  injection:
+    effect: throttle etcd master-1
+    limitation: detection needs metrics or logs from before the fault
+
+service-degrades:
+  title: '{component} is slower or less reliable than before'
+  kind: slow
+  role: intermediate
+  severity: major
+  subject: pod
+  leads-to: [timeout, unhealthy]
+  check:
+    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl get pods -A -o wide
+  advice:
+    do: check the network, disk and servers of {component}, and what changed at that time
+    why: it can pass its probes while its clients wait or fail
+  injection:
+    effect: delay worker-1 us-east-1 200ms
+    limitation: detection needs metrics or logs from before the fault
+
+progress-stops:
+  title: 'the regular work of {component} has stopped or slowed'
+  kind: unhealthy
+  role: symptom
+  severity: major
+  subject: pod
+  check:
+    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl get pods -A -o wide
+  advice:
+    do: check whether {component} still receives work, and what it is waiting for
+    why: a program that hangs or gets no requests often logs no error
+  injection:
+    effect: halt solana
+    limitation: detection needs metrics or logs from before the fault
+
+activity-changes:
+  title: 'the activity of {component} has changed'
+  kind: overload
+  role: symptom
+  severity: minor
+  subject: pod
+  state: none
+  check:
+    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl get pods -A -o wide
+  advice:
+    do: check whether a change in load or configuration explains it
+    why: the name of the series does not show whether the change is harmful
+  injection:
+    effect: halt solana
+    limitation: detection needs metrics or logs from before the fault
+
 instance-impaired:
   title: the instance of {component} is impaired
   kind: instance

@@ -278,7 +278,7 @@ class Cluster(Analyses):
         **options
             As for `meshlab.load_incident`: `about` (a namespace or object), `baseline` (an earlier snapshot), `store`
             (a folder that keeps the evidence), `at`, `since`, `until`, `timezone`, `year`, `aliases`, `rules`, `seed`,
-            `alert`.
+            `alert`. Also `prometheus`, as for `meshlab.connect`: the source of the last two hours of metrics.
 
         Raises
         ------
@@ -298,6 +298,7 @@ class Cluster(Analyses):
         from meshlab.api.incidents.loading import load_incident
 
         topology = self._validated_topology
+        prometheus = options.pop("prometheus", None)
         if self.captured is not None:
             return load_incident(self.captured, topology, **options)
         binding = self._require_binding("triage")
@@ -313,6 +314,7 @@ class Cluster(Analyses):
                     bar.update,
                     about=options.get("about"),
                     alert=options.get("alert"),
+                    prometheus=prometheus,
                 )
             return load_incident(evidence, topology, **options)
 

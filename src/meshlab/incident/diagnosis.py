@@ -28,6 +28,7 @@ from meshlab.incident.graph.alerts import Alert
 from meshlab.incident.graph.focus import Focus
 from meshlab.incident.graph.interface import ObjectDiagnosis, RootCause
 from meshlab.incident.graph.subjects import Subjects
+from meshlab.incident.parse.shifts import describe_shift
 from meshlab.incident.rank.current import rank_current, select_in_focus, separate_current
 from meshlab.incident.rank.hypotheses import EpisodeRanking, Hypothesis, rank_episode, suspicion
 from meshlab.incident.rank.ranking import SURE, nothing_failed
@@ -404,7 +405,19 @@ class _DiagnosisWriter:
             document["quote"] = quote = serialize_citation(locations[0], findings[0].text)
             others = (location for location in locations if location not in self._metric_places)
             document["for"] = [{**quote, "raw": quote["text"]}, *self._cite_lines(others)]
+        if lead.finding and lead.finding.shifts:
+            document |= self._serialize_shifts(lead.finding)
         return document | self._serialize_root(cause, cause.root, document) if cause.root else document
+
+    def _serialize_shifts(self, finding: IncidentFinding) -> Json:
+        """Return the keys of a cause whose evidence is series. Log lines follow as examples."""
+        texts = (finding.text, *map(describe_shift, finding.shifts[1:]))
+        quotes = [
+            serialize_citation(shift["place"], text)
+            for shift, text in zip(finding.shifts, texts, strict=True)
+        ]
+        examples = self._cite_lines(place for place in finding.proof if place not in self._metric_places)
+        return {"quote": quotes[0], "for": [*({**one, "raw": one["text"]} for one in quotes), *examples]}
 
     def _serialize_root(self, cause: Hypothesis, root: RootCause, document: Json) -> Json:
         """Return the keys that a root cause adds or replaces. Its lines are the object's own words."""

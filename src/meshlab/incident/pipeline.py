@@ -52,6 +52,7 @@ from meshlab.incident.record import (
     read_incident_header,
 )
 from meshlab.incident.report.from_logs.client_failures import find_client_failures
+from meshlab.incident.series.origins import trace_shifts
 from meshlab.incident.store.events import iter_evidence_rows
 from meshlab.incident.store.ingest import (
     IngestResult,
@@ -359,12 +360,15 @@ def _analyse(
     objects = ObjectIndex(capture)
     logs = LogIndex(objects, all_evidence, LogStore(folder, ingested.sources, messages))
     options = base_incident.about.get("asked", {})
-    focus = select_focus(options.get("about"), options.get("alert"), Clients(objects, logs))
+    clients = Clients(objects, logs)
+    focus = select_focus(options.get("about"), options.get("alert"), clients)
     failing = ObjectDiagnosis()
     if not samples and not within[1] < capture.at:
         failing = diagnose_objects(objects, logs, all_evidence, catalogue)
         failing = focus.limit(failing) if focus else failing
         log_findings = tuple(add_findings(failing, log_findings, capture.at, evidence))
+    # The probes of a recording show directly whether each program works.
+    log_findings = tuple(trace_shifts(log_findings, () if samples else messages, evidence, clients, within))
     subjects = Subjects(replace(capture, derived=failing.derived_checks), objects, logs)
     recording, recorded_findings = (
         analyse_samples(_correct_epoch(samples, evidence.rows), cluster) if samples else (None, [])

@@ -5,6 +5,9 @@ The logs can contain several episodes, which are separate periods of symptoms. O
 
 from __future__ import annotations
 
+from base64 import b64encode
+
+from meshlab.incident.parse.shifts import describe_shift
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.changes import describe_changes, describe_trigger
 from meshlab.incident.report.from_logs.client_failures import describe_client_failures
@@ -34,4 +37,19 @@ def render_diagnosis(summary: Summary) -> str:
         "Changed": limited(describe_changes(summary), 3, ".changes()"),
         "Next steps": content.actions(summary),
     }
-    return render("views/diagnosis.html", headline=summary["headline"], parts=sections)
+    return render(
+        "views/diagnosis.html", headline=summary["headline"], parts=sections, plot=_render_plot(summary)
+    )
+
+
+def _render_plot(summary: Summary) -> dict[str, str]:
+    """Return the PNG and the alternative text of the series that changed, if any did."""
+    if not (shifts := content.shifts(summary)):
+        return {}
+    from meshlab.views.plots.shifts import plot_shifts
+    from meshlab.views.state_badges import render_png
+
+    return {
+        "png": b64encode(render_png(plot_shifts(shifts))).decode(),
+        "text": "; ".join(map(describe_shift, shifts)),
+    }

@@ -1,4 +1,4 @@
-"""Test collection and analysis with a real Prometheus that scrapes three real etcd members."""
+"""Test collection and analysis with a real Prometheus that scrapes real etcd members or written metrics."""
 
 from __future__ import annotations
 
@@ -10,16 +10,21 @@ import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
+from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
+from threading import Thread
 
 import pytest
 
+from meshlab.api.live.metrics import fetch_metrics
 from meshlab.emulate.network.ports import free_port
 from meshlab.incident.collect.collection import CollectedEvidence, FetchOutcome, collect
 from meshlab.incident.collect.collectors import prometheus
 from meshlab.incident.collect.collectors.interface import LiveSources
 from meshlab.incident.pipeline import analyse_files
 from meshlab.model import Topology
+from meshlab.model.snapshot import Snapshot
 from meshlab.prometheus.client import Prometheus
 from meshlab.prometheus.transport import PrometheusError
 from meshlab.validation.etcd.group import EtcdProcesses
@@ -129,3 +134,54 @@ def test_paused_prometheus_is_a_gap_not_an_outage(
     assert [(entry.kind, entry.component, entry.state) for entry in analysis.findings] == [
         ("observation-gap", "etcd", None)
     ]
+
+
+class MetricsHandler(SimpleHTTPRequestHandler):
+    def guess_type(self, path):
+        return "text/plain; version=0.0.4"
+
+
+def write_history(file: Path, start: int) -> None:
+    """Write half an hour of samples with timestamps. Every series changes after 15 minutes."""
+    lines = []
+    for second in range(0, 1800, 2):
+        late = max(second - 900, 0)
+        values = {
+            'container_memory_working_set_bytes{pod="ledger",container="app"}': 2e8 + 3e6 * late,
+            'container_cpu_usage_seconds_total{pod="indexer",container="app"}': 0.1 * second + late,
+            'http_request_duration_seconds_count{pod="api"}': 10 * second,
+            'http_request_duration_seconds_sum{pod="api"}': 0.2 * second + 10 * late,
+            "chain_head_block": 1000 + (second - 0.6 * late) // 12,
+            'tron:peers{type="total"}': 0 if late else 30,
+        }
+        lines += [f"{series} {value} {1000 * (start + second)}\n" for series, value in values.items()]
+    file.write_text("".join(lines))
+
+
+def test_queries_show_resource_use_latency_and_chain_faults(cluster: Topology, tmp_path: Path) -> None:
+    program = needs.find_program("prometheus") or needs.skip("Prometheus")
+    start = int(time.time()) - 1800
+    write_history(tmp_path / "metrics", start)
+    with HTTPServer(("127.0.0.1", 0), partial(MetricsHandler, directory=tmp_path)) as exporter:
+        Thread(target=exporter.serve_forever, daemon=True).start()
+        try:
+            with run_prometheus(program, {"worker-1": exporter.server_address}, tmp_path) as (url, _):
+                until(
+                    lambda: has_series(url, "count_over_time(chain_head_block[1h]) == 900"),
+                    "a scrape",
+                    pause_s=0.2,
+                )
+                collect(LiveSources(cluster, start, start + 1790, prometheus=url), tmp_path / "collected")
+                live = dict(fetch_metrics(Snapshot(), None, Prometheus(url), 60.0))
+        finally:
+            exporter.shutdown()
+    (tmp_path / "live").write_bytes(b"".join(live.values()))
+    for source in ("collected", "live"):
+        findings = analyse_files([tmp_path / source], tmp_path / f"{source}-incident").findings
+        assert {(finding.fault, finding.component) for finding in findings} == {
+            ("resource-use-grows", "ledger"),
+            ("resource-use-grows", "indexer"),
+            ("service-degrades", "api"),
+            ("chain-lags", "ethereum"),
+            ("chain-no-peers", "tron"),
+        }

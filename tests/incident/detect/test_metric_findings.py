@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import pytest
 from detector_harness import mentions, run_detectors
 
-from meshlab.incident.detect import metric_gaps, metric_symptoms, network_latency
+from meshlab.incident.detect import metric_gaps, metric_symptoms, network_latency, shifts
 from meshlab.incident.detect.etcd import peers
 
 LEADER_CHANGES = "etcd_server_leader_changes_seen_total"
@@ -176,7 +176,7 @@ def test_down_alert_with_targets_up_is_false_alarm() -> None:
 def test_pod_at_cpu_limit_is_throttled() -> None:
     cpu = [0.1, 0.2, 0.98, 0.99]
     (finding,) = run_detectors(
-        metric_symptoms.detect_metric_symptoms,
+        shifts.detect_shifts,
         make_query_file(make_series("container_cpu_of_limit", *cpu, target="", pod="vault-0")),
     )
     assert (finding.kind, finding.component) == ("throttled", "vault-0")

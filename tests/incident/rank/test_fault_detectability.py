@@ -19,6 +19,8 @@ from meshlab.model import Topology
 EXAMPLES = yaml_text.load(Path(__file__).with_name("named.yaml").read_text(encoding="utf-8"))
 FROM_PROBES = {"talos-away"}
 """Diagnosed from probe responses, and tested in tests/incident/collect/observe."""
+FROM_SERIES = {"resource-use-grows", "service-degrades", "progress-stops", "activity-changes"}
+"""Diagnosed by comparison with the past, and tested in tests/incident/test_shifts.py."""
 FROM_CAPTURE = {"replicas-unavailable", *(name for name, fault in FAULTS.items() if fault.group == "objects")}
 """Diagnosed from the state at capture; see tests/incident/graph and tests/incident/test_state_at_capture.py."""
 
@@ -32,6 +34,7 @@ def test_every_fault_is_detectable(cluster: Topology) -> None:
         - simulated
         - FROM_PROBES
         - FROM_CAPTURE
+        - FROM_SERIES
         - list_injectable_logs().keys()
         - EXAMPLES.keys()
         == set()

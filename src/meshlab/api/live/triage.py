@@ -5,19 +5,21 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 from urllib.parse import quote
 
 from meshlab.api.live.capture.cluster import open_connections
 from meshlab.api.live.capture.parallel import ParallelReads, Progress
+from meshlab.api.live.metrics import fetch_metrics
 from meshlab.importers.from_snapshot import topology_of
 from meshlab.incident.collect.files.names import sanitize_path
-from meshlab.incident.detect.coverage import LOG_KIND
+from meshlab.incident.detect.coverage import LOG_KIND, METRICS_KIND
 from meshlab.incident.graph.alerts import read_alert
 from meshlab.incident.graph.needed_logs import ContainerLog, MachineLog, list_needed_logs
 from meshlab.model import LiveError, Machine, Topology
 from meshlab.model.snapshot import Record, Snapshot
 from meshlab.model.snapshot.storage import save_snapshot
+from meshlab.prometheus.client import Prometheus
 
 if TYPE_CHECKING:
     from meshlab.api.live.binding import Binding
@@ -43,11 +45,13 @@ def save_evidence(
     *,
     about: str | None = None,
     alert: Path | str | None = None,
+    prometheus: str | Prometheus | Literal[False] | None = None,
 ) -> Path:
     """Write a snapshot and the logs that can explain it into a new `folder`, and return that.
 
     A topology without machines is completed from the Nodes, or from the talosconfig if the API server is down.
-    The logs of `about`, or of the subject of the `alert` file, are read first.
+    The logs of `about`, or of the subject of the `alert` file, are read first. Metrics come from `prometheus`,
+    by default the one in the cluster; False skips them.
 
     Raises
     ------
@@ -55,6 +59,7 @@ def save_evidence(
         No system could be read.
     """
     symptom = None if alert is None else read_alert(Path(alert).expanduser())
+    server = Prometheus.coerce(prometheus or "")
     if not topology.machines and binding.systems != ("kubernetes",):
         topology = _discover_machines(topology, binding, timeout_s)
     snapshot = binding.snapshot(topology, timeout=timeout_s, progress=progress)
@@ -70,7 +75,11 @@ def save_evidence(
     files: dict[str, bytes] = {}
 
     def run(read: _LogRead) -> list[Record]:
-        files.update(read.fetch())
+        files.update({name: content[-MAX_LOG_BYTES:] for name, content in read.fetch().items()})
+        return []
+
+    def read_metrics() -> list[Record]:
+        files.update(fetch_metrics(snapshot, connections, server, timeout_s))
         return []
 
     with open_connections(binding.target, topology.name, timeout_s) as connections:
@@ -79,6 +88,8 @@ def save_evidence(
             list_needed_logs(snapshot, topology, about, symptom), snapshot, topology, connections
         ):
             reads.start(LOG_KIND, read.description, partial(run, read))
+        if prometheus is not False:
+            reads.start(METRICS_KIND, "Prometheus", read_metrics)
         failed_reads = [
             read for result in reads.finish(progress) for read in result.reads if not read.complete
         ]
@@ -87,7 +98,7 @@ def save_evidence(
         if content.strip():
             path = folder / sanitize_path(name)
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_bytes(content[-MAX_LOG_BYTES:])
+            path.write_bytes(content)
     complete = Snapshot(snapshot, [*snapshot.reads, *failed_reads], snapshot.name, snapshot.source_notes)
     save_snapshot(complete, folder / "snapshot.zip")
     return folder

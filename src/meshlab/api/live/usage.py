@@ -130,6 +130,21 @@ def _read_history(
     return Usage(notes=tuple(dict.fromkeys((*denials[:1], *failures))))
 
 
+def find_server(
+    snapshot: Snapshot, api: KubernetesApi | None, requested_server: Prometheus, at: float, deadline: float
+) -> Prometheus:
+    """Return the first server that has this cluster's metrics, or raise the error of the first candidate."""
+    errors = []
+    for candidate in _find_candidate_servers(snapshot, api, requested_server):
+        try:
+            return _scope_to_cluster(
+                candidate, snapshot, at, deadline, discovered=not requested_server.address
+            )
+        except MeshlabError as error:
+            errors.append(error)
+    raise errors[0]
+
+
 def _find_candidate_servers(
     snapshot: Snapshot, api: KubernetesApi | None, requested_server: Prometheus
 ) -> list[Prometheus]:

@@ -103,6 +103,12 @@ def triage(
             "--alert", metavar="FILE", help="start from an alert: Alertmanager's or Prometheus's JSON"
         ),
     ] = None,
+    prometheus: Annotated[
+        str | None,
+        typer.Option(
+            "--prometheus", metavar="URL", help="with --from-cluster: use this server, not the cluster's"
+        ),
+    ] = None,
 ) -> None:
     """Show what is failing and why, keeping no files. Example: `meshlab triage saved`
 
@@ -123,6 +129,8 @@ def triage(
     sources = list(map(Path, paths or ()))
     if from_cluster is None and (kubeconfig or talosconfig):
         raise InputError.single("triage", "--kubeconfig and --talosconfig need --from-cluster")
+    if from_cluster is None and prometheus:
+        raise InputError.single("triage", "--prometheus needs --from-cluster")
     if from_cluster is None and not sources:
         raise InputError.single("triage", "nothing to read", "pass files or folders, or --from-cluster")
     is_stored = len(sources) == 1 and sources[0].is_dir() and not options and from_cluster is None
@@ -145,6 +153,7 @@ def triage(
                             update,
                             about=about,
                             alert=alert,
+                            prometheus=prometheus,
                         )
                     )
             with _show_file_progress() as progress:

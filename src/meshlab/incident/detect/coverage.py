@@ -20,8 +20,8 @@ from meshlab.model.snapshot.files.export import BUNDLE_PODS
 from meshlab.model.snapshot.health import replica_counts
 
 CONTROLLERS = ("Deployment", "StatefulSet", "DaemonSet")
-LOG_KIND = "Log"
-"""The kind under which the triage of a running cluster records a log that it could not read."""
+LOG_KIND, METRICS_KIND = "Log", "Metrics"
+"""The kinds under which the triage of a running cluster records what it could not read."""
 _REQUIRED_KINDS = ("Node", "Pod", *CONTROLLERS)
 _PLURALS = {
     "Node": "nodes",
@@ -159,6 +159,9 @@ def _describe_not_covered(snapshot: Snapshot) -> Iterator[str]:
     if unread_logs := [read for read in snapshot.reads if read.kind == LOG_KIND]:
         names = summarize_names(list(dict.fromkeys(read.scope for read in unread_logs)), 2)
         yield f"the logs of {names} ({' '.join(unread_logs[0].detail.split())})"
+    yield from (
+        f"metrics ({' '.join(read.detail.split())})" for read in snapshot.reads if read.kind == METRICS_KIND
+    )
     for kind in _REQUIRED_KINDS:
         if not snapshot.covers(kind):
             yield f"other {_PLURALS[kind]}" if snapshot.get_records(kind) else _PLURALS[kind]

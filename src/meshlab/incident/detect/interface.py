@@ -22,6 +22,7 @@ from meshlab.incident.catalogue.patterns import encode_text
 from meshlab.incident.catalogue.schema import fault_from_dict, fault_to_dict
 from meshlab.incident.catalogue.table import BUILT_IN, FAULTS, Matcher
 from meshlab.incident.parse.names import NameResolver
+from meshlab.incident.parse.shifts import Shift
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.incident.store.topology import ORIGIN, PLACEHOLDER_ORIGIN
@@ -69,6 +70,9 @@ class IncidentFinding:
         Values for commands, such as ``node``, ``address``, ``pod`` and ``namespace``.
     definition
         The user's rule that produced it, stored so that the incident opens without the rule files.
+    shifts, weight
+        For a finding that rests on a comparison with the past: its series, the strongest first, and its strength
+        relative to the strongest such finding of its period.
     """
 
     kind: str
@@ -87,6 +91,8 @@ class IncidentFinding:
     corroborated: bool = False
     details: Mapping[str, str] = field(default_factory=dict, hash=False)
     definition: FaultDefinition | None = field(default=None, compare=False, repr=False)
+    shifts: tuple[Shift, ...] = field(default=(), compare=False, repr=False)
+    weight: float = field(default=1.0, compare=False)
 
     def to_dict(self) -> dict[str, Any]:
         """Serialize the finding for JSON.
@@ -101,6 +107,7 @@ class IncidentFinding:
             "recovery": self.recovery,
             "corroborated": self.corroborated,
             "details": dict(self.details),
+            "shifts": list(self.shifts),
             "rule": self.definition and fault_to_dict(self.definition),
         }
         return {
@@ -142,6 +149,7 @@ class IncidentFinding:
             corroborated=data.get("corroborated") is True,
             details={str(key): str(value) for key, value in dict(data.get("details", {})).items()},
             definition=fault_from_dict(data["rule"]) if "rule" in data else None,
+            shifts=tuple(data.get("shifts", ())),
         )
 
 

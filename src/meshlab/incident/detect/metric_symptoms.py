@@ -22,7 +22,6 @@ _STATE_BY_KIND = {
     "learner-stuck": State.DEGRADED,
     "sealed": State.SEALED,
     "nospace": State.DEGRADED,
-    "throttled": State.DEGRADED,
 }
 """The symptoms that a single series can show, and the component state that each implies."""
 

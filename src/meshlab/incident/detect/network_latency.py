@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator
 
 from meshlab.incident.detect.bursts import group_overlapping
-from meshlab.incident.detect.formatting import summarize_names
-from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows, get_time_span
-from meshlab.incident.detect.row_fields import get_float
+from meshlab.incident.detect.interface import Evidence, IncidentFinding
+from meshlab.incident.detect.shifts import build_shift_finding
 from meshlab.incident.store.rows import EvidenceRow
-from meshlab.model.states import State
-from meshlab.model.units import humanize_duration
 
 Pair = tuple[str, str]
 """A caller and a callee."""
@@ -23,15 +20,13 @@ def detect_slow_network(evidence: Evidence) -> Iterator[IncidentFinding]:
     therefore network time: the caller's wait minus the callee's processing time.
     """
     rows_by_pair: dict[Pair, list[EvidenceRow]] = {}
-    for row in evidence.select("slow", "sample"):
+    for row in evidence.select("sample"):
         ends = row.keys.get("ends")
         if row.dated and isinstance(ends, list) and len(ends) == 2:
             rows_by_pair.setdefault(
                 (evidence.resolve_name(ends[0]), evidence.resolve_name(ends[1])), []
             ).append(row)
-    slow_rows = [
-        (row, pair) for pair, rows in rows_by_pair.items() for row in rows if row.kind == "slow" and row.took
-    ]
+    slow_rows = [(row, pair) for pair, rows in rows_by_pair.items() for row in rows if "shift" in row.keys]
     for period in group_overlapping(slow_rows, lambda entry: (entry[0].time, entry[0].time + entry[0].took)):
         unexplained_paths: dict[Pair, list[EvidenceRow]] = {}
         for row, pair in period:
@@ -39,9 +34,8 @@ def detect_slow_network(evidence: Evidence) -> Iterator[IncidentFinding]:
         normal_paths = rows_by_pair.keys() - unexplained_paths.keys()
         while unexplained_paths:
             component, explained_pairs = _find_common_endpoint(unexplained_paths, normal_paths)
-            yield _build_latency_finding(
-                component, {pair: unexplained_paths.pop(pair) for pair in explained_pairs}, rows_by_pair
-            )
+            rows = [row for pair in explained_pairs for row in unexplained_paths.pop(pair)]
+            yield build_shift_finding("slow-way", component, rows)
 
 
 def _find_common_endpoint(
@@ -64,22 +58,3 @@ def _find_common_endpoint(
         return component, pairs
     pair = min(slow_paths)
     return "--".join(pair), [pair]
-
-
-def _build_latency_finding(
-    component: str,
-    slow_paths: Mapping[Pair, Sequence[EvidenceRow]],
-    rows_by_pair: Mapping[Pair, Sequence[EvidenceRow]],
-) -> IncidentFinding:
-    rows = [row for pair_rows in slow_paths.values() for row in pair_rows]
-    peak_s = max(get_float(row, "high") for row in rows)
-    usual_s = max(
-        (get_float(row, "high") for pair in slow_paths for row in rows_by_pair[pair] if row.kind != "slow"),
-        default=0.0,
-    )
-    path_names = summarize_names([f"{caller} and {callee}" for caller, callee in sorted(slow_paths)])
-    text = f"network latency between {path_names} is up to {humanize_duration(round(peak_s, 3))}"
-    text += f", and normally at most {humanize_duration(round(usual_s, 3))}" if usual_s > 0 else ""
-    return IncidentFinding(
-        "slow", component, text, *get_time_span(rows), State.DEGRADED, cite_rows(rows), "slow-way"
-    )

@@ -15,6 +15,7 @@ from meshlab.incident.detect import (
     metric_symptoms,
     network_latency,
     paths,
+    shifts,
 )
 from meshlab.incident.detect.chains import heights, lag, limits, missing_peers, rejected_blocks, rewinds
 from meshlab.incident.detect.etcd import disk, leaders, learners, members, peers, storage
@@ -93,6 +94,7 @@ DETECTORS: tuple[Detector, ...] = (
     metric_gaps.detect_metric_gaps,
     metric_symptoms.detect_metric_symptoms,
     metric_symptoms.detect_scrape_failures,
+    shifts.detect_shifts,
     # false alarms
     connectivity.detect_tcp_health_checks,
     metric_symptoms.detect_false_alerts,

@@ -131,7 +131,8 @@ def _get_priority(episode: Document) -> tuple[int, float]:
     """Order the episode of the failing objects first, then ongoing, possibly ongoing and resolved ones by severity."""
     if episode.get("failing"):
         return 3, episode["severity"]
-    if episode["resolved"]:
+    may_be_harmless = {cause["fault"] for cause in episode["causes"]} == {"activity-changes"}
+    if episode["resolved"] or (episode["resolved"] is None and may_be_harmless):
         return 0, episode["severity"]
     return 2 if episode["resolved"] is False and episode["notable"] else 1, episode["severity"]
 

@@ -15,6 +15,7 @@ from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.episodes.baseline import CHRONIC_BURSTS, CHRONIC_S, GAP_S, Baseline, Burst
 from meshlab.incident.graph.logs import ERROR_LEVELS
 from meshlab.incident.graph.subjects import Subjects
+from meshlab.incident.parse.shifts import Shift
 from meshlab.model.snapshot import Record
 from meshlab.model.units import humanize_duration
 
@@ -98,12 +99,19 @@ class Signal:
         return get_fault_definition(self.finding) if self.finding else None
 
     @property
+    def shift(self) -> Shift | None:
+        """Its strongest series, if it rests only on a comparison with the past."""
+        return self.finding.shifts[0] if self.finding and self.finding.shifts else None
+
+    @property
     def role(self) -> str:
         return self.fault.role if self.fault else "symptom" if self.finding else "unclassified"
 
     @property
     def serious(self) -> bool:
         """Whether it matters even when every status check passes."""
+        if self.shift and self.role != "cause":
+            return False
         if self.fault:
             return self.fault.role != "symptom" and self.fault.severity != "minor"
         return self.burst is not None and self.burst.fatal
@@ -237,6 +245,8 @@ class _History:
         return get_float(row, "age") if row and "reason" in row.keys and "object" in row.keys else 0.0
 
     def classify(self, signal: Signal, repeats: bool) -> Signal:
+        if signal.shift:
+            return self._classify_shift(signal, signal.shift)
         current_places = [place for place in signal.places if not self._is_outdated(place)]
         if current_places and signal.dated:
             start = min(self._subjects.find_relapse(place, signal.start) for place in current_places)
@@ -273,6 +283,23 @@ class _History:
         # The occurrences of a serious fault are reported together as one episode.
         is_background = chronic and resolved and not (repeats and signal.serious)
         return replace(signal, background="chronic" if is_background else "")
+
+    def _classify_shift(self, signal: Signal, shift: Shift) -> Signal:
+        """Decide by the series itself: a passing probe says nothing about it."""
+        place = signal.places[0]
+        check = self._subjects.find_check(signal.component, "", place)
+        signal = replace(
+            signal, check=check, source=self._subjects.find_object(place), node="", truncated=False
+        )
+        if not shift["ongoing"]:
+            return replace(signal, resolved=True, resolution="the series returned to its usual level")
+        if self._capture.at - signal.last > GAP_S:
+            return replace(signal, resolved=True, resolution="the series ends well before the capture")
+        if shift["quantity"] == "activity":
+            return replace(signal, resolution="the change lasts, but it may be harmless")
+        if shift["quantity"] == "resource" and check and check.healthy:
+            return replace(signal, resolution=f"the change lasts, but {check.label} passes its check")
+        return replace(signal, resolved=False, resolution="the series has not returned to its usual level")
 
     def _outlasts_readiness(self, signal: Signal) -> bool:
         """Return whether a Ready pod is still logging an error that is not a normal part of its log."""

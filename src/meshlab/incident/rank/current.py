@@ -254,6 +254,8 @@ def _explains(hypothesis: Hypothesis, cause: RootCause, signal: Signal, scope: _
     """Return whether a fault from the logs says more about a root cause than the object's own explanation."""
     lead = hypothesis.lead
     explanation = cause.explanation
+    if lead.shift:
+        return False
     if lead.refuted or lead.background or not scope.includes(lead) or _missed_onset(lead, cause):
         return False
     is_from_failing_pod = lead.check and not lead.check.healthy and lead.check.kind in POD_CHECKS

@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from meshlab.incident.catalogue.interface import INTERMEDIATE_PRIOR
 from meshlab.incident.detect.formatting import format_count
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.episodes.baseline import GAP_S
@@ -27,6 +28,8 @@ CONFIRMED = 3.0
 """Likelihood ratio of a fault that the status at capture shows."""
 DOUBTFUL = 0.15
 """Factor for a fault that is background, or that recovered while its episode continued."""
+SHIFT = 0.45
+"""Factor for a series that left its baseline. It ranks below a logged fault, and above a logged symptom."""
 MAX_LEADS = 10
 """How many of a fault's earliest findings are compared to find the one that explains most."""
 _SEVERITY = {"critical": 1.2, "major": 1.0, "minor": 0.4}
@@ -79,7 +82,15 @@ def rank_episode(
         unknown_score = max(OTHER, max(symptom_scores, default=0.0) / 2)
         if error := _find_unusual_error(episode):
             best_score = max((candidate.probability for candidate in candidates), default=OTHER)
-            candidates.append(Hypothesis((error,), 1.5 * best_score if error.serious else unknown_score / 2))
+            # A repeating error says more than the change in activity that comes with it.
+            says_more = (
+                bool(candidates)
+                and error.resolved is False
+                and all(candidate.lead.shift and candidate.lead.role == "symptom" for candidate in candidates)
+            )
+            candidates.append(
+                Hypothesis((error,), 1.5 * best_score if error.serious or says_more else unknown_score / 2)
+            )
     total = sum(candidate.probability for candidate in candidates) + unknown_score + QUIET
     ranked = [replace(candidate, probability=candidate.probability / total) for candidate in candidates]
     ranked.sort(key=lambda hypothesis: -hypothesis.probability)
@@ -93,14 +104,14 @@ def _list_candidates(
     """Return a hypothesis for each fault. Its probability is a score that is not yet normalized."""
     signals = [signal for signal in (*episode.signals, *episode.context) if signal.finding]
     consequences = Consequences([causal_view(signal) for signal in signals], evidence)
-    positions_by_fault: dict[str, list[int]] = defaultdict(list)
+    positions_by_fault: dict[tuple[str, str], list[int]] = defaultdict(list)
     for position, signal in enumerate(signals):
         if (
             signal.fault
             and signal not in only_effects
             and not (signal.background and signal.role == "symptom")
         ):
-            positions_by_fault[signal.fault.id].append(position)
+            positions_by_fault[signal.fault.id, signal.component if signal.shift else ""].append(position)
     candidates = []
     for positions in positions_by_fault.values():
         priority = {n: (_is_doubtful(signals[n], episode), not signals[n].confirmed) for n in positions}
@@ -136,7 +147,10 @@ def _select_distinct(signals: Iterable[Signal]) -> list[Signal]:
 
 
 def _score(lead: Signal, explained: Sequence[Signal], episode: Episode) -> float:
-    assert lead.fault is not None
+    assert lead.fault is not None and lead.finding is not None
+    if lead.shift:
+        prior = min(lead.fault.prior, INTERMEDIATE_PRIOR)
+        return SHIFT * prior * lead.finding.weight * (DOUBTFUL if _is_doubtful(lead, episode) else 1)
     effects = _select_distinct(explained)
     symptoms = sum(effect.role == "symptom" for effect in effects)
     support = math.pow(EXPLAINS_FAULT, len(effects) - symptoms) * math.pow(EXPLAINS_SYMPTOM, symptoms**0.5)
@@ -178,6 +192,15 @@ def _add_confidence(hypothesis: Hypothesis, ranked: Sequence[Hypothesis]) -> Hyp
         return replace(
             hypothesis,
             confidence_evidence=("no rule matches this error", f"it is {lead.burst.reason} in this log"),
+        )
+    if lead.shift:
+        is_clear = all(
+            other is hypothesis or other.probability < hypothesis.probability / 2 for other in ranked
+        )
+        return replace(
+            hypothesis,
+            confidence="medium" if is_clear and lead.role != "symptom" else "low",
+            confidence_evidence=("it rests on a comparison with its own past",),
         )
     support = list(_list_support(hypothesis))
     doubts = list(_list_doubts(hypothesis, ranked[0]))

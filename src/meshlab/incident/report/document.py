@@ -92,6 +92,10 @@ def build_report(facts: ReportFacts, *, author: str = "") -> Report:
     )
     cited = set(report.list_citations())
     quotes = {name: text for name, text in facts.simulations.items() if name in cited}
+    # One line holds every series of a Prometheus response, so quote what was found in it.
+    for place in cited & {row.evidence for row in incident.rows if "series" in row.keys}:
+        if texts := [finding.text for finding in incident.findings if place in finding.proof]:
+            quotes[place] = "\n".join(texts)
     if incident.folder is None:
         return replace(report, quotes=quotes)
     sources = incident.folder / SOURCES

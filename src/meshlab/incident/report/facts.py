@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from meshlab.reporting.blocks import Section, Statement
 
 if TYPE_CHECKING:
+    from meshlab.incident.parse.shifts import Shift
     from meshlab.incident.rank.simulation.replay import Replay
     from meshlab.incident.record import Incident
     from meshlab.incident.report.actions import Action
@@ -83,7 +84,7 @@ class ReportFacts:
         The description of each simulation, by its citation.
     trigger
         The change that most likely set off the first cause.
-    replay, lanes, worst_states
+    replay, lanes, worst_states, shifts
         The data of the figures.
     """
 
@@ -111,6 +112,7 @@ class ReportFacts:
     lanes: tuple[Lane, ...] = ()
     worst_states: Mapping[str, State] = field(default_factory=dict)
     trigger: Statement | None = None
+    shifts: tuple[Shift, ...] = ()
 
     @property
     def written(self) -> Mapping[str, Any]:

@@ -130,5 +130,6 @@ ETHEREUM = ChainProfile(
         "nethermind_blocks",
         "beacon_head_slot",
     ),
+    peer_metrics=("p2p_peers", "ethereum_peer_count", "libp2p_peers"),
     parse_logs_first=True,  # Lighthouse's JSON has the same keys as etcd's, and differs only in its level names.
 )

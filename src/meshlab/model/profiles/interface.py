@@ -90,8 +90,8 @@ class ChainProfile(Profile):
         A regular expression for the start of a word in the name of its process, unit, pod or container.
     runtime_process
         The name under which the kernel reports a client that runs in a virtual machine, such as ``java``.
-    height_metrics
-        The Prometheus metrics that hold the block height.
+    height_metrics, lag_metrics, peer_metrics
+        The Prometheus metrics that hold the block height, the blocks behind the chain's head, and the peer count.
     cleanup_datapoint
         A datapoint that the client logs each time it frees memory.
     parse_logs_first
@@ -119,6 +119,12 @@ class ChainProfile(Profile):
     height_metrics: tuple[str, ...] = ()
     cleanup_datapoint: str = ""
     parse_logs_first: bool = False
+    lag_metrics: tuple[str, ...] = ()
+    peer_metrics: tuple[str, ...] = ()
+
+    @property
+    def metrics(self) -> tuple[str, ...]:
+        return *self.height_metrics, *self.lag_metrics, *self.peer_metrics
 
     def build_request(self, call: str, *parameters: object) -> tuple[str, dict[str, Any] | None]:
         """Return the HTTP path and JSON body of a call."""

@@ -118,6 +118,9 @@ SOLANA = ChainProfile(
     fetch_block_time=_fetch_block_time,
     programs=("solana", "agave"),
     process_pattern=r"solana|sol(?![a-z])|agave|jito|firedancer|fdctl",
+    # The validator has no Prometheus endpoint. These are from asymmetric-research/solana-exporter 3.
+    height_metrics=("solana_node_slot_height",),
+    lag_metrics=("solana_node_num_slots_behind",),
     # Logged about once a minute. Without it, memory grows until the process is killed (anza-xyz/agave#2126).
     cleanup_datapoint="clean_accounts",
 )

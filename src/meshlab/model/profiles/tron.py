@@ -73,4 +73,5 @@ TRON = ChainProfile(
     process_pattern=r"tron(?![a-z])|fullnode",
     runtime_process="java",
     height_metrics=("tron:header_height",),
+    peer_metrics=("tron:peers",),
 )

@@ -19,7 +19,9 @@ from meshlab.model import State, Timeline
 from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
 from meshlab.views.plots.lanes import render_swimlanes
 from meshlab.views.plots.outages import plot_comparison
+from meshlab.views.plots.shifts import plot_shifts
 from meshlab.views.plots.timeline import plot_timeline, select_default_lanes
+from meshlab.views.state_badges import render_png
 
 PRINT_WIDTH_INCHES = 8.5
 """Text in wider figures is too small to read in print."""
@@ -38,7 +40,7 @@ class ReportFiles:
 def render_report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
     """Return the report's figures as PNGs, by name."""
     if report.predicted is None:
-        return _render_cluster(report)
+        return _render_cluster(report) | _render_series(report)
     predicted = report.predicted.clipped(report.observed.horizon)
     indirectly_probed = find_indirect_outages(report.observed, report.topology)
     timeline = plot_timeline(
@@ -63,11 +65,14 @@ def render_report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
     return pictures
 
 
+def _render_series(report: Report) -> dict[str, bytes]:
+    return {"series": render_png(plot_shifts(report.facts.shifts), dpi=110)} if report.facts.shifts else {}
+
+
 def _render_cluster(report: Report) -> dict[str, bytes]:
     """Return the diagram for imported logs, if their topology was given or could be derived."""
     if not has_topology(report.facts.incident):
         return {}
-    from meshlab.views.state_badges import render_png
     from meshlab.views.topology.plot import plot_topology
 
     return {"topology": render_png(plot_topology(report.topology, timeline_state=report.facts.worst_states))}

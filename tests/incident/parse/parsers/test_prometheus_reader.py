@@ -76,14 +76,32 @@ def test_single_missing_sample_is_not_a_gap():
         ("node_vmstat_oom_kill", (0, 0, 1, 1), ["sample", "oom-kill"]),
         ("node_filesystem_avail_bytes", (9, 9, 0, 0), ["sample", "nospace"]),
         ("up", (1, 1, 0, 0), ["sample", "unhealthy"]),
-        ("container_cpu_of_limit", (0.1, 0.2, 0.95, 0.99), ["sample", "throttled"]),
-        ("container_cpu_of_limit", (0.8, 0.7, 0.85, 0.8), ["sample"]),
-        ("istio_request_way_seconds", (0.003, 0.001, 0.3, 0.2), ["sample", "slow"]),
-        ("istio_request_way_seconds", (0.3, 0.2, 0.3, 0.2), ["sample"]),
     ],
 )
 def test_known_metrics_are_classified(name, values, kinds):
     assert [record.kind for record in parse_series(name, *values)] == kinds
+
+
+@pytest.mark.parametrize(
+    ("name", "values", "is_shifted"),
+    [
+        ("container_cpu_of_limit", (0.1, 0.2, 0.95, 0.99), True),
+        ("container_cpu_of_limit", (0.8, 0.7, 0.85, 0.8), False),
+        ("istio_request_way_seconds", (0.003, 0.001, 0.3, 0.2), True),
+        ("istio_request_way_seconds", (0.3, 0.2, 0.3, 0.2), False),
+        ("widgets", [10] * 20 + [90] * 20, True),
+        ("widgets", [10] * 20 + [900] + [10] * 19, False),
+        ("widgets", ([10] * 20 + [90] * 8) * 5, False),
+        ("widgets", [10] * 20 + ["+Inf", "NaN", "1e308", "x"] * 5, False),
+        ("requests_total", [*range(0, 2000, 100)] * 2, False),
+        ("requests_total", [*range(0, 2000, 100)] + [2000] * 20, True),
+        ("latency_seconds", [2] * 20 + [0.1] * 20, False),
+        ("memory_bytes", [1e6] * 20 + [9e6] * 20, False),
+        ("node_memory_MemAvailable_bytes", [9e9] * 20 + [1e9] * 20, True),
+    ],
+)
+def test_series_is_compared_with_its_past(name, values, is_shifted):
+    assert any("shift" in record.fields for record in parse_series(name, *values)) is is_shifted
 
 
 def test_time_valued_metric_sets_timestamp():

@@ -1,4 +1,4 @@
-"""Collect Prometheus series about Raft leaders, disks, clocks and memory."""
+"""Collect Prometheus series about Raft leaders, disks, clocks, resource use, latency and chain nodes."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from meshlab.incident.collect.collectors.interface import (
     LiveSources,
 )
 from meshlab.live import permission
+from meshlab.model.profiles import CHAINS
 from meshlab.prometheus.client import Prometheus, QueryResult
 from meshlab.prometheus.clusters import BY_CLUSTER, SampledSeries, detect_mixed_clusters
 from meshlab.prometheus.selector import selector_text
@@ -20,6 +21,10 @@ from meshlab.prometheus.transport import PrometheusError
 
 MAX_POINTS = 2_000
 """Points per series. Prometheus allows up to 11,000 (web/api/v1/api.go)."""
+MAX_CONTAINER_POINTS = 500
+"""A cluster has thousands of containers."""
+SERIES_PER_LINE = 100
+"""A file that is cut to size loses only whole lines."""
 MIN_STEP_S = 15.0
 """The usual scrape interval."""
 TIMEOUT_S = 10.0
@@ -35,6 +40,13 @@ _CPU_LIMIT_RATIO_QUERY = (
     ' / sum by (namespace, pod, container) (kube_pod_container_resource_limits{resource="cpu"})'
 )
 _MEAN_QUERY_TEMPLATE = "sum by ({0}) (rate({1}_sum{2}[2m])) / sum by ({0}) (rate({1}_count{2}[2m]))"
+_REQUEST_DURATIONS = (
+    "http_request_duration_seconds",
+    "http_server_request_duration_seconds",
+    "http_server_requests_seconds",
+    "grpc_server_handling_seconds",
+)
+"""The usual names in Prometheus clients, OpenTelemetry, Micrometer and gRPC middleware."""
 
 
 def _build_transit_time_query(labels: str, client_metric: str, server_metric: str, *selectors: str) -> str:
@@ -57,6 +69,16 @@ _DERIVED_QUERIES = {
         "instance, To", "etcd_network_peer_round_trip_time_seconds"
     ),
     "container_cpu_of_limit": _CPU_LIMIT_RATIO_QUERY,
+    "container_cpu_usage_cores": (
+        'sum by (namespace, pod, container) (rate(container_cpu_usage_seconds_total{container!=""}[2m]))'
+    ),
+    "container_memory_working_set_bytes": (
+        'max by (namespace, pod, container) (container_memory_working_set_bytes{container!=""})'
+    ),
+    **{
+        f"{name}:mean": _MEAN_QUERY_TEMPLATE.format("namespace, pod, instance", name, "{}")
+        for name in _REQUEST_DURATIONS
+    },
     "traces_service_graph_request_way_seconds": _build_transit_time_query(
         "client, server",
         "traces_service_graph_request_client_seconds",
@@ -71,6 +93,12 @@ _DERIVED_QUERIES = {
     ),
 }
 """Computed series, keyed by the metric name assigned to the result."""
+_CHAIN_METRICS = "|".join(metric for chain in CHAINS.values() for metric in chain.metrics)
+PERFORMANCE_QUERIES = {"chain_nodes": f'{{__name__=~"{_CHAIN_METRICS}"}}'} | {
+    name.partition(":")[0]: f'label_replace({query}, "__name__", "{name}", "", "")'
+    for name, query in _DERIVED_QUERIES.items()
+}
+"""What a snapshot of the cluster cannot show, by file name."""
 QUERIES = {
     name: name + "{}"
     for name in (
@@ -94,10 +122,7 @@ QUERIES = {
         "vault_core_unsealed",
         "ALERTS",
     )
-} | {
-    name.partition(":")[0]: f'label_replace({query}, "__name__", "{name}", "", "")'
-    for name, query in _DERIVED_QUERIES.items()
-}
+} | PERFORMANCE_QUERIES
 
 
 def find_prometheus_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
@@ -108,7 +133,8 @@ def find_prometheus_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
 
 def _list_artifacts(sources: LiveSources) -> Iterator[Artifact]:
     client = Prometheus.coerce(sources.prometheus)
-    counts = _query(client, sources, _CLUSTER_COUNT_QUERY, _CLUSTER_POINTS).series
+    period = sources.since, sources.until
+    counts = _query(client, period, _CLUSTER_COUNT_QUERY, _CLUSTER_POINTS).series
     sampled = [
         SampledSeries(
             series["metric"].get("__name__", ""), series["metric"], [time for time, _ in series["values"]]
@@ -118,15 +144,16 @@ def _list_artifacts(sources: LiveSources) -> Iterator[Artifact]:
     if mixed := detect_mixed_clusters(sampled):
         raise mixed.error(client.address)
     for name, query in QUERIES.items():
-        fetch = partial(_fetch_series, client, sources, query)
+        points = MAX_CONTAINER_POINTS if name.startswith("container_") else MAX_POINTS
+        fetch = partial(fetch_series, client, period, query, points)
         yield Artifact(f"{name} in Prometheus", f"prometheus/{name}.json", fetch)
 
 
-def _fetch_series(client: Prometheus, sources: LiveSources, query: str) -> Iterator[bytes]:
-    """Yield the response as one line. Warnings are raised afterwards, which records the data as incomplete."""
-    result = _query(client, sources, query, MAX_POINTS)
-    if result.series:
-        data = {"resultType": "matrix", "result": result.series}
+def fetch_series(client: Prometheus, period: tuple[float, float], query: str, points: int) -> Iterator[bytes]:
+    """Yield the response as JSON lines. Warnings are raised afterwards, which records the data as incomplete."""
+    result = _query(client, period, query, points)
+    for begin in range(0, len(result.series), SERIES_PER_LINE):
+        data = {"resultType": "matrix", "result": result.series[begin : begin + SERIES_PER_LINE]}
         warnings = {"warnings": result.warnings} if result.warnings else {}
         yield (
             json.dumps({"status": "success", "data": data, **warnings}, separators=(",", ":")).encode()
@@ -139,7 +166,8 @@ def _fetch_series(client: Prometheus, sources: LiveSources, query: str) -> Itera
         raise ArtifactNotFoundError(f"Prometheus has no such series{matching}")
 
 
-def _query(client: Prometheus, sources: LiveSources, query: str, points: int) -> QueryResult:
-    step = max(MIN_STEP_S, (sources.until - sources.since) / points)
+def _query(client: Prometheus, period: tuple[float, float], query: str, points: int) -> QueryResult:
+    since, until = period
+    step = max(MIN_STEP_S, (until - since) / points)
     permission.check_allowed()
-    return client.query_range(query, sources.since, sources.until, step, timeout_s=TIMEOUT_S)
+    return client.query_range(query, since, until, step, timeout_s=TIMEOUT_S)

@@ -2,6 +2,7 @@
 
 A series is summarized as segments. A segment lasts while the series keeps its value or trend and stays on one
 side of the metric's threshold. Missing samples are reported as a gap, which is not evidence of an outage.
+Each measurement is also compared with its own past.
 
 Metric meanings come from their help texts (etcd 3.4 to 3.6, Kubernetes 1.25 to 1.34, node_exporter 1.x).
 Thresholds come from the alerts of the etcd mixin.
@@ -14,22 +15,24 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+from meshlab.incident.parse.parsers.chains.metrics import CHAIN_BY_METRIC, parse_chain_series
 from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping, as_object_list
+from meshlab.incident.parse.parsers.metric_shifts import PATH_LATENCY_METRICS, parse_shifts
+from meshlab.incident.parse.shifts import select_finite
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_iso_timestamp
+
+if TYPE_CHECKING:
+    import numpy as np
 
 GAP_STEP_FACTOR = 2.0
 """An interval between samples is a gap if it exceeds this multiple of the median step."""
 _MIN_TREND_SAMPLES = 4
 """A reversal starts a new segment only after this many samples. An earlier reversal counts as fluctuation."""
+_MAX_CHANGES = 20
+"""A series without a rule is a single segment if its value changes more often than this."""
 
-PATH_LATENCY_METRICS = {
-    "etcd_network_peer_round_trip_time_seconds": ("instance", "To"),
-    "traces_service_graph_request_way_seconds": ("client", "server"),
-    "istio_request_way_seconds": ("source_workload", "destination_workload"),
-}
-"""Metrics of network latency, and the labels that name the two endpoints."""
 _METRIC_RULES: dict[str, tuple[str, str, str, str]] = {
     "up": ("zero", "unhealthy", "warning", "Prometheus could not scrape it"),
     "probe_success": ("zero", "unhealthy", "warning", "a probe failed"),
@@ -80,17 +83,11 @@ _METRIC_RULES: dict[str, tuple[str, str, str, str]] = {
     "node_timex_sync_status": ("zero", "clock", "warning", "the clock is not synchronised"),
     "node_network_up": ("zero", "unhealthy", "warning", "a network interface is down"),
     "vault_core_unsealed": ("zero", "sealed", "error", "Vault is sealed"),
-    "container_cpu_of_limit": ("above usual", "throttled", "warning", "its CPU is saturated"),
-    **dict.fromkeys(PATH_LATENCY_METRICS, ("above usual", "slow", "notice", "outgoing packets are queued")),
 }
 """The condition, event kind, level and description for each metric.
 
 Conditions are ``zero``, ``one``, ``rises``, ``above …`` and ``time`` (the value is a timestamp; always reported).
 """
-CPU_SATURATION_RATIO = 0.75
-"""A container that uses this share of its CPU limit is throttled at times. A constantly high share is not a fault."""
-SLOW_PATH_FACTOR, SLOW_PATH_MARGIN_S = 3.0, 0.05
-"""A path is slow if its latency exceeds the baseline by both this factor and this margin (half an etcd heartbeat)."""
 
 _SAMPLE_LINE_PATTERN = re.compile(
     r"([A-Za-z_:][\w:]*)(\{[^}]*(?:\}[^}]*)*\})? +(?:=> )?([-+]?(?:\d[\d.]*(?:[eE][-+]?\d+)?|Inf|NaN))"
@@ -98,6 +95,7 @@ _SAMPLE_LINE_PATTERN = re.compile(
 )
 _LABEL_PATTERN = re.compile(r'([A-Za-z_]\w*)="((?:[^"\\]|\\.)*)"')
 _METADATA_COMMENT = re.compile(r"# (?:(HELP|TYPE|UNIT) ([A-Za-z_:][\w:]*) ?(.*)|EOF$)")
+_MAX_UNIX_TIME = 1e11
 _ALERTS_METRIC = "ALERTS"
 _SUBJECT_LABELS = ("instance", "node", "pod", "server", "destination_workload")
 
@@ -147,11 +145,11 @@ class PrometheusParser(LogParser):
         labels = {"__name__": match[1], **dict(_LABEL_PATTERN.findall(match[2] or ""))}
         time = float(match[4]) if match[4] else None
         # A value this large is in milliseconds.
-        if time is not None and time > 1e11:
+        if time is not None and time > _MAX_UNIX_TIME:
             time /= 1000
         value = _parse_value(match[3])
         segment = _SeriesSegment(time or 0.0, time or 0.0, value, value, value, value)
-        return _make_segment_record(labels, segment, _compute_threshold(match[1], [value]))
+        return _make_segment_record(labels, segment, _get_threshold(match[1]))
 
     def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if "metric" in item and ("values" in item or "value" in item):
@@ -215,52 +213,64 @@ def _find_next_trend(segment: _SeriesSegment, value: float) -> str:
 
 
 def _parse_series(entry: Mapping[str, Any]) -> Iterator[LogRecord]:
-    """Yield a record for each segment and each gap of a series."""
+    """Yield a record for each segment, gap and shift of a series."""
+    import numpy as np
+
     labels = as_mapping(entry.get("metric"))
     raw = entry["values"] if "values" in entry else [entry.get("value")]
-    samples = [
-        (float(pair[0]), _parse_value(str(pair[1])))
+    pairs = [
+        pair
         for pair in (raw if isinstance(raw, list) else ())
         if isinstance(pair, (list, tuple)) and len(pair) == 2 and isinstance(pair[0], (int, float))
+        if abs(pair[0]) < _MAX_UNIX_TIME
     ]
-    if not samples:
+    if not pairs:
         return
-    steps = sorted(later[0] - earlier[0] for earlier, later in pairwise(samples))
-    step = steps[(len(steps) - 1) // 2] if steps else math.inf
-    threshold = _compute_threshold(_get_metric_name(labels), [value for _, value in samples])
-    contiguous_samples = [samples[0]]
-    previous_value = None
-    for sample in [*samples[1:], None]:
-        if sample is not None and sample[0] - contiguous_samples[-1][0] <= GAP_STEP_FACTOR * step:
-            contiguous_samples.append(sample)
-            continue
-        for index, segment in enumerate(split_segments(contiguous_samples, threshold)):
-            if index == 0:
-                segment.before = previous_value
-            yield _make_segment_record(labels, segment, threshold)
-        if sample is not None:
-            if labels.get("__name__") != _ALERTS_METRIC:  # no sample of an alert means that it did not fire
-                yield _make_gap_record(labels, contiguous_samples[-1][0], sample[0], step)
-            previous_value = contiguous_samples[-1][1]
-            contiguous_samples = [sample]
+    times = np.array([pair[0] for pair in pairs], float)
+    values = np.array([_parse_value(str(pair[1])) for pair in pairs])
+    yield from _parse_segments(labels, times, values)
+    name = _get_metric_name(labels)
+    template = LogRecord(
+        "", None, "notice", "prometheus", _get_subject(labels), "sample", _make_series_fields(labels)
+    )
+    if name in CHAIN_BY_METRIC:
+        # A count of one type of peers, such as the trusted ones, is often zero.
+        if labels.get("type", "all") in ("all", "total"):
+            yield from parse_chain_series(template, *select_finite(times, values))
+    elif _get_rule(name)[0] not in ("one", "rises", "time") and not np.isin(values, (0, 1)).all():
+        yield from parse_shifts(template, labels, *select_finite(times, values))
 
 
-def _compute_threshold(name: str, values: Iterable[float]) -> float:
-    """Return the value above which a series is reported, or infinity if there is none.
+def _parse_segments(labels: Mapping[str, Any], times: np.ndarray, values: np.ndarray) -> Iterator[LogRecord]:
+    import numpy as np
 
-    The baseline is the lower quartile, because the incident may cover most of the samples.
-    """
+    name = _get_metric_name(labels)
+    steps = np.diff(times)
+    step = float(np.sort(steps)[(len(steps) - 1) // 2]) if len(steps) else math.inf
+    edges = [0, *(np.flatnonzero(steps > GAP_STEP_FACTOR * step) + 1).tolist(), len(times)]
+    for begin, end in pairwise(edges):
+        if begin and name != _ALERTS_METRIC:  # no sample of an alert means that it did not fire
+            yield _make_gap_record(labels, float(times[begin - 1]), float(times[begin]), step)
+        segments = _summarize_samples(name, times[begin:end], values[begin:end])
+        segments[0].before = float(values[begin - 1]) if begin else None
+        yield from (_make_segment_record(labels, segment, _get_threshold(name)) for segment in segments)
+
+
+def _summarize_samples(name: str, times: np.ndarray, values: np.ndarray) -> list[_SeriesSegment]:
+    """Return the segments of samples that have no gap."""
+    _, finite = select_finite(times, values)
+    if _get_rule(name)[0] or name in CHAIN_BY_METRIC or (finite[1:] != finite[:-1]).sum() <= _MAX_CHANGES:
+        samples = list(zip(times.tolist(), values.tolist(), strict=True))
+        return list(split_segments(samples, _get_threshold(name)))
+    begin, end = times[[0, -1]].tolist()
+    first, last = finite[[0, -1]].tolist()
+    return [_SeriesSegment(begin, end, first, last, float(finite.min()), float(finite.max()), "varies")]
+
+
+def _get_threshold(name: str) -> float:
+    """Return the value above which a series is reported, or infinity if there is none."""
     condition = _get_rule(name)[0]
-    if condition != "above usual":
-        return float(condition[6:]) if condition.startswith("above ") else math.inf
-    finite_values = sorted(value for value in values if math.isfinite(value))
-    baseline = finite_values[len(finite_values) // 4] if finite_values else math.inf
-    if name.partition(":")[0] in PATH_LATENCY_METRICS:
-        # A negative latency is impossible, so it shows the measurement error of the other samples.
-        error_s = -finite_values[0] if finite_values else 0.0
-        return max(SLOW_PATH_FACTOR * max(baseline, error_s), baseline + SLOW_PATH_MARGIN_S)
-    # The metric is a share of the CPU limit. It must also be at least halfway from its baseline to the limit.
-    return max(CPU_SATURATION_RATIO, (baseline + 1.0) / 2)
+    return float(condition.removeprefix("above ")) if condition.startswith("above ") else math.inf
 
 
 def _get_rule(name: str) -> tuple[str, str, str, str]:

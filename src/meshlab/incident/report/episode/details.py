@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.formatting import format_count, join_names, summarize_names
+from meshlab.incident.parse.shifts import format_value
 from meshlab.incident.rank.scenario import has_spec, has_topology
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import MAX_ROWS, REPLAY, build_table
@@ -26,6 +27,7 @@ from meshlab.incident.report.from_logs.summary import (
     numbers,
     offset,
 )
+from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.incident.store.topology import collect_assumptions
 from meshlab.model.units import humanize_duration
@@ -72,6 +74,7 @@ def list_detail_sections(
         Section(
             "Logged and predicted downtime", tuple(_compare_downtime(impacts, simulation)), anchor="downtime"
         ),
+        Section("Series that changed", _describe_shifts(summary)),
         Section("Findings over time", (_TIMELINE,) * any(lane.logged or lane.marks for lane in lanes)),
         Section("Findings", _list_findings(findings, times, changes=False)),
         Section("Changes and commands", changes),
@@ -83,6 +86,24 @@ def list_detail_sections(
         Section("Clocks", _describe_clocks(summary), folded=True),
         Section("Files", tuple(_describe_files(summary)), folded=True, anchor="files"),
     )
+
+
+def _describe_shifts(summary: Summary) -> tuple[Block, ...]:
+    shifts = content.shifts(summary)
+    if not shifts:
+        return ()
+    rows = (
+        (
+            shift["series"],
+            format_value(shift["before"], shift["unit"]),
+            format_value(shift["after"], shift["unit"]),
+            Times(summary)(format_rfc3339(shift["start"])),
+            (shift["place"],),
+        )
+        for shift in shifts
+    )
+    caption = "Each series is compared with its own past."
+    return Figure("series", caption), *build_table(caption, ("series", "before", "after", "from (UTC)"), rows)
 
 
 def _compare_downtime(

@@ -22,6 +22,7 @@ from meshlab.incident.report.episode.replay import (
 from meshlab.incident.report.facts import ReportFacts
 from meshlab.incident.report.formatting import UNKNOWN_CAUSE
 from meshlab.incident.report.from_logs.changes import get_trigger, list_capture_warnings
+from meshlab.incident.report.from_logs.content import shifts
 from meshlab.incident.report.from_logs.lanes import build_lanes
 from meshlab.incident.report.from_logs.summary import (
     Summary,
@@ -91,6 +92,7 @@ def collect_log_facts(
         ),
         simulations=simulation.descriptions if isinstance(simulation, CauseSimulation) else {},
         lanes=lanes,
+        shifts=tuple(shifts(summary)),
         worst_states=find_worst_states(episode),
         trigger=Statement(
             f"Likely trigger: {trigger['text']}. {trigger.get('undo_note', '')}".strip(),

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from meshlab.incident.detect.formatting import format_count, shorten_text, summarize_names
+from meshlab.incident.parse.shifts import Shift
 from meshlab.incident.report.actions import list_advice_actions
 from meshlab.incident.report.from_logs.summary import (
     MIN_PROBABILITY,
@@ -21,6 +22,7 @@ from meshlab.incident.report.log_lines import format_log_line
 from meshlab.model.units import humanize_duration
 
 MAX_QUOTE = 600
+MAX_PLOTTED_SERIES = 4
 _FURTHER_QUOTES = 4
 _CHECKED = {
     "deployment": "Deployments",
@@ -175,6 +177,15 @@ def causes(summary: Summary) -> list[Entry]:
             text = f"{rank}. {cause_line(cause, first=rank == 1)}" + (f": {reasons}" if reasons else "")
             entries.append(Entry(text, quotes=(*lines[:1], *further)))
     return entries
+
+
+def shifts(summary: Summary) -> list[Shift]:
+    """Return the series to plot for the selected episode, those of its first cause first."""
+    of_causes = (index for cause in summary["ranking"]["causes"] for index in cause.get("findings", ()))
+    indexes = dict.fromkeys((*of_causes, *selected(summary).get("findings", ())))
+    return [shift for index in indexes for shift in summary["findings"][index].get("shifts", ())][
+        :MAX_PLOTTED_SERIES
+    ]
 
 
 def messages(summary: Summary, *, background: bool = False, shown: Iterable[Entry] = ()) -> list[Entry]:

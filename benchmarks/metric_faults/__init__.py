@@ -1,0 +1,1 @@
+"""Score triage on public faults that show only in metrics."""
