@@ -388,9 +388,9 @@ chain-database-format:
     - kubectl -n {namespace} logs {pod} --previous
     - kubectl get pods -A -o wide
   advice:
-    do: 'return to the client version, database engine, state scheme and paths that wrote the data'
+    do: 'use a client version, database engine, state scheme and paths that can read the data; after a rollback, use a fixed newer release or a backup from before the upgrade'
     why: 'the error is about the format or location of the data, and does not show damage'
-    never: 'do not resync before you have tried the previous settings'
+    never: 'do not resync before you have checked these settings, and do not return to a version that was rolled back because it failed'
   injection:
     symptoms: inject-log chain-database-format worker-3
     log:

@@ -243,7 +243,7 @@ service-unreachable:
     why: the Service and its pods are healthy, so the fault is between them and the client
 
 dependency-fails:
-  title: several clients fail on {component}
+  title: clients fail on {component}
   kind: refused
   role: intermediate
   severity: major
@@ -255,7 +255,7 @@ dependency-fails:
     - kubectl get networkpolicies -A
   advice:
     do: check the server's log, connection limit and credentials, and the network path to it
-    why: different workloads fail on the same address
+    why: different workloads fail on it, or a client that has not changed
     never: do not roll back the clients because of this error alone
 
 lookups-fail:
@@ -271,6 +271,48 @@ lookups-fail:
     do: check the cluster domain in the Corefile, the log of CoreDNS, and network policies for port 53
     why: the probes of CoreDNS do not test a lookup
     never: do not roll back the clients because of this error alone
+
+errors-repeat:
+  title: an error keeps repeating in {component}, although the probes pass
+  kind: unhealthy
+  role: intermediate
+  severity: major
+  subject: pod
+  persistent: true
+  leads-to: [crash, refused, timeout, unhealthy]
+  check:
+    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl get pods -A -o wide
+  advice:
+    do: fix the quoted error; if a change preceded it, revert that
+    why: the probes do not test the operation that fails
+
+requests-fail:
+  title: requests fail in {component}, although the probes pass
+  kind: unhealthy
+  role: symptom
+  severity: major
+  subject: pod
+  persistent: true
+  check:
+    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl get pods -A -o wide
+  advice:
+    do: repeat the quoted request, and read the response and the logs of the servers behind it
+    why: an access log shows the status, but not its reason
+
+stale-address:
+  title: an outdated address is still used by {component}
+  kind: config
+  role: cause
+  severity: major
+  subject: pod
+  persistent: true
+  leads-to: [refused, timeout, unhealthy]
+  check: kubectl get services -A
+  advice:
+    do: restart the client, so that it resolves the Service's name again
+    why: some programs resolve names only when they start, and a recreated Service gets another cluster IP
 
 pod-not-ready:
   title: '{component} is not ready'

@@ -26,7 +26,7 @@ node:
   - [stopped, notice, '^\*{8} (?:start to close|close end) \*{8}']
   - [stopped, notice, '^Begin shutdown, currentBlockNum:(?P<block>\d+)']
   - [stopped, notice, '^Auto-stop hit: ']
-  - ['', '', '^PushBlock block number: (?P<block>\d+)']
+  - [state, '', '^[Pp]ushBlock block number: ?(?P<block>\d+)(?:, cost/txs: ?(?P<import_ms>\d{1,9}))?']
   - ['', '', '^Success process block %{TRON_BLOCK}']
   - ['', '', '^HeadNumber: (?P<block>\d+)']
   - ['', '', '^Update hard fork: (?P<fork>[^,]+)']

@@ -2,6 +2,7 @@
 
 import json
 from datetime import UTC, datetime, timedelta
+from itertools import accumulate
 
 import pytest
 
@@ -12,6 +13,11 @@ from meshlab.incident.parse.parsers.fallback import guess_level
 START = datetime(2026, 9, 14, 9, tzinfo=UTC)
 GETH, LIGHTHOUSE = "WARN [%m-%d|%H:%M:%S.000] ", "%b %d %H:%M:%S.000 ERROR "
 AGAVE = "[%Y-%m-%dT%H:%M:%S.000000000Z WARN  solana_rpc::rpc_health] "
+TRON = "%H:%M:%S.000 INFO  [sync-handle-block] [DB](Manager.java:1337) "
+TRON_PEERS = "%H:%M:%S.000 INFO  [peer-manager] [net](PeerManager.java:156) "
+PEER_STATS = (
+    "\n==== Peer stats: all 9, active 9, passive 0\nsyncToFetchSize:{}\nsyncBlockRequestedSize:0\nremainNum:0"
+)
 
 
 def load(folder, name, prefix, messages):
@@ -37,6 +43,46 @@ def test_lag_has_a_start_and_a_trend(step, expected, tmp_path):
     cause = get_cause(incident)
     assert (incident.ongoing, cause["fault"], cause["at"][11:16]) == (True, "chain-lags", "09:00")
     assert expected in cause["confidence_evidence"][-1]
+
+
+def push_blocks(rates, cost_ms):
+    return [
+        f"PushBlock block number: {70_000 + block}, cost/txs: {cost_ms}/300 true."
+        for block in accumulate(rates)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("prefix", "messages", "expected"),
+    [
+        (TRON, push_blocks([20] * 5 + [10] * 10, 6_000), "5 min and growing by 30 s a minute; it needs 6 s"),
+        (TRON, push_blocks([20] + [5] * 20 + [40] * 6, 900), "catches up in 9 min"),
+        (
+            TRON_PEERS,
+            [PEER_STATS.format(1_000 - 40 * minute) for minute in range(11)],
+            "catches up in 15 min",
+        ),
+        (
+            LIGHTHOUSE,
+            [f"Syncing peers: 2, distance: {50 + minute} slots" for minute in range(9)],
+            "count is 2",
+        ),
+        (
+            GETH,
+            [f"Imported new chain segment number={n} elapsed=30s age={n}m" for n in range(2, 9)],
+            "needs 30 s",
+        ),
+    ],
+    ids=["tron-slow", "tron-recovering", "tron-peers", "lighthouse", "geth"],
+)
+def test_lag_has_a_reason_or_a_catch_up_time(prefix, messages, expected, tmp_path):
+    incident = load(tmp_path, "node.log", prefix, messages)
+    assert (incident.ongoing, get_cause(incident)["fault"]) == (True, "chain-lags")
+    assert expected in get_cause(incident)["confidence_evidence"][-1]
+
+
+def test_missed_slots_are_no_lag(tmp_path):
+    assert not load(tmp_path, "tron.log", TRON, push_blocks([19] * 60, 200)).ongoing
 
 
 def test_node_that_has_caught_up_is_resolved(tmp_path):

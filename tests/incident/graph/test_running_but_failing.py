@@ -80,6 +80,14 @@ def test_events_of_different_sandboxes_add_up(shop, tmp_path):
     assert get_cause(shop, tmp_path)["fault"] == "addresses-used-up"
 
 
+def test_waiting_talos_service_quotes_the_controller_that_keeps_failing(shop, tmp_path):
+    shop.add_service("worker-1", "kubelet", "down", "Waiting", "Waiting for volumes /var/mnt to be mounted")
+    error = 'controller failed {"controller": "block.MountController", "error": "failed to unmount: busy"}'
+    lines = (f"worker-1: user: warning: [{ago(age_s)}]: [talos] {error}\n" for age_s in (200, 100, 10))
+    shop.logs["dmesg.log"] = "".join(lines)
+    assert "failed to unmount" in get_cause(shop, tmp_path)["for"][1]["text"]
+
+
 def test_taint_that_blocks_a_pod_is_named(shop, tmp_path):
     shop.objects["Node", "worker-2"]["spec"]["taints"] = [{"key": "repair", "effect": "NoExecute"}]
     shop.unschedule("cart", "0/3 nodes are available: 1 node(s) had untolerated taint(s).")

@@ -22,13 +22,17 @@ _PROBE_ACTIONS = {
     r"deadline exceeded|timeout|timed out": "check that the probe's port is right; if the container is only slow, "
     "give it more CPU or a longer probe timeout",
 }
+_ERROR_ACTIONS = {
+    r"is forbidden: User .* cannot ": "grant its service account the quoted permission with a role and a binding",
+    r"authentication (?:failed|required)|access denied for user|WRONGPASS": "make the client's credentials match "
+    "the server's",
+    r"connection slots|too many (?:clients|connections)|number of clients": "close idle connections, or raise the "
+    "server's connection limit",
+}
 _ACTIONS = {
     "probes-fail": _PROBE_ACTIONS,
     "liveness-fails": _PROBE_ACTIONS,
-    "container-exits": {
-        r"is forbidden: User .* cannot ": "grant its service account the quoted permission with a role and a binding",
-        r"authentication failed|access denied for user|WRONGPASS": "make its credentials match the server's",
-    },
+    **dict.fromkeys(("container-exits", "errors-repeat", "dependency-fails"), _ERROR_ACTIONS),
     "no-endpoints": {
         r"no workload is named after it": "restore the workload behind the Service; if it exists, correct the selector"
     },

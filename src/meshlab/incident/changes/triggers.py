@@ -18,14 +18,15 @@ from meshlab.incident.graph.focus import Focus
 from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model.dependencies.services import ServiceResolver
-from meshlab.model.parsing.coercion import as_mapping, dig
+from meshlab.model.parsing.coercion import dig
 from meshlab.model.snapshot import Record, Snapshot
 from meshlab.model.snapshot.changes.comparison import SnapshotComparison
 from meshlab.model.snapshot.changes.fields import RESTARTED_AT
 from meshlab.model.snapshot.changes.history import list_history
 from meshlab.model.snapshot.changes.interface import ObjectChange, format_object
-from meshlab.model.snapshot.changes.outcomes import Outcomes
+from meshlab.model.snapshot.changes.outcomes import Outcomes, get_creation
 from meshlab.model.snapshot.changes.rollouts import group_revisions
+from meshlab.model.snapshot.config_maps import CONFIG_MAP, list_config_map_uses
 from meshlab.model.snapshot.files.captures import MIXED_CAPTURES
 from meshlab.model.snapshot.health import unix_time
 from meshlab.model.snapshot.records import Key
@@ -36,6 +37,8 @@ CLOCK_SLACK_S = 15.0
 """A change can be recorded just after its first effect."""
 QUIET_S, KNOWN_TEMPLATE_QUIET_S = 60.0, 15.0
 """Pods that were Ready without warnings for this long clear a change, or a restart or rollback. These are estimates."""
+RELOAD_S = 120.0
+"""The kubelet updates a mounted ConfigMap within this time. Later, only a new pod can load the change."""
 _FIELDS_BY_FAULT = {
     "container-oom": r"resources\.|\.image$",
     "evicted-repeatedly": r"resources\.|\.image$|^volumes",
@@ -152,6 +155,8 @@ class _TriggerSelector:
             record.kind == "Pod" and not self._objects.get_node(record) for record in records
         )
         suspects = list(self._iter_suspects(cause, own | needed, onset))
+        # A restart only loads what an edit of a ConfigMap has changed.
+        suspects.sort(key=lambda change: _has_known_template(change) and self._follows_edit(change))
         for change in suspects:
             if (
                 change.key in own
@@ -164,6 +169,13 @@ class _TriggerSelector:
             if is_related and not change.is_repair and self._precedes(change, onset, DEPENDENCY_WINDOW_S):
                 return _serialize(change)
         return None
+
+    def _follows_edit(self, restart: ObjectChange) -> bool:
+        workload = self._objects.find(*restart.key)
+        keys = _list_config_maps(workload) if workload else []
+        return any(
+            edit.key in keys and self._precedes(edit, restart.at or 0.0, QUIET_S) for edit in self._changes
+        )
 
     def _iter_suspects(
         self, cause: Mapping[str, Any], keys: set[Key], onset: float
@@ -181,6 +193,11 @@ class _TriggerSelector:
                 yield change
 
     def _was_quiet_after(self, change: ObjectChange, cause: Mapping[str, Any], onset: float) -> bool:
+        if change.key[0] == CONFIG_MAP and change.at is not None:
+            return onset - change.at > RELOAD_S and not any(
+                change.key in _list_config_maps(pod) and get_creation(pod) >= onset - QUIET_S
+                for pod in self._objects.list_records("Pod", change.key[1])
+            )
         if change.at is None or change.key not in self._revisions:
             return False
         revision = self._revisions[change.key][-1]
@@ -199,9 +216,10 @@ class _TriggerSelector:
         return -CLOCK_SLACK_S <= onset - change.at <= window_s
 
     def _iter_owners(self, record: Record) -> Iterator[Key]:
-        """Yield the workloads of a pod or Service, even if the evidence has only their ReplicaSets or Jobs."""
+        """Yield the workloads and ConfigMaps of a pod or Service, even if only ReplicaSets or Jobs name them."""
         for target in self._objects.find_targets(record) if record.kind == "Service" else [record]:
             yield self._objects.get_workload(target).key
+            yield from _list_config_maps(target)
             if target.owner and (owner := self._objects.find(*target.owner)):
                 yield from owner.owners
 
@@ -212,11 +230,18 @@ class _TriggerSelector:
         if not statuses:
             for kind in ("ResourceQuota", "LimitRange"):
                 yield from (limit.key for limit in self._objects.list_records(kind, record.namespace))
-        if any(status.get("restartCount") or not dig(status, "state", "waiting") for status in statuses):
-            for reference in self._resolver.list_references(as_mapping(record.get("spec")), record.namespace):
+        has_run = any(
+            status.get("restartCount") or not dig(status, "state", "waiting") for status in statuses
+        )
+        if has_run or (record.kind != "Pod" and record.health.state == "up"):
+            for reference in self._resolver.list_references(record.pod_spec, record.namespace):
                 yield "Service", reference.address.namespace, reference.address.name
                 if service := self._resolver.find_service(reference.address):
                     yield from self._iter_owners(service)
+
+
+def _list_config_maps(record: Record) -> list[Key]:
+    return [(CONFIG_MAP, record.namespace, use.name) for use in list_config_map_uses(record.pod_spec)]
 
 
 def _has_known_template(change: ObjectChange) -> bool:

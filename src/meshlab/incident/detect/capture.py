@@ -43,6 +43,7 @@ DERIVED_LABELS = {
     "job": ("Job", "marked Failed"),
     "eviction": ("workload", "losing pods to eviction"),
     "sealed": ("Vault pod", "sealed"),
+    "errors": ("Ready pod", "logging errors"),
     "claim": ("claim", "not bound"),
     "endpoints": ("Service", "not serving"),
     "reference": ("reference", "broken"),
@@ -62,7 +63,7 @@ CHECK_LABELS = {
     **DERIVED_LABELS,
 }
 """The noun for each kind of check, and the words for its failure."""
-POD_CHECKS = ("pod", "container", "run", "sealed")
+POD_CHECKS = ("pod", "container", "run", "sealed", "errors")
 _WORKLOAD_CHECKS = (*POD_CHECKS, *CONTROLLER_CHECKS, "job", "eviction", "claim", "endpoints", "reference")
 _PASSING_LABELS = {"node": "Ready", "machine": "ready", "tunnel": "up", "seal": "unsealed", "pod": "ready"}
 _MAX_NAMES = 3

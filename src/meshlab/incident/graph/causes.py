@@ -23,10 +23,19 @@ from meshlab.incident.detect.subjects import identify
 from meshlab.incident.graph.clients import Clients
 from meshlab.incident.graph.dependencies import Dependencies
 from meshlab.incident.graph.finished import find_failed_jobs, find_repeated_evictions
-from meshlab.incident.graph.interface import CONFIDENCES, LAYERS, Failure, Line, ObjectDiagnosis, RootCause
+from meshlab.incident.graph.interface import (
+    CONFIDENCES,
+    ERRORS,
+    LAYERS,
+    Failure,
+    Line,
+    ObjectDiagnosis,
+    RootCause,
+)
 from meshlab.incident.graph.logs import LogIndex
 from meshlab.incident.graph.machines import explain_platform_check, find_node_pressure
 from meshlab.incident.graph.objects import ObjectIndex
+from meshlab.incident.graph.ready_pods import find_erring_pods
 from meshlab.incident.graph.servers import ServerChecks
 from meshlab.incident.graph.services import ServiceFailures
 from meshlab.incident.graph.workloads import WorkloadFailures
@@ -57,6 +66,8 @@ def diagnose_objects(
     services = ServiceFailures(objects, clients, failing, named)
     services.find()
     failures += services.failures
+    explained = {failure.workload for failure in failures if not failure.is_dormant}
+    failures += _quote_original_lines(list(find_erring_pods(clients, explained, catalogue)), logs)
 
     dependencies = Dependencies(failures, objects, clients)
     servers = ServerChecks(clients, dependencies)
@@ -120,6 +131,10 @@ def _link_failures(
         for failure in failures
         if failure not in recovered
     }
+    for client, others in edges.items():
+        for server in [other for other in others if dependencies.is_provoked(other, client)]:
+            others.remove(server)
+            edges[server].append(client)
     for server, clients in servers.find_shared_servers([failure for failure in edges if not edges[failure]]):
         edges[server] = []
         workloads = {client.workload for client in clients}
@@ -235,7 +250,8 @@ def _get_priority(group: Sequence[Failure], consequence_count: int) -> tuple[obj
     confidence = CONFIDENCES.index(lead.explanation.confidence)
     layer = "workload" if lead.is_momentary else lead.layer
     is_dormant = not consequence_count and all(failure.is_dormant for failure in group)
-    return is_dormant, LAYERS.index(layer), confidence, -len(group) - consequence_count, lead.label
+    is_ready = lead.check.kind == ERRORS and not consequence_count
+    return is_dormant, LAYERS.index(layer), is_ready, confidence, -len(group) - consequence_count, lead.label
 
 
 def _get_order(failure: Failure) -> tuple[int, str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -13,6 +12,7 @@ from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.graph.interface import Line
 from meshlab.incident.graph.logs import ERROR_LEVELS, LogIndex, Message, ProgramLog
 from meshlab.incident.graph.objects import ObjectIndex, guess_workload_name
+from meshlab.incident.graph.repeats import is_repeating, is_sustained
 from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.model.dependencies.services import (
     ServiceAddress,
@@ -20,15 +20,28 @@ from meshlab.model.dependencies.services import (
     ServiceResolver,
     uses_cluster_dns,
 )
-from meshlab.model.parsing.coercion import as_mapping
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number
 from meshlab.model.snapshot import Record
 
 RECENT_S = 600.0
 """The maximum age of a logged error at capture time. Older errors are ignored."""
-MIN_ONGOING_LINES, MIN_ONGOING_S = 5, 20.0
-"""Clients that start before their servers log connection errors for less long than this."""
 QUOTED_LINES = 4
 """The lines of a message that are searched for addresses. One message can name several."""
+GENERIC_NAMES = {"server", "main", "node", "worker", "master", "data", "config", "service"}
+_WELL_KNOWN_PORTS = {
+    3306: "mysql",
+    5432: "postgres",
+    5672: "amqp",
+    6379: "redis",
+    6432: "postgres",
+    27017: "mongo",
+}
+_LIBRARY_SERVERS = {
+    **dict.fromkeys(("psycopg", "asyncpg", "pq", "pgx", "npgsql", "postgresql", "psql"), "postgres"),
+    **dict.fromkeys(("pymysql", "mysqldb", "mariadb"), "mysql"),
+    **dict.fromkeys(("pymongo", "mongodb"), "mongo"),
+    "pika": "amqp",
+}
 
 LOOKUP_ERROR_PATTERN = lazy_regex(
     r"no such host|UnknownHost|ENOTFOUND|EAI_AGAIN|(?:not|n't|to) (?:resolve|translate host)|resolution failed"
@@ -68,11 +81,12 @@ _EXTERNAL_HOST_PATTERN = lazy_regex(
 
 
 class Setting(NamedTuple):
-    """An environment variable or argument of a workload that holds the address of a Service."""
+    """A variable, argument or file of a workload that holds the address of a Service."""
 
     workload: Record
     address: ServiceAddress
     line: Line
+    is_in_file: bool = False
 
 
 class ClientError(NamedTuple):
@@ -172,17 +186,37 @@ class Clients:
             workload = self.objects.get_workload(record)
             for reference in self._list_references(record) if self.objects.get_pods(workload) else ():
                 line = Line(record.source, f"{reference.setting}={reference.text}".lstrip("="))
+                if config_map := reference.config_map:
+                    line = Line(config_map.source, f"{line.text} in ConfigMap {config_map.name}")
                 key = workload, reference.setting, reference.address
-                settings.setdefault(key, Setting(workload, reference.address, line))
+                settings.setdefault(key, Setting(workload, reference.address, line, reference.kind == "file"))
         return list(settings.values())
 
     def _list_references(self, record: Record) -> list[ServiceReference]:
-        spec = record.get("spec") if record.kind == "Pod" else record.get("spec", "template", "spec")
-        return self._resolver.list_references(as_mapping(spec), record.namespace)
+        return self._resolver.list_references(record.pod_spec, record.namespace)
 
     def list_configured(self, client: Record) -> list[ServiceAddress]:
         """Return the Services that a pod or controller is configured to call."""
         return list(dict.fromkeys(reference.address for reference in self._list_references(client)))
+
+    def list_described(self, text: str, client: Record) -> list[ServiceAddress]:
+        """Return the configured Services whose program an error names, as the exception of a client library does."""
+        words = {_LIBRARY_SERVERS.get(word, word) for word in re.findall(r"[a-z]{2,}", text.lower())}
+        words -= {*client.name.split("-"), client.namespace, *GENERIC_NAMES}
+        return [
+            address
+            for address in self.list_configured(client)
+            if not words.isdisjoint(self._list_program_names(address))
+        ]
+
+    def _list_program_names(self, address: ServiceAddress) -> list[str]:
+        names = [address.name]
+        service = self.find_service(address)
+        for port in as_mappings(service.get("spec", "ports")) if service else ():
+            names.append(_WELL_KNOWN_PORTS.get(int(as_number(port.get("port"))), ""))
+        for server in self.list_servers(address)[:1]:
+            names += (str(container.get("name")) for container in self.objects.get_containers(server)[:1])
+        return re.findall(r"[a-z]{4,}", " ".join(names))
 
     def list_needed(self, client: Record) -> list[ServiceAddress]:
         """Return the Services that a client needs, directly or through other Services, including the cluster DNS."""
@@ -213,7 +247,9 @@ class Clients:
         errors: dict[tuple[Record, ServiceAddress, bool, bool], ClientError] = {}
         for log, message, place in places:
             assert log.owner is not None
-            is_ongoing = self._is_ongoing(log, message)
+            is_ongoing = is_repeating(self.logs, log, message, self.objects.capture.at) and is_sustained(
+                message
+            )
             line = Line(place, texts.get(place, ""))
             is_unanswered = bool(CONNECTION_ERROR_PATTERN.search(line.text))
             for address, is_unresolved in self.find_addresses(line.text, log.owner):
@@ -241,7 +277,7 @@ class Clients:
             for log, message in self._iter_recent_messages()
             if log.owner
             and message.template.level in (*ERROR_LEVELS, "warning")
-            and self._is_repeating(log, message)
+            and is_repeating(self.logs, log, message, self.objects.capture.at)
         }
 
     def _iter_recent_messages(self) -> Iterator[tuple[ProgramLog, Message]]:
@@ -252,19 +288,3 @@ class Clients:
                 for message in self.logs.get_messages(log):
                     if not self.objects.capture.at - message.times[-1] > RECENT_S:
                         yield log, message
-
-    def _is_repeating(self, log: ProgramLog, message: Message) -> bool:
-        """Return whether a message is still being repeated when its log ends."""
-        if len(message.lines) < MIN_ONGOING_LINES:
-            return False
-        intervals = len(message.lines) - 1
-        if math.isnan(message.times[0]):
-            lines_after = self.logs.get_messages(log)[-1].lines[-1] - message.lines[-1]
-            return lines_after <= 3 * (message.lines[-1] - message.lines[0]) / intervals
-        interval_s = (message.times[-1] - message.times[0]) / intervals
-        if self.objects.capture.at - message.times[-1] > max(3 * MIN_ONGOING_S, 3 * interval_s):
-            return False
-        return self.logs.get_end_time(log) - message.times[-1] <= max(MIN_ONGOING_S / 4, 3 * interval_s)
-
-    def _is_ongoing(self, log: ProgramLog, message: Message) -> bool:
-        return self._is_repeating(log, message) and not message.times[-1] - message.times[0] < MIN_ONGOING_S

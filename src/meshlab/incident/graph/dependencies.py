@@ -12,14 +12,21 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 
 from meshlab.incident.detect.bursts import group_by
-from meshlab.incident.graph.clients import LOOKUP_ERROR_PATTERN, REMOTE_ERROR_PATTERN, Clients
+from meshlab.incident.graph.clients import (
+    GENERIC_NAMES,
+    LOOKUP_ERROR_PATTERN,
+    RECENT_S,
+    REMOTE_ERROR_PATTERN,
+    Clients,
+)
 from meshlab.incident.graph.finished import OWN_LIMIT_PATTERN
-from meshlab.incident.graph.interface import Failure
-from meshlab.incident.graph.objects import ObjectIndex
+from meshlab.incident.graph.interface import ERRORS, Failure
+from meshlab.incident.graph.objects import ONSET_S, ObjectIndex
 from meshlab.incident.graph.workloads import is_ignored_by_scheduler, list_claims
 from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.model.dependencies.services import ServiceAddress
 from meshlab.model.parsing.coercion import as_mapping, as_strings
+from meshlab.model.snapshot.health import unix_time
 
 _SERVICE_DEPENDENCIES = {
     "kubelet": ("cri", "containerd"),
@@ -40,8 +47,15 @@ _API_PATTERN = lazy_regex(
 )
 _FORBIDDEN_PATTERN = lazy_regex(r"is forbidden: User .* cannot ")
 """An RBAC denial, which shows that the API server works."""
-_APPLICATION_FAULTS = ("container-exits", "ends-again", "job-failed", "pod-not-ready", "service-unreachable")
-_GENERIC_NAMES = {"server", "main", "node", "worker", "master", "data", "config", "service"}
+_APPLICATION_FAULTS = (
+    "container-exits",
+    "ends-again",
+    "job-failed",
+    "pod-not-ready",
+    "service-unreachable",
+    "errors-repeat",
+    "requests-fail",
+)
 _PROBE_FAULTS = ("probes-fail", "liveness-fails")
 _NODE_TAINT_PATTERN = lazy_regex(
     r"node\.kubernetes\.io/(?:not-ready|unreachable|[a-z]+-pressure)|untolerated taint\(s\)"
@@ -98,6 +112,7 @@ class Dependencies:
             "container": self._find_for_pod,
             "run": self._find_for_pod,
             "sealed": self._find_for_pod,
+            ERRORS: self._find_for_pod,
             "job": self._find_for_job,
             "eviction": self._find_for_eviction,
             "reference": self._find_for_client,
@@ -287,6 +302,7 @@ class Dependencies:
         if LOOKUP_ERROR_PATTERN.search(text):
             yield from self._find_outage(self._clients.dns, client)
         yield from self._find_called_services(client, named)
+        yield from self._find_erring_servers(client, named, text)
         if not named:
             yield from self._find_named_programs(client, text)
         is_remote = bool(REMOTE_ERROR_PATTERN.search(text))
@@ -298,6 +314,38 @@ class Dependencies:
         is_external = client.record and self._clients.find_external_hosts(text, client.record)
         if named or (is_remote and not is_external) or client.explanation.role != "cause":
             yield from self.find_needed(client)
+
+    def _find_erring_servers(
+        self, client: Failure, named: list[ServiceAddress], text: str
+    ) -> Iterator[Failure]:
+        """Yield the Ready pods that repeat errors behind the Services that a client's error can be about."""
+        if client.record is None:
+            return
+        addresses = [one for one in named if client.record not in self._clients.list_servers(one)]
+        addresses = addresses or self._clients.list_described(text, client.record)
+        if not addresses and (client.explanation.role != "cause" or REMOTE_ERROR_PATTERN.search(text)):
+            addresses = self._clients.list_configured(client.record)
+        # A proxy or connection pool passes errors on without logging them.
+        proxies = [server for address in addresses for server in self._clients.list_servers(address)[:1]]
+        for address in (*addresses, *(one for proxy in proxies for one in self._clients.list_needed(proxy))):
+            for server in self._clients.list_servers(address):
+                for failure in self._by_record.get(server, ()):
+                    is_other = failure.workload is not client.workload
+                    if (
+                        is_other
+                        and failure.check.kind in (ERRORS, "reference")
+                        and _coincide(client, failure)
+                    ):
+                        yield failure
+
+    def is_provoked(self, server: Failure, client: Failure) -> bool:
+        """Return whether the errors of a Ready server began with a new pod of a client, as after a bad password."""
+        if server.check.kind != ERRORS or server.record is None or client.record is None:
+            return False
+        onset = server.check.since
+        created = unix_time(client.record.get("metadata", "creationTimestamp"))
+        is_new = client.kind == "Pod" and onset and created and 0 <= onset - created <= ONSET_S
+        return bool(is_new) and not self._objects.started_at_onset(server.record, onset)
 
     def _find_named_programs(self, client: Failure, text: str) -> Iterator[Failure]:
         """Yield the failing StatefulSet pods whose program an error names, as that of a Redis client does."""
@@ -315,7 +363,7 @@ class Dependencies:
                 containers = {
                     str(container.get("name")) for container in self._objects.get_containers(pod.record)
                 }
-                for name in containers.intersection(pod.check.name.split("-")) - _GENERIC_NAMES:
+                for name in containers.intersection(pod.check.name.split("-")) - GENERIC_NAMES:
                     programs.setdefault((pod.check.namespace, name), []).append(pod)
         return programs
 
@@ -344,7 +392,12 @@ class Dependencies:
             servers = self._clients.list_servers(address)
             if client.record not in servers:
                 failures = (one for server in servers for one in self._by_record.get(server, ()))
-                yield from (one for one in failures if not one.is_dormant or one.kind == "Pod")
+                yield from (
+                    one
+                    for one in failures
+                    if not one.is_dormant or one.kind == "Pod"
+                    if one.check.kind != ERRORS
+                )
         if addresses and client.workload:
             yield from (
                 one for one in self._by_record.get(client.workload, ()) if one.check.kind == "reference"
@@ -405,6 +458,13 @@ def list_own_errors(failure: Failure) -> list[str]:
     """Return the lines of an explanation without the results of probes, which only name the pod itself."""
     texts = (line.text for line in failure.explanation.lines)
     return [text for text in texts if not text.startswith(("Unhealthy: ", "Killing: "))]
+
+
+def _coincide(client: Failure, server: Failure) -> bool:
+    """Return False if a server had logged its errors for long before the client failed."""
+    return not (
+        client.check.since and server.check.since and client.check.since - server.check.since > RECENT_S
+    )
 
 
 def _is_waiting(machine: Failure) -> bool:

@@ -14,6 +14,8 @@ from meshlab.model.snapshot import Record
 
 STATUS, EVENT, LOG = "its status", "its own event", "its last log lines"
 """The usual sources of an explanation."""
+ERRORS = "errors"
+"""The kind of check that a Ready pod fails by repeating an error."""
 ROLES = ("cause", "intermediate", "symptom")
 CONFIDENCES = ("high", "medium", "low")
 LAYERS = (

@@ -34,13 +34,16 @@ ERROR_LEVELS = ("error", "critical")
 
 _SECTION_START = lazy_regex(r"START logs for (?:container (\S+) of pod )?([^\s/]+)/(\S+) ====")
 _EXITED_PATTERN = lazy_regex(r"[-_./](?:exited|previous|prev)(?:\.\w+)?$")
-_FATAL_PATTERN = lazy_regex(r"\b(?:fatal|panic)\b|^Caused by:|^[\w.$]*(?:Error|Exception): ", re.IGNORECASE)
+_FATAL_PATTERN = lazy_regex(
+    r"\b(?:fatal|panic)\b|^Caused by:|^[\w.$]*(?:Error|Exception)(?:s\.\w+)?: ", re.IGNORECASE
+)
 _NO_LOG_PATTERN = lazy_regex(
     r"Request log error: |Error from server|unable to retrieve container logs|failed to try resolving symlinks"
 )
 """What kubectl prints instead of a log that it cannot read."""
 _STACK_FRAME_PATTERN = lazy_regex(
-    r'\s*(?:at |File "|\.\.\. |--- |/\S+:\d|raise |goroutine \d|created by |\S+\(.*\)$)'
+    r'\s*(?:at |File "|\.\.\. |--- |/\S+:\d|raise |'
+    r"During handling |The above exception |goroutine \d|created by |\S+\(.*\)$)"
 )
 
 
@@ -73,6 +76,10 @@ class Message(NamedTuple):
     def place(self) -> str:
         """The ``file:line`` of the last one."""
         return f"{self.template.file}:{self.lines[-1]}"
+
+    @property
+    def duration_s(self) -> float:
+        return self.times[-1] - self.times[0]
 
 
 class LogStore(NamedTuple):
@@ -150,6 +157,17 @@ class LogIndex:
         """Return the errors among the last lines of a log: fatal ones first, then the latest first."""
         return _select_last_errors(self.get_messages(log))
 
+    def find_controller_errors(self, node: str, since: float) -> list[Message]:
+        """Return the failures that the Talos controllers of a node have repeated after a time, the latest first."""
+        messages = [
+            Message(template, template.lines[-2:].tolist(), template.times[-2:].tolist())
+            for templates in self._templates.values()
+            for template in templates
+            if template.component == node and "controller failed" in template.text
+            if len(template.times) > 1 and template.times[-1] >= since
+        ]
+        return sorted(messages, key=lambda message: -message.times[-1])
+
     def find_later_fatal_line(self, place: str) -> str:
         """Return the ``file:line`` of the fatal error with which a log ends, if that follows `place`."""
         file, _, number = place.rpartition(":")
@@ -163,14 +181,14 @@ class LogIndex:
             self._last_errors[file] = _select_last_errors(sorted(messages, key=lambda message: message.lines))
         for error in self._last_errors[file][:1]:
             is_later = 0 < error.lines[-1] - int(number) < MAX_TRACE_LINES
-            if is_later and _is_fatal(error) and self.find(error.place) is self.find(place):
+            if is_later and is_fatal(error) and self.find(error.place) is self.find(place):
                 return error.place
         return ""
 
     def ends_in_error(self, log: ProgramLog) -> bool:
         """Return whether a log has a fatal error among its last lines, or an error as its last message."""
         errors = self.find_last_errors(log)
-        return bool(errors) and (_is_fatal(errors[0]) or errors[0] is self.get_messages(log)[-1])
+        return bool(errors) and (is_fatal(errors[0]) or errors[0] is self.get_messages(log)[-1])
 
 
 def quote_messages(messages: Iterable[Message]) -> tuple[Line, ...]:
@@ -179,21 +197,22 @@ def quote_messages(messages: Iterable[Message]) -> tuple[Line, ...]:
 
 
 def _select_last_errors(messages: Sequence[Message]) -> list[Message]:
-    messages = [
-        message
-        for message in messages
-        if not _STACK_FRAME_PATTERN.match(strip_timestamp(message.template.example))
-    ]
+    messages = [message for message in messages if not is_stack_frame(message)]
     errors = [
         message
         for message in reversed(messages)
         if message.lines[-1] > messages[-1].lines[-1] - LAST_LINES
-        if message.template.level in ERROR_LEVELS or _is_fatal(message)
+        if message.template.level in ERROR_LEVELS or is_fatal(message)
     ]
-    return sorted(errors, key=lambda message: not _is_fatal(message))[:MAX_ERRORS]
+    return sorted(errors, key=lambda message: not is_fatal(message))[:MAX_ERRORS]
 
 
-def _is_fatal(message: Message) -> bool:
+def is_stack_frame(message: Message) -> bool:
+    return bool(_STACK_FRAME_PATTERN.match(strip_timestamp(message.template.example)))
+
+
+def is_fatal(message: Message) -> bool:
+    """Return whether a message is a fatal error or names an exception."""
     template = message.template
     if template.level == "critical":
         return True

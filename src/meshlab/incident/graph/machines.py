@@ -34,6 +34,9 @@ def explain_platform_check(
         explanation = _explain_node(record, line, objects, catalogue)
     elif check.kind == "service":
         explanation = _explain_service(record, line, logs)
+        if "Waiting" in check.status:  # A controller provides what a service waits for.
+            errors = logs.find_controller_errors(check.node, objects.capture.at - RESTART_WINDOW_S)
+            explanation = replace(explanation, lines=(*explanation.lines, *quote_messages(errors[:2])))
     else:
         explanation = explain("unhealthy", line, source=STATUS, detail=check.status)
     # Health checks of a busy node time out now and then.

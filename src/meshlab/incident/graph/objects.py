@@ -24,6 +24,8 @@ CONTROL_PLANE_PODS = ("kube-apiserver", "kube-controller-manager", "kube-schedul
 CONTROL_PLANE_LABELS = tuple(
     f"node-role.kubernetes.io/{role}" for role in ("control-plane", "controlplane", "master")
 )
+ONSET_S = 30.0
+"""A pod that started less than this before a failure is suspected of it. This is an estimate."""
 DEPLOYMENT_POD_PATTERN = re.compile(r"(.+)-[b-df-hj-np-tv-z\d]{5,10}-\w{5}")
 _OTHER_POD_PATTERN = re.compile(r"(.+)-(?:\d+|[b-df-hj-np-tv-z\d]{5})")
 
@@ -211,6 +213,17 @@ class ObjectIndex:
         if (age_s := self.get(record, "metadata", "ageSeconds")) is not None:
             return as_number(age_s)
         return self.get_age(record.get("metadata", "creationTimestamp"))
+
+    def get_start(self, pod: Record) -> float:
+        """Return the Unix time at which a pod's youngest running container started, or NaN."""
+        starts = (
+            unix_time(dig(status, "state", "running", "startedAt")) for status in iter_container_statuses(pod)
+        )
+        return max(filter(None, starts), default=math.nan)
+
+    def started_at_onset(self, pod: Record, onset: float | None) -> bool:
+        """Return whether a pod began to run just before a failure."""
+        return onset is not None and -5 <= onset - self.get_start(pod) <= ONSET_S
 
     def is_static(self, pod: Record) -> bool:
         """Return whether the kubelet runs a pod independently of the API."""

@@ -16,9 +16,10 @@ from meshlab.incident.graph.clients import (
     Clients,
 )
 from meshlab.incident.graph.dependencies import Dependencies, is_application_failure, list_own_errors
-from meshlab.incident.graph.interface import Failure, Line, explain
+from meshlab.incident.graph.interface import ERRORS, Failure, Line, explain
 from meshlab.incident.graph.logs import ERROR_LEVELS, quote_messages
-from meshlab.incident.graph.objects import guess_workload_name
+from meshlab.incident.graph.objects import ONSET_S, guess_workload_name
+from meshlab.incident.graph.ready_pods import find_prelude
 from meshlab.model.dependencies.services import ServiceAddress
 
 MIN_SHARED_WORDS = 3
@@ -40,10 +41,10 @@ class ServerChecks:
         return is_probed and _has_remote_error(failure) and not self.dependencies.find(failure)
 
     def find_shared_servers(self, roots: Sequence[Failure]) -> Iterator[tuple[Failure, list[Failure]]]:
-        """Yield a failure for each address that several workloads fail on, with those clients."""
+        """Yield a failure for each address that the errors of clients point to, with those clients."""
         by_address: dict[ServiceAddress, list[Failure]] = defaultdict(list)
         unresolving = [root for root in roots if self._find_failed_lookup(root)]
-        if _count_workloads(unresolving) > 1 and not all(root.is_dormant for root in unresolving):
+        if self._point_to_server(unresolving) and not all(root.is_dormant for root in unresolving):
             yield self._build_failure(self.clients.dns, unresolving, "lookups-fail"), unresolving
         for root in roots:
             if (
@@ -55,7 +56,7 @@ class ServerChecks:
                     by_address[address].append(root)
         explained: set[Failure] = set()
         for address, clients in sorted(by_address.items(), key=lambda pair: (-len(pair[1]), pair[0])):
-            if _count_workloads(clients) < 2 or explained.issuperset(clients):
+            if not self._point_to_server(clients) or explained.issuperset(clients):
                 continue
             # Clients that fail on several addresses point to the network, as do ready clients on a single node.
             is_ambiguous = sum(others == clients for others in by_address.values()) > 1
@@ -65,12 +66,39 @@ class ServerChecks:
                 explained.update(clients)
                 yield self._build_failure(address, clients), clients
 
+    def _point_to_server(self, clients: Sequence[Failure]) -> bool:
+        """Return whether several workloads fail, or a pod that had been working and has not been changed."""
+        return _count_workloads(clients) > 1 or any(map(self._had_worked, clients))
+
+    def _had_worked(self, client: Failure) -> bool:
+        if client.record is None or client.check.since is None or client.check.kind not in (ERRORS, "pod"):
+            return False
+        return client.check.since - self.clients.objects.get_start(client.record) > 3 * ONSET_S
+
+    def _list_restarted(self, client: Failure) -> list[ServiceAddress]:
+        """Return the Services of a client in which a pod started just before the client began to fail."""
+        assert client.record is not None
+        return [
+            address
+            for address in self.clients.list_needed(client.record)
+            for server in self.clients.list_servers(address)
+            if self.clients.objects.started_at_onset(server, client.check.since)
+        ]
+
     def _list_suspects(self, client: Failure) -> list[ServiceAddress]:
         """Return the addresses that a client's error can be about. One outside the cluster has no namespace."""
         text = " ".join(list_own_errors(client))
         if client.record is None or LOOKUP_ERROR_PATTERN.search(text):
             return []
-        addresses = self.dependencies.list_named(client)
+        addresses = [
+            address
+            for address in self.dependencies.list_named(client)
+            if client.record not in self.clients.list_servers(address)
+        ]
+        if self._had_worked(client):
+            addresses = (
+                self._list_restarted(client) or addresses or self.clients.list_described(text, client.record)
+            )
         if not addresses and _has_remote_error(client):
             hosts = self.clients.find_external_hosts(text, client.record)
             addresses = [ServiceAddress("", host) for host in hosts] or self.clients.list_configured(
@@ -134,14 +162,19 @@ class ServerChecks:
         errors = list_own_errors(clients[0])
         line = min(clients[0].explanation.lines, key=lambda line: line.text not in errors)
         names = sorted({guess_workload_name(client.check.name) for client in clients})
+        since = min(filter(None, (client.check.since for client in clients)), default=None)
+        preludes = quote_messages(
+            message
+            for server in self.clients.list_servers(address)
+            for message in (find_prelude(self.clients.logs, server, since) if since else ())
+        )
         explanation = explain(
             fault,
             line,
-            *self._find_server_errors(address)[:1],
+            *(preludes or self._find_server_errors(address))[:1],
             source="the log of a client",
             detail=summarize_names(names, 3),
         )
-        since = min(filter(None, (client.check.since for client in clients)), default=None)
         check = StatusCheck(
             "reference",
             address.name,

@@ -54,6 +54,7 @@ class ServiceFailures:
         for setting in self.clients.settings:
             self._check_setting(setting)
         self._check_unresolved_names()
+        self._check_logged_ports()
         self.failures += self._find_unreachable_services()
 
     @cached_property
@@ -217,18 +218,18 @@ class ServiceFailures:
         self._add(failure, errors, is_certain=is_certain)
 
     def _check_setting(self, setting: Setting) -> None:
-        workload, address, line = setting
+        workload, address, line, is_in_file = setting
         service = self.clients.find_service(address)
         errors = self._errors.get((address.namespace, address.name), [])
         if service is not None:
-            ports = _list_ports(service)
-            is_headless = self.objects.get(service, "spec", "clusterIP") in (None, "None")
-            if is_headless or not address.port or not ports or address.port in ports:
+            if not (detail := self._describe_missing_port(service, address.port)):
                 return
-            detail = f"Service {service.name} has no port {address.port}"
             lines = self._find_error(address.namespace, address.name, address.port)
             # A workload's own address is often a default for links, which it never calls.
-            is_certain = workload not in map(self.objects.get_workload, self.objects.select(service))
+            is_own = workload in map(self.objects.get_workload, self.objects.select(service))
+            is_certain = not is_own and (
+                not is_in_file or workload.namespace in self.clients.namespaces_with_errors
+            )
         elif not self.objects.is_listed("Service", address.namespace):
             return
         elif self.objects.find_namesake(address.namespace, address.name):
@@ -252,6 +253,33 @@ class ServiceFailures:
         )
         self._add(failure, lines, is_certain=is_certain)
 
+    def _describe_missing_port(self, service: Record, port: int) -> str:
+        ports = _list_ports(service)
+        is_headless = self.objects.get(service, "spec", "clusterIP") in (None, "None")
+        if is_headless or not port or not ports or port in ports:
+            return ""
+        return f"Service {service.name} has no port {port}, only {join_names(map(str, dict.fromkeys(ports)))}"
+
+    def _check_logged_ports(self) -> None:
+        """Report the ports that clients fail to connect to and that their Services do not offer."""
+        reported = {failure.record for failure in self.failures}
+        for error in self.clients.errors:
+            workload = self.objects.get_workload(error.client)
+            service = self.clients.find_service(error.address)
+            is_current = error.is_ongoing or error.address[:2] in self.named
+            if service is None or workload in reported or not (is_current and error.is_connection_error):
+                continue
+            detail = self._describe_missing_port(service, error.address.port)
+            if detail and error.client not in self.objects.select(service):
+                reported.add(workload)
+                self._add_wrong_address(error, detail)
+
+    def _add_wrong_address(self, error: ClientError, detail: str) -> None:
+        workload = self.objects.get_workload(error.client)
+        explanation = explain("wrong-address", error.line, source="its log", detail=detail)
+        check = build_check("reference", workload, "wrong address")
+        self.failures.append(Failure(workload.kind, check, explanation, workload))
+
     def _find_similar_service(self, address: ServiceAddress) -> str:
         names = [service.name for service in self.objects.list_records("Service", address.namespace)]
         extended = [name for name in names if address.name.startswith(name) or address.name.endswith(name)]
@@ -272,11 +300,7 @@ class ServiceFailures:
             if self.objects.find_namesake(namespace, name):
                 self._add_missing_service(error.address, (error.line,))
             elif error.is_ongoing:
-                workload = self.objects.get_workload(error.client)
-                detail = f"no Service is named {name}"
-                explanation = explain("wrong-address", error.line, source="its log", detail=detail)
-                check = build_check("reference", workload, "wrong address")
-                self.failures.append(Failure(workload.kind, check, explanation, workload))
+                self._add_wrong_address(error, f"no Service is named {name}")
 
     def _add_missing_service(self, address: ServiceAddress, lines: tuple[Line, ...]) -> None:
         namespace, name, _ = address

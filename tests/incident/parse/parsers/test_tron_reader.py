@@ -71,7 +71,10 @@ def test_peer_list_is_one_record_with_lag():
         f"{peer.format(1)}{peer.format(3)}"
     )
     (located,) = read(text)
-    assert (located.record.kind, located.record.fields) == ("chain-behind", {"peers": 2, "behind": 300})
+    assert (located.record.kind, located.record.fields) == (
+        "chain-behind",
+        {"peers": 2, "behind": 300, "time_of_day_s": 25_269.25},
+    )
 
 
 NODE = {

@@ -12,7 +12,9 @@ MAX_TEXT_LENGTH = 8_000
 """Characters of a line that are stored. The copy of the file has the rest."""
 PANIC_PATTERN = re.compile(r'(?:panic|fatal error): |Exception in thread "main" |Unhandled exception\. ')
 """The first line that the Go, Java or .NET runtime prints when it ends a program."""
-EXCEPTION_PATTERN = re.compile(r"Caused by:|[\w$.]+(?:Exception|Error)(?::|$)")
+EXCEPTION_PATTERN = re.compile(
+    r"Caused by:|[\w$.]+(?:Exception|Error|\.(?:errors|exceptions)\.[A-Z]\w+)(?::|$)"
+)
 """The line of a stack trace that names an exception."""
 _TIMESTAMP_PREFIX_PATTERN = re.compile(r'(?:\[?|\{.{0,2000}?"@?(?:time|timestamp|ts)": ?")(?=2\d{3}-)')
 _RUNTIME_PREFIX_PATTERN = re.compile(r"\d{4}-\S+ (?:std(?:out|err) [FP] )?")
@@ -50,7 +52,12 @@ def guess_level(text: str) -> str:
         return "error"
     if level_match := _LOG_LEVEL_PATTERN.search(text, 0, 120):
         return normalize_level(level_match[1] or level_match[2])
-    return "error" if _ERROR_WORD_PATTERN.search(text.lower()) else ""
+    return "error" if describes_failure(text) else ""
+
+
+def describes_failure(text: str) -> bool:
+    """Return whether a line has a word such as "failed" or "refused", whatever its level."""
+    return bool(_ERROR_WORD_PATTERN.search(text.lower()))
 
 
 def make_unparsed_record(text: str) -> LogRecord:

@@ -60,6 +60,8 @@ def list_history(snapshot: Snapshot, captured_at: float = math.nan) -> list[Obje
     for record in snapshot:
         if record.kind in _EDITED_KINDS:
             changes += _iter_edits(record)
+        if record.kind == "Service":
+            changes += _iter_late_creation(record, snapshot)
         if record.kind not in ("Deployment", "StatefulSet", "Node"):
             continue
         events = [(get_event_time(event, captured_at), event) for event in snapshot.events(record)]
@@ -157,6 +159,14 @@ def _iter_node_changes(node: Record, events: Sequence[tuple[float, Record]]) -> 
             since = unix_time(next(taints, {}).get("timeAdded")) or at
             undo = build_kubectl("uncordon", node.key) if node.get("spec", "unschedulable") else ""
             yield ObjectChange(node.key, "cordon", since or None, "was cordoned", event.source, undo)
+
+
+def _iter_late_creation(service: Record, snapshot: Snapshot) -> Iterator[ObjectChange]:
+    """A Service that is clearly younger than the workload of its name was added or recreated."""
+    for kind in ("Deployment", "StatefulSet"):
+        workload = snapshot.find(kind, service.namespace, service.name)
+        if workload and 0 < get_creation(workload) < get_creation(service) - ROLLOUT_STEP_S:
+            yield ObjectChange(service.key, "creation", get_creation(service), "was created", service.source)
 
 
 def _iter_edits(record: Record) -> Iterator[ObjectChange]:

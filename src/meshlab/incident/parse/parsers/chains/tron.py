@@ -39,7 +39,8 @@ _CONTINUATION = lazy_regex(r"(?!\d\d:\d\d:\d\d\.\d{3} |\{|\$ |```)")
 _STACK_FRAME_PATTERN = lazy_regex(r"\n[ \t]+(?:at |\.\.\. \d+ (?:common frames|more))[^\n]*")
 _CAUSED_BY_PATTERN = lazy_regex(r"\nCaused by: ([^\n]+)")
 _PEER_STATS_PATTERN = lazy_regex(r"=+ Peer stats: all (\d+), active (\d+), passive (\d+)")
-_REMAINING_BLOCKS_PATTERN = lazy_regex(r"\nremainNum:(\d+)")
+_REMAINING_BLOCKS_PATTERN = lazy_regex(r"(?:\nsyncToFetchSize:(\d+)(?:\nsync\w+:-?\d+)*)?\nremainNum:(\d+)")
+"""The blocks that are queued for fetching from a peer, and those that it has beyond them."""
 
 
 class TronParser(LogParser):
@@ -52,12 +53,17 @@ class TronParser(LogParser):
         if match is None:
             return None
         hours, minutes, seconds, fraction, level, _, _, location, message = match.groups()
-        timestamp = make_dateless_timestamp(parse_time_of_day(hours, minutes, seconds, fraction), fraction)
+        time_of_day_s = parse_time_of_day(hours, minutes, seconds, fraction)
+        timestamp = make_dateless_timestamp(time_of_day_s, fraction)
         if location.startswith(("PeerManager", "SyncPool")) and (
             peers := _PEER_STATS_PATTERN.search(message)
         ):
-            return _parse_peer_stats(timestamp, peers, message)
-        return _make_record(timestamp, normalize_level(level), message.strip())
+            record = _parse_peer_stats(timestamp, peers, message)
+        else:
+            record = _make_record(timestamp, normalize_level(level), message.strip())
+        if record.kind in ("state", "chain-behind"):  # A trend needs no date.
+            return record._replace(fields={**record.fields, "time_of_day_s": time_of_day_s})
+        return record
 
     def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if "solidityBlock" in item and "block" in item:
@@ -99,12 +105,13 @@ def _make_record(timestamp: ParsedTimestamp | None, level: str, text: str) -> Lo
 def _parse_peer_stats(timestamp: ParsedTimestamp | None, stats: re.Match[str], message: str) -> LogRecord:
     """Summarize a peer list as the peer count and the largest block lag."""
     peers = int(stats[1])
-    behind = max((int(remaining) for remaining in _REMAINING_BLOCKS_PATTERN.findall(message)), default=0)
-    kind = "chain-behind" if behind else ""
+    counts = _REMAINING_BLOCKS_PATTERN.findall(message)
+    behind = max((int(queued or 0) + int(remaining) for queued, remaining in counts), default=0)
+    kind = "chain-behind" if behind else "state"
     if not peers:
         kind = "chain-stands"
     text = f"{peers} peers ({stats[2]} active)" + (f", {behind} blocks behind them" if behind else "")
-    level = "warning" if kind else "info"
+    level = "info" if kind == "state" else "warning"
     fields: dict[str, Any] = {"peers": peers, "behind": behind, **({} if peers else {"lacks": "peers"})}
     return LogRecord(text, timestamp, level, "tron", "", kind, fields, continuation=_CONTINUATION)
 
