@@ -19,7 +19,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Literal
 
-from meshlab import __version__
 from meshlab.emulate import host_loopback, requirements, reservations, running
 from meshlab.emulate.control import CONTROL_FILE, EmulatorNotRunningError, SupervisorClient
 from meshlab.emulate.reservations import TALOS_PORT as TALOS_PORT
@@ -31,6 +30,7 @@ from meshlab.live.target import Target
 from meshlab.model import LiveError, MeshlabError, Topology
 from meshlab.model.extras import require_posix
 from meshlab.model.spec import dump, load
+from meshlab.version import __version__
 
 Progress = Callable[[str], None]
 
