@@ -58,7 +58,8 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
 
         design = self._prepare_design()
         try:
-            return Review(design, upgrade)
+            with NotebookProgressBar("Reviewing"):
+                return Review(design, upgrade)
         except InputError as error:
             # The engine reports against the command-line option.
             raise InputError(

@@ -20,6 +20,7 @@ from meshlab.planning.report.formatting import span
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 from meshlab.planning.whatif import Change, WhatIfEvaluator, WhatIfResult
 from meshlab.reporting.html import Cell, html_table
+from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -77,7 +78,8 @@ def compare(
     for label, design in designs.items():
         # A `Cluster` is validated, and a bound one adds its running workloads. A plain topology is used as it is.
         topology = design._prepare_design() if hasattr(design, "_prepare_design") else design
-        result = WhatIfEvaluator(topology, samples=samples, seed=seed, day=day)(change, horizon_s)
+        with NotebookProgressBar(f"Evaluating {label}"):
+            result = WhatIfEvaluator(topology, samples=samples, seed=seed, day=day)(change, horizon_s)
         evaluated.append(EvaluatedDesign(label, topology, result))
     return DesignComparison(evaluated, day)
 

@@ -51,7 +51,8 @@ def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot) -> Cluster:
         return load(edits.validate_spec({"meshlab": "v1", **edits.to_yaml_value(file)}, "spec"))
     path = _expand_home(file)
     try:
-        return load(spec.load(path))
+        with NotebookProgressBar("Reading the spec"):
+            return load(spec.load(path))
     except InputError:
         from meshlab.importers import detect_format
 
@@ -199,9 +200,10 @@ def import_design(
     files = files if path is None else (path, *files)
     if not files and not extra_specs:
         raise InputError.single("import_design", "pass at least one file")
-    imported = importers.import_design(
-        *map(_expand_home, files), element_kinds=element_kinds, extra_specs=extra_specs
-    )
+    with NotebookProgressBar("Importing"):
+        imported = importers.import_design(
+            *map(_expand_home, files), element_kinds=element_kinds, extra_specs=extra_specs
+        )
     return Cluster(**get_topology_fields(imported.topology), questions=Records(imported.questions))
 
 

@@ -66,7 +66,9 @@ def review(
     """
     from meshlab.api.analysis.review import Review
 
-    result = Review(load_topology(spec), to)
+    topology = load_topology(spec)
+    with show_activity("reviewing"):
+        result = Review(topology, to)
     print_result(
         result.to_dict(), as_json, _format_full_review(result) if verbose else _format_review(result)
     )
@@ -151,7 +153,7 @@ def show(
             raise InputError.single("--format png", "requires an output file", "add `-o topology.png`")
         from meshlab.views.topology.plot import plot_topology
 
-        with report_write_errors(output):
+        with report_write_errors(output), show_activity("drawing"):
             plot_topology(topology).savefig(output, dpi=150, format="png")
         print_result({"file": str(output)}, as_json, f"wrote {output}")
         return
@@ -302,7 +304,8 @@ def import_(
     box_kinds = dict(_parse_box_kind(entry) for entry in said or ())
     live_cluster, live_target = _query_running_cluster(live, target) if live else (None, None)
     live_specs = live_cluster.partial_specs if live_cluster else ()
-    imported = import_design(*designs or (), element_kinds=box_kinds, extra_specs=live_specs)
+    with show_activity("importing"):
+        imported = import_design(*designs or (), element_kinds=box_kinds, extra_specs=live_specs)
     if interactive and imported.questions:
         box_kinds |= {question.id: _prompt_for_box_kind(question) for question in imported.questions}
         imported = import_design(*designs or (), element_kinds=box_kinds, extra_specs=live_specs)
@@ -311,7 +314,8 @@ def import_(
 
         store_credentials(live_cluster, imported.topology, live_target)
     topology = with_relative_patch_paths(imported.topology, output.parent if output else Path())
-    text = dump(save_private_patches(topology, output.parent) if output else topology)
+    with show_activity("writing the spec"):
+        text = dump(save_private_patches(topology, output.parent) if output else topology)
     notices = []
     if UNSAVED_PATCH in text:
         notices.append("patches that may contain secrets are not printed; pass -o FILE to save them")

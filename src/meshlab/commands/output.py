@@ -201,7 +201,8 @@ def load_topology(spec: Path) -> Topology:
     from meshlab.model.spec import load
 
     try:
-        return load(spec)
+        with show_activity("reading the spec"):
+            return load(spec)
     except InputError:
         from meshlab.importers import detect_format
 

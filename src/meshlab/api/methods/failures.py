@@ -10,6 +10,7 @@ from meshlab.api import arguments
 from meshlab.api.arguments import Duration, Names
 from meshlab.api.design import get_topology_fields
 from meshlab.api.methods.base import AnalysedDesign
+from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -195,7 +196,8 @@ class FailureMethods(AnalysedDesign):
         """
         from meshlab.api.analysis.availability import Availability
 
-        return Availability(self._prepare_design(), service and arguments.get_name(service), seed)
+        with NotebookProgressBar("Solving the fault trees"):
+            return Availability(self._prepare_design(), service and arguments.get_name(service), seed)
 
     def advise(self, *down: Names) -> RecoveryOptions:
         """List the recovery options of each Raft group, safest first, and the actions to avoid.

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Self
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration, Names
 from meshlab.api.methods.base import AnalysedDesign
+from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     from datetime import date
@@ -174,7 +175,8 @@ class PlanningMethods(AnalysedDesign):
             from meshlab.live.aws.prices import create_pricing_session
 
             aws = create_pricing_session(binding.target)
-        return Cost(design, by=by, aws=aws, required=False, samples=samples, seed=seed)
+        with NotebookProgressBar("Estimating costs"):
+            return Cost(design, by=by, aws=aws, required=False, samples=samples, seed=seed)
 
     def size_workers(
         self, horizon: Duration = "24mo", *, budget: float | None = None, on: date | str | None = None

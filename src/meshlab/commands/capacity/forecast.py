@@ -37,7 +37,6 @@ from meshlab.commands.output import (
     print_result,
     progress_bar,
     report_write_errors,
-    show_activity,
     table,
 )
 from meshlab.commands.screen import format_screen
@@ -86,8 +85,7 @@ def capacity(
     if plot and plot.suffix.lower() not in (".png", ".svg", ".pdf"):
         raise InputError.single(plot, "unknown image format", "use .png, .svg or .pdf")
     ensure_writable(plot)
-    with show_activity("reading the spec"):
-        topology = load_topology(spec)
+    topology = load_topology(spec)
     day = parse_date_option("--on", on)
     horizon_s = parse_horizon(horizon)
     history_s = parse_duration_option("--history", history, "for example 90d")
