@@ -1,10 +1,10 @@
-"""The drain and the wait for restarted static pods, against real kubelets."""
+"""The drain, the probe pods and the wait for restarted static pods, against real kubelets."""
 
 from __future__ import annotations
 
 import json
 import ssl
-from contextlib import nullcontext
+from contextlib import ExitStack, nullcontext
 from datetime import UTC, datetime
 from types import SimpleNamespace
 from urllib.request import urlopen
@@ -17,6 +17,7 @@ from meshlab.live.talos.resources import NODENAME, STATIC_POD
 from meshlab.live.target import Target, TargetTimeouts
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes import pod_network, probe_pods
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, StepFailed
 from support.clock import WAIT_TIMEOUT_S, until
@@ -63,6 +64,35 @@ def test_drain_ends_although_a_replacement_returns_to_the_node(real_cluster, tmp
     finally:
         real_cluster.kubectl("uncordon", "w-2")
         real_cluster.kubectl("delete", "deployment", "tolerant", "--cascade=foreground")
+
+
+def test_each_network_probe_passes_and_fails(real_cluster, tmp_path, monkeypatch):
+    """The cluster's CNI ignores NetworkPolicies. For the passing case, a packet filter takes the enforcer's place."""
+    for module in (probe_pods, pod_network):
+        monkeypatch.setattr(module, "redact", lambda _, text: text)
+    pods = {"meshlab-probe-0": ["w-1"], "meshlab-probe-1": ["w-2"]}
+
+    def list_failures(mtu, retries):
+        context = make_context(tmp_path, retries=retries, kubernetes=api)
+        expected = pod_network.ExpectedPodNetwork(mtu=mtu, enforces_policies=True)
+        results = probe_pods.run_probes(context, pods, expected=expected)
+        assert [result.ran for result in results] == [True] * 6, results
+        assert not real_cluster.get("pods,networkpolicies", "--selector=meshlab/probe")
+        return [result.claim for result in results if result.is_blocking]
+
+    def apply_and_enforce(manifest):
+        if manifest["kind"] == "NetworkPolicy":
+            filters.enter_context(real_cluster.drop_port(8080))
+        return type(api).apply(api, manifest)
+
+    with connect(Secret(real_cluster.kubeconfig.read_text())) as api:
+        with ExitStack() as filters, monkeypatch.context() as patch:
+            patch.setattr(api, "apply", apply_and_enforce)
+            assert list_failures(1500, WAIT_TIMEOUT_S) == []
+        monkeypatch.setattr("meshlab.provision.manifests.probe._DOWNLOAD_TIMEOUT_S", 3)
+        with real_cluster.drop_large_packets("w-1", "w-2", 1499):
+            failures = list_failures(1370, retries=3)
+    assert failures == [probe_pods.FULL_SIZE_CHECK, pod_network.MTU_CHECK, pod_network.POLICY_CHECK]
 
 
 class TalosOverKubelet:

@@ -27,7 +27,9 @@ EXAMPLES = {
 }
 BY_ID = {change.id: change for change in CHANGES}
 OMNI = {"versions": {"omni": "v1.14.0"}, "orchestrator": {"name": "omni", "hosted": "self"}}
-UPGRADE_READY_PATCH = {"networks": {"time-servers": ["time.small.example"]}, **OMNI}
+UPGRADE_READY_PATCH = apply_patch(
+    OMNI, {"networks": {"time-servers": ["time.small.example"]}, "versions": {"talos": "v1.13.9"}}
+)
 """The small design needs an explicit time server and a recent Omni to upgrade without warnings."""
 
 

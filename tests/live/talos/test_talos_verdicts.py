@@ -144,6 +144,11 @@ def with_every_setting(cluster: Topology) -> Topology:
             endpoint_filters=("0.0.0.0/0", "!10.0.0.0/8"),
         ),
         replace(cluster.machine("worker-2"), sysctls=("vm.swappiness=1",)),
+        replace(
+            cluster["control-plane-firewall"],
+            name="rack",
+            machines=tuple(node.name for node in cluster.workers),
+        ),
     ):
         cluster = cluster.with_component(changed)
     return replace(

@@ -18,7 +18,7 @@ from meshlab.live.talos.machine_config import build_node_config
 from meshlab.live.talos.patch import apply_patches, parse_documents
 from meshlab.live.talos.setting_effects import get_setting_effect
 from meshlab.live.talos.volume_formats import read_volume_formats
-from meshlab.model.spec import load
+from meshlab.model.spec import data_file, load
 from meshlab.model.spec.inline_patch import InlinePatch
 from meshlab.provision import planner
 from meshlab.provision.bringup import destroy, plan_bringup
@@ -27,17 +27,24 @@ from meshlab.provision.export.policies import collect_permissions
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance.config_rollout import find_rollout
 from meshlab.provision.maintenance.reboot import plan_reboot
+from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.ownership import Ownership
 from meshlab.provision.state.records import Outcome, RecordKind
+from meshlab.provision.systems.omni.interruptions import needs_turn
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.permissions import DATA_READ_PERMISSIONS, allow_kubernetes, allow_vault
 from meshlab.provision.systems.session import open_context
-from meshlab.provision.systems.talos.config_drift import applies_in_place, diff_machine_config, diff_patch
+from meshlab.provision.systems.talos.config_drift import (
+    applies_in_place,
+    changes_network,
+    diff_machine_config,
+    diff_patch,
+)
 from meshlab.provision.systems.talos.configuration import parse_node_settings
 from meshlab.provision.systems.talos.volume_changes import find_impossible_changes
 from support.clock import until
@@ -47,6 +54,8 @@ STATIC_KEY = "{slot: 1, static: {passphrase: hunter2}}"
 FILE = "machine: {files: [{path: /var/a, op: create, content: a}]}"
 ETCD_FLAG = "cluster: {etcd: {extraArgs: {snapshot-count: '5'}}}"
 API_FLAG = "cluster: {apiServer: {extraArgs: {v: '2'}}}"
+FLANNEL_POLICIES = "cluster: {network: {cni: {flannel: {kubeNetworkPoliciesEnabled: true}}}}"
+RP_FILTER = "machine: {sysctls: {net.ipv4.conf.all.rp_filter: '1'}}"
 MASTERS = ["master-1", "master-2", "master-3"]
 
 
@@ -83,6 +92,8 @@ def test_what_talos_refuses_to_apply_at_once_needs_a_reboot():
         ("machine: {kernel: {modules: [{name: a, parameters: [b]}]}}", "disruptive", False),
         ("{kind: FutureConfig, a: b}", "unknown", False),
         (encrypt(NODE_KEY), "volume-format", False),
+        ("{kind: SysctlConfig, params: {vm.swappiness: '1'}}", "immediate", True),
+        (FLANNEL_POLICIES, "manifest-sync", True),
         (ETCD_FLAG, "next-boot", True),
         (API_FLAG, "restarts", False),
         (FILE, "reboot", False),
@@ -91,6 +102,27 @@ def test_what_talos_refuses_to_apply_at_once_needs_a_reboot():
 def test_effect_of_a_patch(patch, effect, in_place):
     (edit,) = diff_patch(patch, "")
     assert (edit.masked().effect, applies_in_place([edit])) == (effect, in_place)
+
+
+@pytest.mark.parametrize(
+    ("new", "old"),
+    [
+        (RP_FILTER, ""),
+        ("machine: {sysctls: {net/ipv4/conf/eth0.7/rp_filter: '1'}}", ""),
+        ("machine: {sysctls: {$patch: delete}}", ""),
+        ("machine: {sysfs: {class.net.eth0.mtu: '1200'}}", ""),
+        ("{kind: SysctlConfig, params: {a: b, net.ipv4.ip_forward: '0'}}", ""),
+        (
+            "{kind: SysctlConfig, params: {a: b, net.ipv4.ip_forward: '0'}}",
+            "{kind: SysctlConfig, params: {a: b}}",
+        ),
+        ("{kind: SysfsConfig, params: {class.net.eth0.mtu: '1200'}}", ""),
+        ("{kind: KubeNodeConfig, nodeIP: {validSubnets: [10.0.0.0/8]}}", "{kind: KubeNodeConfig}"),
+    ],
+)
+def test_network_settings_get_a_turn_a_trial_and_the_quorum_guard(new, old):
+    for edits in (diff_patch(new, old), diff_patch(old, new)):
+        assert needs_turn(edits) and all(map(changes_network, edits)) and not applies_in_place(edits)
 
 
 def test_udev_rules_need_no_reboot_from_talos_1_14():
@@ -139,6 +171,42 @@ def test_boot_time_change_is_tested_on_one_node_first(roll, nodes):
 def test_next_machine_waits_for_restarted_components(roll, nodes):
     plan = roll(API_FLAG, MASTERS, nodes)
     assert "talos/components-master-1" in plan.ancestors("talos/master-2-config") and not list_rebooted(plan)
+
+
+def test_every_member_reboots_for_a_new_peer_address(roll):
+    assert list_rebooted(roll("cluster: {etcd: {advertisedSubnets: [10.20.0.0/16]}}", MASTERS)) == MASTERS
+
+
+@pytest.mark.parametrize(
+    ("patch", "talos", "reported"),
+    [
+        (FLANNEL_POLICIES, "v1.13.9", True),
+        ("cluster: {proxy: {mode: nftables}}", "v1.13.9", True),
+        ("cluster: {coreDNS: {disabled: true}}", "v1.13.9", True),
+        ("cluster: {inlineManifests: [{name: a, contents: b}]}", "v1.13.9", True),
+        ("machine: {features: {kubePrism: {port: 7446}}}", "v1.13.9", True),
+        ("{kind: KubeFlannelCNIConfig, backendMTU: 1400}", "v1.14.1", True),
+        ("{kind: KubeSpanConfig, mtu: 1400}", "v1.14.1", True),
+        ("{kind: KubeSpanConfig, mtu: 1400}", "v1.13.9", False),
+        (API_FLAG, "v1.13.9", False),
+    ],
+)
+def test_a_needed_manifest_sync_is_reported(roll, cluster, patch, talos, reported):
+    topology = replace(cluster, versions=replace(cluster.versions, talos=talos))
+    assert (
+        "upgrade-k8s --to 1.36.3" in format_approval_notices(roll(patch, MASTERS), topology)[0]
+    ) == reported
+
+
+@pytest.mark.parametrize(("booted", "requested"), [("direct", "omni"), ("omni", "direct")])
+def test_a_mode_that_the_emulator_was_not_started_for_is_refused(cluster, target, booted, requested):
+    with pytest.raises(CannotPlan, match="emulate up"):
+        plan_bringup(cluster, replace(target, mode=booted), requested)
+
+
+def test_omni_mode_without_an_omni_is_refused(target):
+    with pytest.raises(CannotPlan, match="Omni's URL"):
+        plan_bringup(load(data_file("examples/colocation.yaml")), target, "omni")
 
 
 def test_machine_that_did_not_answer_is_not_changed_out_of_turn(roll, monkeypatch):
@@ -319,8 +387,15 @@ def test_omni_sync_that_was_planned_blindly_leaves_running_machines_alone(tmp_pa
 
 
 @pytest.mark.long
-def test_change_to_a_shared_omni_patch_needs_the_opt_out(tmp_path):
+def test_cluster_wide_changes_in_omni_take_turns_or_need_the_opt_out(tmp_path):
     with install(tmp_path, "omni") as (site, _):
+        original = site.topology
+        policies = replace(original, versions=replace(original.versions, flannel_policies=True))
+        assert "manifest-sync" in format_approval_notices(plan_bringup(policies, site.target), policies)[0]
+        plan = plan_bringup(replace(original, patches=(InlinePatch(RP_FILTER),)), site.target)
+        assert "omni/master-1-config" in plan.ancestors("omni/worker-1-config")
+        assert [verdict.step for verdict in Guard(original).refusals(plan)] == ["omni/master-1-config"]
+
         site.spec.write_text(site.spec.read_text() + "networks: {pods: 10.200.0.0/16}\n")
         changed = load(site.spec)
         with pytest.raises(CannotPlan, match="--omni-rollout"):

@@ -1,8 +1,8 @@
-"""Every spec setting changes the plan, is refused, or produces a notice. None is silently ignored."""
+"""Every spec setting changes what a bring-up sends, is refused, or produces a notice. None is silently ignored."""
 
 from __future__ import annotations
 
-import json
+from collections.abc import Iterator
 from dataclasses import fields, replace
 from typing import Any
 from uuid import uuid4
@@ -12,44 +12,83 @@ import pytest
 from fakes.talos_site import shared_bundle
 from meshlab.commands.bringup.plan_text import format_approval_notices
 from meshlab.emulate.kubernetes.objects import schemas
+from meshlab.importers import import_design
 from meshlab.live import yaml_text
 from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.target import Target
-from meshlab.model import MeshlabError, Topology
+from meshlab.model import Topology
 from meshlab.model import components as c
 from meshlab.model.components import MachineGroup
+from meshlab.model.spec.inline_patch import InlinePatch
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.manifests import vault
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.state.connections import TALOS_SECRETS
 from meshlab.provision.systems.omni.rendering import render_template
+from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.configuration import render_desired_config
 from meshlab.provision.unapplied import describe_unapplied_settings
+from support.provision.sent_configs import (
+    render_config,
+    render_omni_template,
+    render_requests,
+    render_sent_documents,
+)
 
 DESCRIPTIVE_FIELDS = {
     "site": "provider internet_via",
     "uplink": "site bandwidth",
-    "zone": "site",
+    "zone": "site zone_id",
     # on-premises hardware is discovered, not provisioned
-    "machine": "other_addresses memory network_rate boot disks host monthly_cost ephemeral_storage extended_resources"
-    " not_ready observed",
+    "machine": "site nat cores other_addresses memory network_rate boot disks host monthly_cost ephemeral_storage"
+    " extended_resources not_ready observed",
     "link": "a b latency loss bandwidth mtu routed",
     "overlay": "technology discovery claimed_prefix",
     "discovery": "within",
-    # used only in Omni mode
-    "orchestrator": "endpoint hosted disk_encryption backup_every workers_at_once monthly_cost",
+    "orchestrator": "endpoint hosted monthly_cost",
     "raft-group": "engine backup_every database_size",
     "service": "role members needs",
     "workload": "group unscheduled max_replicas needs min_ready startup software leader part_of"
     " optional_needs inferred_from not_ready not_started object containers request_rules",
     "group": "technology machines autoscaler max_nodes max_cores max_memory",
-    "firewall": "machines rules",
-    "networks": "operators pod_mtu",
     "versions": "etcd omni",  # Talos bundles etcd, and meshlab does not install Omni
 }
-"""The fields that only describe a component, by kind. Every other field must affect the plan."""
+"""Facts about what exists without meshlab, by kind. Nothing that a user expects to be configured belongs here."""
+REFUSED_FIELDS = {
+    "site": "vpc_id",  # only valid together with the zones' subnet ids
+    "zone": "subnet_id",
+    "machine": "role public_address instance_type",
+    "overlay": "port",
+    "raft-group": "voters check_quorum lease",
+    "workload": "audit_devices storage_class storage_path mode",
+    "versions": "vault",
+}
+"""The fields that cannot change alone. For any other field, an error does not count as an effect."""
+OTHER_MODE_FIELDS = {"direct": {"workers_at_once"}, "omni": {"endpoint"}}
+"""What a mode has no use for: direct mode changes one worker at a time, and Omni provides the API endpoint."""
+VALID_VALUES = {
+    "labels": (("more", "1"),),
+    "images": (("etcd", "mirror.lab/etcd:v3.6.12"),),
+    "egress": tuple(c.EgressRule(protocol, (1, 65535), ("0.0.0.0/0",)) for protocol in ("tcp", "udp")),
+    "rules": (c.FirewallRule("udp", (51820, 51820), ("0.0.0.0/0",)),),
+    "machines": ("master-1", "master-2", "worker-1"),
+    "patches": (InlinePatch("machine: {sysctls: {a: b}}"),),
+    "disruption_budget": c.DisruptionBudget(1),
+    "reserved_cores": 1.0,
+    "reserved_memory": 1.0,
+    "zone": "us-east-1b",
+    "address": "10.20.1.99",
+    "consensus_image": "sigp/lighthouse:v8.0.0",
+    "endpoint": "https://other.example:6443",
+    "pods": "10.200.0.0/16",
+    "services": "10.201.0.0/16",
+    "operators": ("10.51.0.0/24",),
+    "advertised_subnets": ("10.20.0.0/16",),
+    "backup_every": 7200.0,
+}
+"""Replacements for the fields that `mutate_value` would make invalid."""
 
 
 def mutate_value(value: Any) -> Any:
@@ -63,68 +102,75 @@ def mutate_value(value: Any) -> Any:
     return (*value, "more=1") if isinstance(value, tuple) and all(isinstance(v, str) for v in value) else None
 
 
-def serialize_bringup(topology: Topology, target: Target) -> str:
-    """Return the bring-up's notices, error or steps as text. Mutated names may be dangling and cause lookup errors."""
-    if notices := list(describe_unapplied_settings(topology)):
-        return repr(notices)
-    try:
-        steps = plan_bringup(topology, target, mode="direct", compare_live=False)
-    except (MeshlabError, LookupError, StopIteration, ValueError) as error:
-        return repr(error)
-    return json.dumps([step.to_dict() for step in steps], default=str)
+def iter_mutations(cluster: Topology) -> Iterator[tuple[str, str, Topology]]:
+    """Yield the kind, the field and the changed topology for each field that is not descriptive."""
+    parts = [(name, getattr(cluster, name)) for name in ("networks", "settings", "versions")]
+    for kind, part in (*parts, *((component.kind, component) for component in cluster.components)):
+        exempt = f"name reliability gaps assumed source {DESCRIPTIVE_FIELDS.get(kind, '')}".split()
+        for name in (field.name for field in fields(part) if field.name not in exempt):
+            value = VALID_VALUES.get(name) or mutate_value(getattr(part, name))
+            assert value is not None, f"add {name} to VALID_VALUES"
+            new = replace(part, **{name: value})
+            yield (
+                kind,
+                name,
+                cluster.with_component(new) if kind in c.KINDS else replace(cluster, **{kind: new}),
+            )
 
 
-def find_ignored_fields(component: Any, name: str, before: str, plan: Any) -> set[str]:
-    ignored = set()
-    for field in fields(type(component)):
-        if field.name in (
-            "name",
-            "reliability",
-            "gaps",
-            "assumed",
-            "source",
-            *DESCRIPTIVE_FIELDS.get(name, "").split(),
-        ):
-            continue
-        value = mutate_value(getattr(component, field.name))
-        if field.name == "labels":
-            value = (("more", "1"),)
-        if field.name == "images":
-            value = (("etcd", "mirror.lab/etcd:v3.6.12"),)
-        if field.name == "egress":
-            value = tuple(c.EgressRule(protocol, (1, 65535), ("0.0.0.0/0",)) for protocol in ("tcp", "udp"))
-        if field.name in ("reserved_cores", "reserved_memory", "disruption_budget"):
-            value = c.DisruptionBudget(1) if field.name == "disruption_budget" else 1.0
-        if value is None or plan(replace(component, **{field.name: value})) == before:
-            ignored.add(field.name)
-    return ignored
+@pytest.mark.parametrize("mode", ["direct", "omni"])
+def test_every_component_field_affects_plan(cluster: Topology, target: Target, mode: Any) -> None:
+    """Wording, the settings of checks, and settings that no renderer reads are not effects."""
+    original = plan_bringup(cluster, target, mode, compare_live=False)
+    requests, notices = render_requests(original), format_approval_notices(original, cluster)
+    assert not list(describe_unapplied_settings(cluster))
+
+    def has_effect(kind: str, name: str, changed: Topology) -> bool:
+        if any(name.replace("_", "-") in notice for notice in describe_unapplied_settings(changed)):
+            return True
+        try:
+            plan = plan_bringup(changed, target, mode, compare_live=False)
+        except CannotPlan:
+            return name in REFUSED_FIELDS.get(kind, "").split()
+        new_notices = set(format_approval_notices(plan, changed)).difference(notices)
+        return render_requests(plan) != requests or name.partition("_")[0] in " ".join(new_notices)
+
+    effects: dict[tuple[str, str], bool] = {}
+    for kind, name, changed in iter_mutations(cluster):
+        effects[kind, name] = effects.get((kind, name)) or has_effect(kind, name, changed)
+    assert {name for (_, name), effective in effects.items() if not effective} == OTHER_MODE_FIELDS[mode]
 
 
-def test_every_component_field_affects_plan(cluster: Topology, target: Target) -> None:
-    before = serialize_bringup(cluster, target)
-    ignored: dict[str, set[str]] = {}
-    for kind, cls in c.KINDS.items():
-        for component in cluster.components:
-            if type(component) is cls:
-                missed = find_ignored_fields(
-                    component,
-                    kind,
-                    before,
-                    lambda new: serialize_bringup(cluster.with_component(new), target),
-                )
-                ignored[kind] = ignored.get(kind, missed) & missed
-    assert {kind: names for kind, names in ignored.items() if names} == {}
+@pytest.mark.parametrize(("mode", "scope"), [("direct", "master-1"), ("omni", "ControlPlane")])
+@pytest.mark.parametrize(
+    ("talos", "cni", "applied"),
+    [("v1.14.1", "flannel", True), ("v1.13.9", "flannel", False), ("v1.14.1", "calico", False)],
+)
+def test_pod_mtu_is_applied_or_reported(cluster, target, mode, scope, talos, cni, applied) -> None:
+    versions = replace(cluster.versions, talos=talos, cni=cni, flannel_policies=applied)
+    changed = replace(cluster, versions=versions, networks=replace(cluster.networks, pod_mtu=1300))
+    plan = plan_bringup(changed, target, mode, compare_live=False)
+    flannel = [item for item in render_sent_documents(plan)[scope] if "backendMTU" in item]
+    assert [(item["backendMTU"], item["kubeNetworkPoliciesEnabled"]) for item in flannel] == [
+        (1350, True)
+    ] * applied
+    assert any("pod-mtu" in notice for notice in format_approval_notices(plan, changed)) != applied
 
 
-@pytest.mark.parametrize("part", ["networks", "settings", "versions"])
-def test_every_cluster_wide_field_affects_plan(cluster: Topology, target: Target, part: str) -> None:
-    missed = find_ignored_fields(
-        getattr(cluster, part),
-        part,
-        serialize_bringup(cluster, target),
-        lambda new: serialize_bringup(replace(cluster, **{part: new}), target),
+def test_pod_mtu_is_refused_if_omni_keeps_an_older_layout(cluster: Topology, target: Target) -> None:
+    settings = plan_bringup(cluster, target, "omni", compare_live=False)["omni/cluster"].settings
+    upgraded = {"talos_version": "v1.14.1", "initial_talos_version": "v1.13.9", "flannel_mtu": 1350}
+    with pytest.raises(StepFailed, match="pod-mtu"):
+        render_omni_template({**settings, "cluster": settings["cluster"] | upgraded})
+
+
+def test_pod_mtu_survives_an_import_of_the_machine_config(cluster, target, tmp_path) -> None:
+    settings = plan_bringup(cluster, target, compare_live=False)["talos/master-1-config"].settings
+    flannel = {"talos_version": "v1.14.1", "flannel_mtu": 1350}
+    (file := tmp_path / "config.yaml").write_text(
+        render_config({**settings, "cluster": settings["cluster"] | flannel})
     )
-    assert missed == set()
+    assert import_design(file).topology.networks.pod_mtu == 1300
 
 
 def test_applications_and_taints_only_add_notices(cluster: Topology, target: Target) -> None:

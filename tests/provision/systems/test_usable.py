@@ -32,7 +32,7 @@ from meshlab.provision.state.approval import approve, consume, format_approval_p
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import VerificationSubject
-from meshlab.provision.systems.kubernetes import probe_pods, verification
+from meshlab.provision.systems.kubernetes import pod_network, probe_pods, verification
 from meshlab.provision.systems.outcome import Found
 from meshlab.provision.systems.talos.verification import check_machines_ready
 from support import single_control_plane
@@ -61,7 +61,7 @@ def api(lab: KubeLab) -> Iterator[KubernetesApi]:
 @pytest.fixture
 def step(cluster: Topology, tmp_path: Path) -> Step:
     planned = plan_bringup(cluster, Target("live", tmp_path), compare_live=False)[verify.VERIFY_STEP_ID]
-    return replace(planned, needs=(), settings={**planned.settings, "probe": PODS})
+    return replace(planned, needs=(), settings={**planned.settings, "probe": PODS, "pod_network": {}})
 
 
 def make_api_context(target: Target, api: object) -> OperationContext:
@@ -102,7 +102,7 @@ def test_only_real_plans_announce_probe_pods(cluster: Topology, target: Target, 
     result = run_probe_checks(emulated, make_api_context(target, None))
     assert result["holds"] and get_probe_statuses(result) == ["not run"] * 3
     for text in (result["said"], verify.format_verdict({verify.VERIFY_STEP_ID: result})):
-        assert "3" in text and "not run" in text
+        assert "5" in text and "not run" in text
 
 
 def test_an_unapproved_run_makes_no_call(step: Step, target: Target) -> None:
@@ -113,8 +113,22 @@ def test_an_unapproved_run_makes_no_call(step: Step, target: Target) -> None:
 
 
 def test_checks_run_only_with_exported_permissions(
-    lab: KubeLab, api: KubernetesApi, step: Step, cluster: Topology, target: Target
+    lab: KubeLab,
+    api: KubernetesApi,
+    step: Step,
+    cluster: Topology,
+    target: Target,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    def enforce_policies(pod: str, container: str, command: Sequence[str]) -> ExecResult:
+        return ExecResult(
+            int(
+                "//127.0.0.1:" not in command[-1]
+                and bool(api.list(*pod_network.POLICY_KIND, probe.NAMESPACE))
+            )
+        )
+
+    step = replace(step, settings={**step.settings, "pod_network": {"enforces_policies": True}})
     account = lab.kubeconfig(f"system:serviceaccount:kube-system:{RBAC_NAME}", ())
     with connect(Secret(json.dumps(account))) as restricted:
         ctx = make_api_context(target, restricted)
@@ -136,7 +150,9 @@ def test_checks_run_only_with_exported_permissions(
             "the leases",
         )
         assert all(check.ran for check in verification.check_system_pods(ctx, EMPTY_SUBJECT))
+        monkeypatch.setattr(lab.runtime, "run", enforce_policies)
         assert verify.format_verdict({verify.VERIFY_STEP_ID: run_probe_checks(step, ctx)}) == "verified"
+    assert not api.list(*pod_network.POLICY_KIND, probe.NAMESPACE)
     assert not api.list("v1", "Pod", probe.NAMESPACE)
 
 
@@ -168,6 +184,54 @@ def test_broken_dns_or_network_fails_and_leaves_no_pod(
         {verify.VERIFY_STEP_ID: result}
     )
     assert not api.list("v1", "Pod", probe.NAMESPACE)
+
+
+@pytest.mark.parametrize(
+    ("talos", "mtu", "verdict"),
+    [
+        ("v1.14.1", 1370, "verified"),
+        ("v1.14.1", 1450, ""),
+        ("v1.13.9", 1450, "verified except for 1 check that failed"),
+    ],
+)
+def test_a_wrong_mtu_fails_the_run_if_talos_can_set_it(
+    lab, api, step, cluster, target, monkeypatch, talos, mtu, verdict
+):
+    topology = replace(cluster, versions=replace(cluster.versions, talos=talos))
+    settings = plan_bringup(topology, target, compare_live=False)[step.id].settings
+    monkeypatch.setattr(lab.runtime, "run", lambda *_: ExecResult(output=f"{mtu}\n".encode()))
+    result = run_probe_checks(
+        replace(step, settings={**settings, "probe": PODS}), make_api_context(target, api)
+    )
+    assert verify.format_verdict({step.id: result}) == verdict
+
+
+@pytest.mark.parametrize(("name", "rules"), [(probe.POLICY, {}), ("allow-all", {"ingress": [{}]})])
+def test_a_conflicting_policy_is_left_alone(api, target, name, rules):
+    metadata = {"name": name, "namespace": probe.NAMESPACE}
+    api.apply(probe.build_policy() | {"metadata": metadata, "spec": {"podSelector": {}, **rules}})
+    before = api.list(*pod_network.POLICY_KIND, probe.NAMESPACE)
+    try:
+        expected = pod_network.ExpectedPodNetwork(enforces_policies=True)
+        *_, check = probe_pods.run_probes(make_api_context(target, api), PODS, expected=expected)
+        assert check.status == "not run" and name in check.measured
+        assert api.list(*pod_network.POLICY_KIND, probe.NAMESPACE) == before
+    finally:
+        api.delete(*pod_network.POLICY_KIND, name, probe.NAMESPACE)
+
+
+@pytest.mark.parametrize("synced", [False, True])
+def test_flannel_policies_need_their_container(cluster, target, synced):
+    topology = replace(cluster, versions=replace(cluster.versions, flannel_policies=True))
+    expectations = plan_bringup(topology, target, compare_live=False)[verify.VERIFY_STEP_ID].settings["parts"]
+    containers = [{"name": name} for name in ("kube-flannel", "kube-network-policies")[: 1 + synced]]
+    flannel = {
+        "metadata": {"name": "kube-flannel"},
+        "spec": {"template": {"spec": {"containers": containers}}},
+    }
+    ctx = make_api_context(target, SimpleNamespace(list=lambda *_: [flannel]))
+    (check,) = verification.check_flannel_policies(ctx, VerificationSubject([], expectations))
+    assert (check.holds, "upgrade-k8s" in check.measured) == (synced, not synced)
 
 
 def test_an_unschedulable_probe_fails_and_leaves_no_pod(
@@ -266,7 +330,7 @@ def test_the_real_control_plane_admits_and_schedules_the_probes(target: Target, 
     ):
         lab.kubectl("label", "namespace", probe.NAMESPACE, "pod-security.kubernetes.io/enforce=restricted")
         ctx = make_api_context(target, api)
-        assert next(probe_pods._run_checks(ctx, PODS)).holds
+        assert next(probe_pods._run_checks(ctx, PODS, probe.IMAGE, pod_network.ExpectedPodNetwork())).holds
         probe_pods.remove_probes(ctx, PODS)
         assert not api.list("v1", "Pod", probe.NAMESPACE)
         until(

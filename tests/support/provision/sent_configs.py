@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import json
+import re
 from uuid import UUID
 
 from fakes.talos_site import shared_bundle
 from meshlab.live import yaml_text
 from meshlab.live.talos.machine_config import generate_machine_config
+from meshlab.provision.compare import is_wait_step
 from meshlab.provision.systems.omni.rendering import render_template
 from meshlab.provision.systems.talos.configuration import parse_cluster_settings, parse_node_settings
 from meshlab.provision.systems.talos.patches.references import read_patch_texts
+
+_GENERATED_VALUE_PATTERN = re.compile(r"\b(?:crt|key|token|id|secret\w*): \S{20,}")
+_RENDERED: dict[str, str] = {}
 
 
 def render_config(settings) -> str:
@@ -40,3 +46,23 @@ def render_sent_documents(plan) -> dict[str, list[dict]]:
             document for patch in item.get("patches", ()) for document in yaml_text.load_all(patch["inline"])
         ]
     return sent
+
+
+def render_requests(plan) -> dict[str, str]:
+    """Return what each changing step sends, without generated secrets. Wording, waits and checks send nothing."""
+    return {
+        step.id: _render_request(step) for step in plan if step.intent != "check" and not is_wait_step(step)
+    }
+
+
+def _render_request(step) -> str:
+    text = json.dumps(step.settings, default=str, sort_keys=True)
+    if step.operation not in ("talos.config", "omni.cluster"):
+        return text
+    if text not in _RENDERED:
+        if step.operation == "talos.config":
+            _RENDERED[text] = _GENERATED_VALUE_PATTERN.sub("", render_config(step.settings))
+        else:
+            patches = [patch for node in step.settings["nodes"].values() for patch in read_patch_texts(node)]
+            _RENDERED[text] = "".join([render_omni_template(step.settings), *patches])
+    return _RENDERED[text]

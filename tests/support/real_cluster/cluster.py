@@ -89,6 +89,14 @@ class RealCluster:
                 stack.enter_context(_drop_packets(node, f"tcp dport {port}", f"tcp sport {port}"))
             yield
 
+    @contextmanager
+    def drop_large_packets(self, receiver: str, sender: str, mtu: int) -> Iterator[None]:
+        """Silently drop the packets above a size that a node gets from the pods of another."""
+        with _drop_packets(
+            self.nodes[receiver], f"ip saddr {self.nodes[sender].pod_network} ip length > {mtu}"
+        ):
+            yield
+
     def describe(self) -> str:
         """Return pods, warnings and the end of each node's logs, to explain a failure."""
         queries = (["nodes,pods", "--output=wide"], ["events", "--field-selector=type=Warning"])

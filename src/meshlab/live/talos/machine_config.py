@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import reduce
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -53,8 +54,21 @@ def build_patch_base(
 ) -> list[Document]:
     """Return a machine's documents before patching. A setting has the Talos 1.14 layout if a patch uses it."""
     documents = build_documents(bundle, cluster, node)
-    kinds = list_replacing_kinds(patch_documents) - get_minor(cluster.talos_version).unsupported_documents
-    return split_v1alpha1(documents, kinds) if kinds else documents
+    flannel = build_flannel_patch(cluster) if node.role == "controlplane" else []
+    kinds = (
+        list_replacing_kinds([*flannel, *patch_documents])
+        - get_minor(cluster.talos_version).unsupported_documents
+    )
+    return reduce(apply_patch_document, flannel, split_v1alpha1(documents, kinds) if kinds else documents)
+
+
+def build_flannel_patch(cluster: ClusterSettings) -> list[Document]:
+    """Return the control plane's patch for flannel's MTU, which has no v1alpha1 field."""
+    return (
+        [_build_document("KubeFlannelCNIConfig", backendMTU=cluster.flannel_mtu)]
+        if cluster.flannel_mtu
+        else []
+    )
 
 
 def validate_known_documents(documents: Sequence[Document], version: str) -> None:

@@ -70,6 +70,8 @@ class ClusterSettings:
         Images that replace the defaults, by component.
     initial_talos_version
         The version that Omni created the cluster with, which decides the config layout. Empty: `talos_version`.
+    flannel_mtu
+        The MTU of flannel's transport, from which it subtracts its overhead. 0 keeps the default. Requires Talos 1.14.
     """
 
     name: str
@@ -92,6 +94,7 @@ class ClusterSettings:
     flannel_policies: bool = False
     images: Mapping[str, str] = field(default_factory=dict)
     initial_talos_version: str = ""
+    flannel_mtu: int = 0
 
     @property
     def pod_network(self) -> dict[str, object]:

@@ -13,7 +13,11 @@ CONTAINER = "probe"
 LABEL = "meshlab/probe"
 DNS_NAME = "kubernetes.default.svc.cluster.local"
 RESOLVE_COMMAND = ("nslookup", "-type=a", DNS_NAME)
+MTU_COMMAND = ("cat", "/sys/class/net/eth0/mtu")
+POLICY = "meshlab-probe"
 _PORT = 8080
+_REQUEST_TIMEOUT_S = 5
+_DOWNLOAD_TIMEOUT_S = 20
 _LIFETIME_S = 1800
 
 
@@ -22,11 +26,30 @@ def get_image(versions: Versions) -> str:
     return dict(versions.images).get("probe", IMAGE)
 
 
-def build_download_command(address: str) -> tuple[str, ...]:
-    """Return the command that fetches a file from another probe pod. It is large enough to expose a wrong MTU."""
-    host = f"[{address}]" if ":" in address else address
+def build_request_command(address: str) -> tuple[str, ...]:
+    """Return the command that reads the response headers of a probe pod, which need only small packets."""
     # `wget -T` crashes in BusyBox builds without that feature.
-    return ("timeout", "20", "wget", "-q", "-O", "/dev/null", f"http://{host}:{_PORT}/sh")
+    return ("timeout", str(_REQUEST_TIMEOUT_S), "wget", "-q", "--spider", _format_url(address))
+
+
+def build_download_command(address: str) -> tuple[str, ...]:
+    """Return the command that fetches a file in full-size TCP segments. `ping` would need the NET_RAW capability."""
+    return ("timeout", str(_DOWNLOAD_TIMEOUT_S), "wget", "-q", "-O", "/dev/null", _format_url(address))
+
+
+def _format_url(address: str) -> str:
+    host = f"[{address}]" if ":" in address else address
+    return f"http://{host}:{_PORT}/sh"
+
+
+def build_policy() -> Manifest:
+    """Return a NetworkPolicy that forbids all connections to the probe pods."""
+    return {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
+        "metadata": {"name": POLICY, "namespace": NAMESPACE, "labels": {LABEL: "true"}},
+        "spec": {"podSelector": {"matchLabels": {LABEL: "true"}}, "policyTypes": ["Ingress"]},
+    }
 
 
 def build_pod(name: str, nodes: Sequence[str], image: str = IMAGE) -> Manifest:

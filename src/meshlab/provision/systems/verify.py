@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import asdict
 from typing import Any
 
 from meshlab.model import LiveError, Machine, Topology
@@ -19,6 +20,7 @@ from meshlab.provision.systems.interface import (
     VerificationSubject,
 )
 from meshlab.provision.systems.kubernetes import probe_pods
+from meshlab.provision.systems.kubernetes.pod_network import ExpectedPodNetwork
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission
 from meshlab.provision.systems.table import SYSTEMS
@@ -32,9 +34,9 @@ VERIFY_DURATION = StepDuration(10.0, 0.3, 3.0)
 class VerifyCluster(Operation):
     """Run the read-only checks, then the probe pods.
 
-    Settings: `machines`, `parts` (each system's expectations) and, on real targets, `probe` (the pods'
-    placement) and `probe_image`. In the result, `holds` is the verdict, `claims` are the required checks,
-    and `said` is the summary message.
+    Settings: `machines`, `parts` (each system's expectations), `pod_network` and, on real targets, `probe` (the
+    pods' placement) and `probe_image`. In the result, `holds` is the verdict, `claims` are the required checks,
+    `skipped` are the others, and `said` is the summary message.
     """
 
     name = "verify.claims"
@@ -44,6 +46,10 @@ class VerifyCluster(Operation):
     def _systems(self) -> list[System]:
         return [system for system in SYSTEMS if system.name in self.settings["parts"]]
 
+    @property
+    def _pod_network(self) -> ExpectedPodNetwork:
+        return ExpectedPodNetwork(**self.settings.get("pod_network", {}))
+
     def permissions(self) -> set[Permission]:
         expectations = self.settings["parts"]
         read_permissions = {
@@ -52,7 +58,7 @@ class VerifyCluster(Operation):
             for permission in system.check_permissions(expectations[system.name])
         }
         return (
-            read_permissions | probe_pods.get_permissions(self.settings["probe"])
+            read_permissions | probe_pods.get_permissions(self.settings["probe"], self._pod_network)
             if "probe" in self.settings
             else read_permissions
         )
@@ -72,9 +78,9 @@ class VerifyCluster(Operation):
         if not skip_reason and any(outcome.is_blocking for outcome in outcomes):
             skip_reason = "other checks must pass first"
         outcomes += (
-            probe_pods.skip_checks(skip_reason)
+            probe_pods.skip_checks(skip_reason, self._pod_network)
             if skip_reason
-            else probe_pods.run_probes(context, pods, image)
+            else probe_pods.run_probes(context, pods, image, self._pod_network)
         )
         for outcome in outcomes:
             label = outcome.status.upper() if outcome.is_blocking else outcome.status
@@ -118,12 +124,17 @@ def summarize_checks(result: Mapping[str, Any]) -> str:
 
 
 def format_verdict(results: Mapping[str, Mapping[str, Any]]) -> str:
-    """Return ``verified``, with the number of checks not run, from a run's results; empty if it is not verified."""
+    """Return ``verified``, with the number of exceptions, from a run's results; empty if it is not verified."""
     result = results.get(VERIFY_STEP_ID, {})
     if not result.get("holds"):
         return ""
-    skipped = len(result.get("skipped", ()))
-    return f"verified except for {skipped} check{'s' * (skipped > 1)} not run" if skipped else "verified"
+    statuses = [row["status"] for row in list_checks(result)]
+    exceptions = [
+        f"{count} check{'s' * (count > 1)} {label}"
+        for status, label in (("failed", "that failed"), ("not run", "not run"))
+        if (count := statuses.count(status))
+    ]
+    return f"verified except for {' and '.join(exceptions)}" if exceptions else "verified"
 
 
 def verify(
@@ -173,9 +184,11 @@ def add_partial_verification(
     hosts = Topology(builder.topology.name, tuple(machines))
     pods = probe_pods.plan_placement(hosts) if builder.target.real else {}
     image = probe.get_image(builder.topology.versions)
+    network = ExpectedPodNetwork.from_spec(builder)
+    policy = f" and NetworkPolicy {probe.POLICY}" if network.enforces_policies else ""
     caution = (
-        f"verification creates {', '.join(pods)} ({image}) in namespace {probe.NAMESPACE} and deletes these pods"
-        " again, if the plan is approved"
+        f"verification creates the pods {', '.join(pods)} ({image}){policy} in namespace {probe.NAMESPACE} and deletes"
+        " them again, if the plan is approved"
     )
     builder.add(
         VERIFY_STEP_ID,
@@ -196,6 +209,7 @@ def add_partial_verification(
                 for machine in machines
             ],
             "parts": dict(expectations),
+            "pod_network": asdict(network),
             **({"probe": pods} if pods else {}),
             **({"probe_image": image} if pods and image != probe.IMAGE else {}),
         },

@@ -26,6 +26,7 @@ from meshlab.importers.configs.normalize import (
 )
 from meshlab.model.components import FirewallRule
 from meshlab.model.parsing.coercion import as_number
+from meshlab.model.settings import VXLAN_OVERHEAD_BYTES
 
 _IMAGE_VERSION_PATTERN = re.compile(r":v?(\d{1,4}\.\d{1,4}\.\d{1,4}(?:-[0-9A-Za-z.-]{1,40})?)(?:@|$)")
 _PLATFORM = re.compile(r"/([a-z][a-z-]*?)-installer(?:-secureboot)?/")
@@ -397,8 +398,8 @@ def _read_flannel(config: TalosSettings, document: Document) -> None:
     config.versions["cni"] = "flannel"
     if document.flag("kubeNetworkPoliciesEnabled"):
         config.versions["flannel_policies"] = True
-    if (mtu := document.text("backendMTU")).isdecimal() and int(mtu) <= 9216:
-        config.networks["pod_mtu"] = int(mtu)
+    if (mtu := document.text("backendMTU")).isdecimal() and VXLAN_OVERHEAD_BYTES < int(mtu) <= 9216:
+        config.networks["pod_mtu"] = int(mtu) - VXLAN_OVERHEAD_BYTES
 
 
 def _read_unattended_install(config: TalosSettings, document: Document) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import permutations
 from typing import Any
 
@@ -11,12 +11,14 @@ from meshlab.model import LiveError, Topology
 from meshlab.provision.manifests import probe
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import VerificationResult
+from meshlab.provision.systems.kubernetes import pod_network
 from meshlab.provision.systems.kubernetes.calls import (
     is_condition_true,
     is_transient_status,
     translate_kubernetes_errors,
 )
 from meshlab.provision.systems.kubernetes.pod_failures import Pod, get_pod_read_permissions, wait_for_pods
+from meshlab.provision.systems.kubernetes.pod_network import ExpectedPodNetwork
 from meshlab.provision.systems.kubernetes.redaction import redact
 from meshlab.provision.systems.kubernetes.waits import describe_scheduling_failure, get_pod_phase
 from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
@@ -26,6 +28,8 @@ from meshlab.provision.systems.talos.cluster_operations import tolerate_transien
 SCHEDULING_CHECK = "a probe pod is scheduled in every site"
 DNS_CHECK = "probe pods resolve a Service name"
 CONNECTIVITY_CHECK = "probe pods reach each other"
+FULL_SIZE_CHECK = "full-size packets pass between probe pods"
+_NO_EXPECTATIONS = ExpectedPodNetwork()
 _NOT_EXECUTABLE_EXIT_CODES = (126, 127)
 """The shell's exit codes for "not executable" and "not found"."""
 
@@ -44,48 +48,57 @@ def plan_placement(topology: Topology) -> dict[str, list[str]]:
     return {f"meshlab-probe-{number}": nodes for number, nodes in enumerate(groups) if nodes}
 
 
-def get_permissions(pods: Placement) -> set[Permission]:
+def get_permissions(pods: Placement, expected: ExpectedPodNetwork = _NO_EXPECTATIONS) -> set[Permission]:
     """Return the permissions needed to run these probe pods."""
+    policies = "networkpolicies.networking.k8s.io"
     return allow_kubernetes("create patch delete", "pods", probe.NAMESPACE, *pods).union(
         get_pod_read_permissions(probe.NAMESPACE),
         allow_pod_streams("exec", probe.NAMESPACE, pods),
-        allow_kubernetes("list", "networkpolicies.networking.k8s.io", probe.NAMESPACE),
+        allow_kubernetes("list", policies, probe.NAMESPACE),
+        allow_kubernetes("create patch delete", policies, probe.NAMESPACE, probe.POLICY)
+        if expected.enforces_policies
+        else (),
     )
 
 
-def skip_checks(reason: str) -> list[VerificationResult]:
+def skip_checks(reason: str, expected: ExpectedPodNetwork = _NO_EXPECTATIONS) -> list[VerificationResult]:
     """Return a skipped result for each probe check."""
     return [
         VerificationResult.skipped(check, reason)
-        for check in (SCHEDULING_CHECK, DNS_CHECK, CONNECTIVITY_CHECK)
+        for check in (SCHEDULING_CHECK, DNS_CHECK, CONNECTIVITY_CHECK, FULL_SIZE_CHECK, *expected.checks)
     ]
 
 
 def run_probes(
-    context: OperationContext, pods: Placement, image: str = probe.IMAGE
+    context: OperationContext,
+    pods: Placement,
+    image: str = probe.IMAGE,
+    expected: ExpectedPodNetwork = _NO_EXPECTATIONS,
 ) -> list[VerificationResult]:
     """Create the probe pods, run their checks, and delete them whatever the outcome."""
     try:
-        return list(_run_checks(context, pods, image))
+        return list(_run_checks(context, pods, image, expected))
     finally:
         remove_probes(context, pods)
 
 
 def remove_probes(context: OperationContext, pods: Placement) -> None:
-    """Delete the probe pods. Their names are fixed, so this also finds those of a runner that crashed."""
+    """Delete the probe pods and their policy. The names are fixed, so this also cleans up after a crashed runner."""
     from meshlab.live.kubernetes import KubernetesError
 
     def delete_pods() -> Probe:
         with translate_kubernetes_errors("deleting the probe pods"):
-            try:
-                remaining = _list_probe_pods(context, pods)
-            except KubernetesError as error:
-                if error.status != 403:
-                    raise
-                remaining = {}  # Without this permission, none was created.
-            for name in remaining:
-                # They hold no state, and a graceful deletion would hang on an unreachable node.
-                context.connections.kubernetes.delete("v1", "Pod", name, probe.NAMESPACE, grace_s=0)
+            api = context.connections.kubernetes
+            for version, kind, names in (("v1", "Pod", pods), (*pod_network.POLICY_KIND, [probe.POLICY])):
+                try:
+                    remaining = api.list(version, kind, probe.NAMESPACE, labels=probe.LABEL)
+                except KubernetesError as error:
+                    if error.status != 403:
+                        raise
+                    continue  # Without this permission, none was created.
+                for name in sorted({item["metadata"]["name"] for item in remaining}.intersection(names)):
+                    # They hold no state, and a graceful deletion would hang on an unreachable node.
+                    api.delete(version, kind, name, probe.NAMESPACE, grace_s=0)
         return Found()
 
     context.wait_until(
@@ -100,20 +113,22 @@ def _list_probe_pods(context: OperationContext, pods: Placement) -> dict[str, Po
     return {pod["metadata"]["name"]: pod for pod in labelled_pods if pod["metadata"]["name"] in pods}
 
 
-def _run_checks(context: OperationContext, pods: Placement, image: str) -> Iterator[VerificationResult]:
+def _run_checks(
+    context: OperationContext, pods: Placement, image: str, expected: ExpectedPodNetwork
+) -> Iterator[VerificationResult]:
     from meshlab.live.kubernetes import KubernetesError
 
     try:
         running_pods = _start_pods(context, pods, image)
     except KubernetesError as error:
-        yield from skip_checks(f"the cluster does not allow the probe pods: {error}")
+        yield from skip_checks(f"the cluster does not allow the probe pods: {error}", expected)
         return
     except StepFailed as error:
         if context.stop.is_set():
             raise
         yield VerificationResult(SCHEDULING_CHECK, str(error), False)
         # Omit the scheduling check, which has just been reported.
-        yield from skip_checks("the probe pods did not start")[1:]
+        yield from skip_checks("the probe pods did not start", expected)[1:]
         return
     node_by_pod = {name: str(pod["spec"]["nodeName"]) for name, pod in running_pods.items()}
     yield VerificationResult(SCHEDULING_CHECK, f"running on {', '.join(node_by_pod.values())}", True)
@@ -122,18 +137,34 @@ def _run_checks(context: OperationContext, pods: Placement, image: str) -> Itera
         DNS_CHECK,
         {f"from {node_by_pod[name]}": (name, probe.RESOLVE_COMMAND) for name in running_pods},
     )
+    connectivity = _check_paths(context, CONNECTIVITY_CHECK, running_pods, probe.build_request_command)
+    yield connectivity
+    for check in (FULL_SIZE_CHECK, *expected.checks):
+        if not connectivity.holds and check != pod_network.MTU_CHECK:
+            yield VerificationResult.skipped(check, "needs two probe pods that reach each other")
+        elif check == FULL_SIZE_CHECK:
+            yield _check_paths(context, check, running_pods, probe.build_download_command)
+        else:
+            yield pod_network.run_check(context, check, list(running_pods.values()), expected)
+
+
+def _check_paths(
+    context: OperationContext,
+    check: str,
+    pods: Mapping[str, Pod],
+    build_command: Callable[[str], Sequence[str]],
+) -> VerificationResult:
+    """Run a command from each pod against the address of each other one."""
     paths = {
-        f"{node_by_pod[source]} to {node_by_pod[destination]}": (
-            source,
-            probe.build_download_command(running_pods[destination]["status"]["podIP"]),
+        f"{source['spec']['nodeName']} to {destination['spec']['nodeName']}": (
+            source["metadata"]["name"],
+            build_command(destination["status"]["podIP"]),
         )
-        for source, destination in permutations(running_pods, 2)
+        for source, destination in permutations(pods.values(), 2)
     }
-    yield (
-        _run_commands(context, CONNECTIVITY_CHECK, paths)
-        if paths
-        else VerificationResult.skipped(CONNECTIVITY_CHECK, "the cluster has one node")
-    )
+    if not paths:
+        return VerificationResult.skipped(check, "the cluster has one node")
+    return _run_commands(context, check, paths)
 
 
 def _start_pods(context: OperationContext, pods: Placement, image: str) -> dict[str, Pod]:
@@ -202,7 +233,11 @@ def _run_commands(
                 if error.status == 403 or code in _NOT_EXECUTABLE_EXIT_CODES:
                     return VerificationResult.skipped(check, problem)
             if time.monotonic() >= deadline or context.stop.wait(timeouts.poll):
-                if code is not None and (policies := _describe_blocking_policies(context, check)):
+                if code is not None and check == FULL_SIZE_CHECK:
+                    problem += (
+                        "; small packets pass, so compare the MTUs of the pods, the tunnel and the link"
+                    )
+                elif code is not None and (policies := _describe_blocking_policies(context, check)):
                     return VerificationResult.skipped(
                         check, f"{problem}; NetworkPolicy {policies} may isolate the probe pods"
                     )
@@ -213,9 +248,7 @@ def _run_commands(
 def _describe_blocking_policies(context: OperationContext, check: str) -> str:
     """Return the names of the policies that may block a check's traffic."""
     try:
-        policies = context.connections.kubernetes.list(
-            "networking.k8s.io/v1", "NetworkPolicy", probe.NAMESPACE
-        )
+        policies = context.connections.kubernetes.list(*pod_network.POLICY_KIND, probe.NAMESPACE)
     except LiveError:
         return ""
     return ", ".join(find_isolating_policies(policies, check))

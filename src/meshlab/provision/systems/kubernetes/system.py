@@ -17,10 +17,15 @@ from meshlab.provision.systems.kubernetes import (
     waits,
 )
 from meshlab.provision.systems.kubernetes.steps import add_kubernetes_removal, add_kubernetes_steps
+from meshlab.provision.systems.talos.manifest_sync import format_sync_command
 
 
 def _build_expectations(builder: PlanBuilder) -> dict[str, str]:
-    return {"version": builder.topology.versions.kubernetes}
+    versions = builder.topology.versions
+    expectations = {"version": versions.kubernetes}
+    if versions.flannel_policies:
+        expectations["flannel_sync_command"] = format_sync_command(builder.topology, builder.mode)
+    return expectations
 
 
 SYSTEM = System(

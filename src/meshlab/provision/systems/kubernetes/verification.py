@@ -24,6 +24,7 @@ from meshlab.provision.systems.kubernetes.waits import describe_scheduling_failu
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 
 _LEADER_LEASES = ("kube-scheduler", "kube-controller-manager")
+_POLICY_CONTAINER = "kube-network-policies"
 _MAX_LISTED_PODS = 10
 
 
@@ -139,6 +140,24 @@ def _measure_system_pods(context: OperationContext) -> tuple[str, bool]:
     return "; ".join([f"{len(pods) - len(unready)} of {len(pods)}", *problems]), bool(pods) and not problems
 
 
+def check_flannel_policies(
+    context: OperationContext, subject: VerificationSubject
+) -> Iterator[VerificationResult]:
+    """With `flannel-policies`, flannel runs the container that enforces them."""
+
+    def measure() -> tuple[str, bool]:
+        for daemon_set in context.connections.kubernetes.list("apps/v1", "DaemonSet", SYSTEM_NAMESPACE):
+            if any(
+                item["name"] == _POLICY_CONTAINER
+                for item in daemon_set["spec"]["template"]["spec"]["containers"]
+            ):
+                return f"in DaemonSet {daemon_set['metadata']['name']}", True
+        return f"no NetworkPolicy is enforced until a manifest sync: run `{command}`", False
+
+    if command := subject.expectations["kubernetes"].get("flannel_sync_command"):
+        yield _check_if_permitted(f"flannel runs {_POLICY_CONTAINER}", measure)
+
+
 def _check_if_permitted(check: str, measure: Callable[[], tuple[str, bool]]) -> VerificationResult:
     """Skip a check that restricted credentials may not run, such as those issued for an older plan."""
     from meshlab.live.kubernetes import KubernetesError
@@ -166,4 +185,5 @@ CHECKS = (
     check_nodes,
     check_leader_leases,
     check_system_pods,
+    check_flannel_policies,
 )

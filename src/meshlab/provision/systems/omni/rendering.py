@@ -9,14 +9,17 @@ from meshlab.live import yaml_text
 from meshlab.live.omni import machine_labels
 from meshlab.live.talos.config_schema.documents import adapt_cluster_patches, adapt_patch
 from meshlab.live.talos.config_schema.images import set_images
-from meshlab.live.talos.config_schema.minors import get_minor
+from meshlab.live.talos.config_schema.minors import get_minor, get_nearest_minor
 from meshlab.live.talos.machine_config import (
     build_etcd_config,
+    build_flannel_patch,
     build_kubespan_config,
     build_node_config,
     build_node_documents,
     build_shared_documents,
 )
+from meshlab.live.talos.patch import apply_patch_document
+from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos.configuration import parse_cluster_settings, parse_node_settings
 
 if TYPE_CHECKING:
@@ -51,6 +54,14 @@ def render_template(settings: Mapping[str, Any], machines: Mapping[str, str]) ->
     cluster_patch, control_plane_patch = adapt_cluster_patches(
         build_cluster_patch(cluster), build_control_plane_patch(cluster), initial_version
     )
+    for document in build_flannel_patch(cluster):
+        if not get_nearest_minor(initial_version).generates_kubernetes_documents:
+            raise StepFailed(
+                f"Omni keeps the config layout of Talos {initial_version}, with which it created this cluster. That"
+                " layout cannot set flannel's MTU: remove `networks.pod-mtu`",
+                "needs-you",
+            )
+        control_plane_patch = apply_patch_document(control_plane_patch, document)
     features: Document = {"diskEncryption": True} if settings["disk_encryption"] else {}
     if "backup_every" in settings:
         features["backupConfiguration"] = {"interval": f"{settings['backup_every']}s"}

@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 from meshlab.live.registry_auth import read_logins
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.components import Versions
+from meshlab.model.settings import VXLAN_OVERHEAD_BYTES
 from meshlab.provision.manifests.chains import CHAINS
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.systems.talos.configuration import parse_cluster_settings, parse_node_settings
@@ -50,6 +51,7 @@ def build_cluster_settings(builder: PlanBuilder) -> dict[str, Any]:
         "registry_logins": list(read_logins(builder.target.registry_auth_file)),
         "images": select_config_images(builder),
         "flannel_policies": _validate_flannel_policies(topology.versions),
+        "flannel_mtu": _get_flannel_mtu(topology),
     }
     return {
         "name": topology.name,
@@ -88,6 +90,14 @@ def _validate_flannel_policies(versions: Versions) -> bool:
     if versions.flannel_policies and NETWORK_POLICIES_KEY in get_minor(versions.talos).unsupported_keys:
         raise CannotPlan(f"versions: flannel-policies needs Talos 1.13 or later, not {versions.talos}")
     return versions.flannel_policies
+
+
+def _get_flannel_mtu(topology: Topology) -> int:
+    """Return the transport MTU that gives `pod-mtu`; 0 if Talos cannot set it, or defaults to it."""
+    if not (topology.networks.pod_mtu and topology.versions.applies_pod_mtu):
+        return 0
+    mtu = topology.networks.pod_mtu + VXLAN_OVERHEAD_BYTES
+    return 0 if topology.overlay and topology.overlay.mtu == mtu else mtu
 
 
 def _build_etcd_flags(topology: Topology) -> dict[str, str]:

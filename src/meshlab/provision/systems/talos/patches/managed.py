@@ -19,6 +19,7 @@ from meshlab.live.talos.patch import get_typed_value, is_deletion
 from meshlab.model import Machine, Topology
 from meshlab.model.components import is_specified
 from meshlab.model.observed import without_observed_values
+from meshlab.model.settings import VXLAN_OVERHEAD_BYTES
 from meshlab.model.spec.talos_options import resolve_talos_options
 
 Predicate = Callable[[Any], bool]
@@ -198,6 +199,13 @@ def _list_network_settings(topology: Topology) -> Iterator[ManagedSetting]:
         "set `versions.flannel-policies` in the spec",
         _equals(topology.versions.flannel_policies, deletable=not flannel),
     )
+    if flannel and networks.pod_mtu:
+        yield from _define(
+            "KubeFlannelCNIConfig.backendMTU",
+            f"set `networks.pod-mtu` in the spec to {VXLAN_OVERHEAD_BYTES} less",
+            _equals(networks.pod_mtu + VXLAN_OVERHEAD_BYTES),
+            stays=True,
+        )
     if networks.time_servers:
         yield from _define(
             "machine.time.servers TimeSyncConfig.ntp.servers",
