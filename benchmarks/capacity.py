@@ -8,6 +8,10 @@ agree. Target: 200,000 samples per second.
 of memory use for every node and workload. Their CPU time includes start-up and reading the files. It is compared with
 that of the N+1 table alone, on the loaded cluster. Targets at 600 workers: 3, 8 and 8 times the table, within 1 GiB.
 
+`--date` times only the N+1 date at 30 % growth a year, including the loading of its kernel. Target: 5,000 workers take
+at most 12 times as long as 600, within 1.5 GiB. `--first SPEC` times `capacity` and the first answers of the capacity
+notebook with an empty kernel cache and with yours. Target: at most twice as long.
+
 Reports CPU time, which is also meaningful on a busy machine. `--small` uses 2,000 samples and 6 workers.
 """
 
@@ -16,6 +20,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import resource
 import subprocess
 import sys
 import tempfile
@@ -35,6 +40,7 @@ from meshlab.model.scheduling import n_plus_one, place
 from meshlab.model.spec import reference
 from meshlab.planning.capacity import forecast
 from meshlab.planning.capacity.fits import get_data_disk_bytes
+from meshlab.planning.capacity.projection import n_plus_one_date
 from meshlab.planning.clients import RowSelector, build_row_selector
 from meshlab.planning.reference_date import today
 from meshlab.planning.tables import UNIT_SCALE, RangeRow, WorkloadRowKey, load_growth_table
@@ -50,6 +56,12 @@ LAST_SAMPLE = date(2026, 12, 30)
 MINIMUM_THREADS = {"solana": 24, "ethereum": 8}
 """The vendors' minimums that exceed the requests in the reference."""
 HISTORY_DAYS = 30
+GROWTH_TABLE = "workload,quantity,value,unit\n*,memory-growth,30,%/year\n*,cores-growth,30,%/year\n"
+NOTEBOOK_ANSWERS = (
+    "import meshlab; today = meshlab.starter(); sizing = today.size_workers(); print(sizing, today.rightsize()); "
+    "print(meshlab.compare({'today': today, 'fixed': sizing.fixed}))"
+)
+MAXRSS_PER_MIB = 2**20 if sys.platform == "darwin" else 2**10
 TARGET_RATIOS = {"capacity": 3, "explore": 8, "report": 8}
 
 
@@ -266,7 +278,7 @@ def run_command(command: str, folder: Path) -> tuple[float, float]:
     # Exit code 1 is also an answer, such as "no design meets the limits".
     if process.returncode not in (0, 1) or not (folder / f"{command}.json").stat().st_size:
         raise SystemExit(f"{command} ended with exit code {process.returncode}")
-    return usage.ru_utime + usage.ru_stime, usage.ru_maxrss / (2**20 if sys.platform == "darwin" else 2**10)
+    return usage.ru_utime + usage.ru_stime, usage.ru_maxrss / MAXRSS_PER_MIB
 
 
 def measure_commands(workers: int, commands: Sequence[str], runs: int) -> Document:
@@ -290,18 +302,60 @@ def measure_commands(workers: int, commands: Sequence[str], runs: int) -> Docume
     }
 
 
+def measure_date(workers: int, growth: Path) -> Document:
+    """Time the N+1 date of a cluster whose pods are on stated nodes."""
+    cluster = meshlab.load(build_spec(workers)).with_inputs(growth=growth).topology
+    nodes = place(cluster).nodes
+    placed = (replace(c, machines=nodes[c.name], unscheduled=0) if c.name in nodes else c for c in cluster)
+    cluster = replace(cluster, components=tuple(placed))
+    cpu_s, _, headroom = time_best_of(
+        lambda: n_plus_one_date(cluster, horizon=730 * 86_400, day=LAST_SAMPLE), 1
+    )
+    peak_mib = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / MAXRSS_PER_MIB
+    row = Row(f"N+1 date, {workers} workers", cpu_s, None, "s", note=f"{headroom.date}, {peak_mib:.0f} MiB")
+    return {"benchmark": f"capacity-date-{workers}", "rows": [row]}
+
+
+def measure_first_answers(spec: str, growth: Path) -> Document:
+    """Time new processes with an empty kernel cache, and with the user's."""
+
+    def run(arguments: Sequence[str], **environment: str) -> float:
+        start_s = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+        subprocess.check_output([sys.executable, *arguments], env=os.environ | environment)
+        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - start_s
+
+    rows = []
+    for name, arguments in {
+        "capacity": ["-m", "meshlab", "capacity", spec, "--growth", str(growth)],
+        "notebook": ["-c", NOTEBOOK_ANSWERS],
+    }.items():
+        with tempfile.TemporaryDirectory() as empty_cache:
+            first_s = run(arguments, NUMBA_CACHE_DIR=empty_cache)
+        rows.append(Row(f"{name}, empty cache", first_s, None, "s", note=f"later: {run(arguments):.1f} s"))
+    return {"benchmark": "capacity-first", "rows": rows}
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--workers", type=int, help="time only the commands, at this size (default: 600)")
     parser.add_argument("--commands", nargs="+", choices=list(TARGET_RATIOS), default=list(TARGET_RATIOS))
     parser.add_argument("--runs", type=int, default=2, help="runs of each command, of which the best counts")
     parser.add_argument("--write", type=Path, metavar="FOLDER", help="only write the spec and its usage")
+    parser.add_argument("--date", action="store_true", help="time only the N+1 date")
+    parser.add_argument("--first", metavar="SPEC", help="time only the first answers")
     args = parse_options(parser)
     # The spec of 5,000 workers exceeds the default limits of the parser.
     os.environ.setdefault("MESHLAB_LIMITS", "size=200MB,values=5000000,time=30min")
     workers = args.workers or (6 if args.small else 600)
     if args.write:
         write_cluster(args.write, workers)
+        return
+    if args.date or args.first:
+        with tempfile.TemporaryDirectory() as folder:
+            growth = Path(folder, "growth.csv")
+            growth.write_text(GROWTH_TABLE)
+            result = measure_date(workers, growth) if args.date else measure_first_answers(args.first, growth)
+        print_results([result], "numpy", "numba")
         return
     if not args.workers:
         print_results(measure(args.small), "numpy")

@@ -285,7 +285,7 @@ def main() -> None:
     parser.add_argument("--growth", type=Path, metavar="FILE", help="the growth table of --export")
     args = parse_options(parser)
     if not args.export and not args.small:
-        shortfalls.MIN_PODS_FOR_KERNEL = 0  # same placements; loading the kernel pays off over many clusters
+        shortfalls.MIN_PODS_TO_COMPILE = 0  # same placements; loading the kernel pays off over many clusters
     if args.export:
         result = time_export(args.export, args.growth)
     elif args.scheduler:

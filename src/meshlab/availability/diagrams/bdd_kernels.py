@@ -18,7 +18,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from meshlab.simulate.kernels.compiling import compiled, inlined
+from meshlab.simulate.deferred_kernels import DeferredKernel
+from meshlab.simulate.kernels.compiling import inlined
 
 Array = NDArray[Any]
 Int = Any  # a Python int at the call site, int64 in compiled code
@@ -75,13 +76,13 @@ def _find_or_add_node(
     return 2 * node + complement
 
 
-@compiled
+@DeferredKernel
 def make_variable(level: Int, levels: Array, lows: Array, highs: Array, table: Array, control: Array) -> Int:
     """Return the edge of a single variable, or a status code."""
     return _find_or_add_node(level, 0, 1, levels, lows, highs, table, control)
 
 
-@compiled
+@DeferredKernel
 def conjoin(
     f: Int,
     g: Int,
@@ -181,7 +182,7 @@ def conjoin(
     return result
 
 
-@compiled
+@DeferredKernel
 def rehash(table: Array, levels: Array, lows: Array, highs: Array, first_node: Int, count: Int) -> None:
     """Insert the existing nodes into an empty unique table."""
     mask = table.size - 1
@@ -192,7 +193,7 @@ def rehash(table: Array, levels: Array, lows: Array, highs: Array, first_node: I
         table[slot] = node
 
 
-@compiled
+@DeferredKernel
 def compact(roots: Array, levels: Array, lows: Array, highs: Array, keep: Array) -> Int:
     """Move the nodes reachable from `roots` to the front, update `roots` in place, and return the new node count.
 
@@ -220,7 +221,7 @@ def compact(roots: Array, levels: Array, lows: Array, highs: Array, keep: Array)
     return next_index
 
 
-@compiled
+@DeferredKernel
 def sweep_probabilities(
     levels: Array, lows: Array, highs: Array, q: Array, p_true: Array, p_false: Array
 ) -> None:
@@ -248,7 +249,7 @@ def sweep_probabilities(
                 p_false[node, column] = (1.0 - p) * p_false[low, column] + p * p_false[high, column]
 
 
-@compiled
+@DeferredKernel
 def sweep_derivatives(
     levels: Array,
     lows: Array,
@@ -288,7 +289,7 @@ def sweep_derivatives(
                 out[level, column] += p_reach * (p_true[high, column] - p_true[low, column])
 
 
-@compiled
+@DeferredKernel
 def compute_pruning_losses(
     root: Int,
     levels: Array,
@@ -326,7 +327,7 @@ def compute_pruning_losses(
                 loss[node, complement] = max(p_reach * difference, 1e-300)
 
 
-@compiled
+@DeferredKernel
 def prune_nodes(
     start: Int,
     last: Int,

@@ -21,10 +21,13 @@ from meshlab.availability.diagrams.bdd_kernels import (
     _hash_slot,
     conjoin,
 )
-from meshlab.simulate.kernels.compiling import compiled, inlined
+from meshlab.simulate.deferred_kernels import DeferredKernel
+from meshlab.simulate.kernels.compiling import inlined
+
+_conjoin = conjoin.kernel
 
 
-@compiled
+@DeferredKernel
 def mark_reachable(lows: Array, highs: Array, reachable: Array) -> None:
     """Mark every (node, polarity) that is reachable from one already marked."""
     for node in range(lows.size - 1, 0, -1):
@@ -36,7 +39,7 @@ def mark_reachable(lows: Array, highs: Array, reachable: Array) -> None:
                 reachable[high >> 1, high & 1] = True
 
 
-@compiled
+@DeferredKernel
 def build_hull(
     start: Int,
     node_count: Int,
@@ -63,7 +66,7 @@ def build_hull(
             high = np.int64(highs[node]) ^ complement
             low_hull = low if low < 2 else hull_edges[low >> 1, low & 1]
             high_hull = high if high < 2 else hull_edges[high >> 1, high & 1]
-            edge = conjoin(low_hull ^ 1, high_hull ^ 1, levels, lows, highs, table, control, cache, stack)
+            edge = _conjoin(low_hull ^ 1, high_hull ^ 1, levels, lows, highs, table, control, cache, stack)
             if edge >= 0:
                 edge = _find_or_add_node(
                     np.int64(levels[node]), low_hull, edge ^ 1, levels, lows, highs, table, control
@@ -206,7 +209,7 @@ def _remove_subsumed(
     return result
 
 
-@compiled
+@DeferredKernel
 def build_minimal_solutions(
     start: Int,
     bdd_levels: Array,
@@ -252,7 +255,7 @@ def build_minimal_solutions(
     return bdd_levels.size
 
 
-@compiled
+@DeferredKernel
 def sweep_sum_product(
     zdd_levels: Array, zdd_lows: Array, zdd_highs: Array, weight: Array, out: Array
 ) -> None:
@@ -263,7 +266,7 @@ def sweep_sum_product(
         out[node] = out[zdd_lows[node]] + weight[zdd_levels[node]] * out[zdd_highs[node]]
 
 
-@compiled
+@DeferredKernel
 def sweep_max_product(
     zdd_levels: Array, zdd_lows: Array, zdd_highs: Array, weight: Array, out: Array
 ) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import compress
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -21,12 +22,18 @@ from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.node_use import Destination, Load, NodeUse, get_system_use
 from meshlab.planning.capacity.trials import BEFORE_ANY_LOSS, LossOutcome, PlainTrials, WorkloadSizes
 from meshlab.planning.usage.limits import get_effective_limit
+from meshlab.simulate.deferred_kernels import PythonBudget
 
 if TYPE_CHECKING:
     from meshlab.planning.capacity.kernels.arrays import KernelTrials
 
 MIN_PODS_FOR_KERNEL = 300
 """With fewer pods, a search ends sooner than the kernel loads."""
+MIN_PODS_TO_COMPILE = 2_000
+"""With fewer pods, a search ends sooner than the kernel compiles."""
+_PYTHON_BUDGET = PythonBudget(
+    Path(__file__).parent / "kernels" / "scheduling.py", "find_step_with_unscheduled_pods", seconds=25.0
+)
 _UNLIMITED = 2.0**50
 
 
@@ -119,13 +126,22 @@ class PodCheck:
         self._losses = losses
         self._rules = rules
         self._count_needed_pods = count_needed_pods
+        self._pod_count = sum(workload.replicas for workload in cluster.workloads)
         self._last_failed_loss: dict[str, int] = {}
         self._main_pools: dict[int, str] = {}
 
+    def _iter_outcomes(self, sizes: WorkloadSizes, losses: Sequence[int]) -> Iterator[LossOutcome]:
+        """Run the trials with the kernel if that pays, and otherwise in Python."""
+        if self._pod_count >= MIN_PODS_TO_COMPILE or (
+            self._pod_count >= MIN_PODS_FOR_KERNEL and _PYTHON_BUDGET.prefers_kernel()
+        ):
+            yield from self._kernel_trials.iter_outcomes(sizes, losses)
+        else:
+            with _PYTHON_BUDGET.spend():
+                yield from PlainTrials(self._topology, self._losses.machines).iter_outcomes(sizes, losses)
+
     @cached_property
-    def _trials(self) -> PlainTrials | KernelTrials:
-        if sum(workload.replicas for workload in self._cluster.workloads) < MIN_PODS_FOR_KERNEL:
-            return PlainTrials(self._topology, self._losses.machines)
+    def _kernel_trials(self) -> KernelTrials:
         from meshlab.planning.capacity.kernels.arrays import KernelTrials
 
         not_ready = [self._cluster.node_index[name] for name in self._topology.not_ready]
@@ -136,7 +152,7 @@ class PodCheck:
     ) -> Iterator[Shortfall]:
         """Yield the shortfalls of one pool or of all: without a loss, then after each of `losses` (default: all)."""
         losses = self._losses.list_losses(pool) if losses is None else losses
-        for outcome in self._trials.iter_outcomes(sizes, losses):
+        for outcome in self._iter_outcomes(sizes, losses):
             for name, pods in self._group_by_pool(outcome, sizes).items():
                 if pool in ("", name):
                     if outcome.loss != BEFORE_ANY_LOSS:
@@ -152,7 +168,7 @@ class PodCheck:
 
     def count_pending(self, sizes: WorkloadSizes, workload_index: int) -> int:
         """Return how many pods stay Pending without a loss. Expendable ones count only for the given workload."""
-        pods = (pod for outcome in self._trials.iter_outcomes(sizes, ()) for pod in outcome.unscheduled)
+        pods = (pod for outcome in self._iter_outcomes(sizes, ()) for pod in outcome.unscheduled)
         return sum(
             pod.workload == workload_index or not self._cluster.workloads[pod.workload].is_expendable
             for pod in pods
