@@ -14,6 +14,8 @@ from meshlab.incident.detect.interface import Evidence, IncidentFinding, TimeBou
 from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.episodes.baseline import CHRONIC_BURSTS, CHRONIC_S, GAP_S, Baseline, Burst
 from meshlab.incident.graph.logs import ERROR_LEVELS
+from meshlab.incident.graph.objects import CONTROL_PLANE_PODS
+from meshlab.incident.graph.repeats import MAX_PAUSE_S
 from meshlab.incident.graph.subjects import Subjects
 from meshlab.incident.parse.shifts import Shift
 from meshlab.model.snapshot import Record
@@ -23,8 +25,6 @@ RETRY_S = 120.0
 """Kubernetes and Talos components retry a failing operation, and log it again, well within this time."""
 SUSTAINED_LINES = 5
 """An error is sustained if it has this many lines over at least half of `RETRY_S`."""
-FLOOD_INTERVAL_S = 5.0
-"""An error that repeats this often can have pushed the normal lines out of a log's tail."""
 _EXITED_LOG_SUFFIX = "-exited.log"
 """How a Talos support bundle marks the log of a container that is not running."""
 _CONTROL_PLANE = ("etcd", "kube-apiserver", "kubelet")
@@ -317,10 +317,13 @@ class _History:
         template, _ = self._baseline.locate(next(iter(signal.places), ""))
         if template is None or template.level not in ERROR_LEVELS or signal.count < SUSTAINED_LINES:
             return False
-        # System components log errors about other objects, which have checks of their own.
-        if check.namespace == "kube-system" or self._baseline.is_routine(template, signal.start, signal.last):
+        if self._baseline.is_routine(template, signal.start, signal.last):
             return False
-        return interval_s <= FLOOD_INTERVAL_S or signal.start - self._baseline.span(signal.file)[0] >= RETRY_S
+        is_new = signal.start - self._baseline.span(signal.file)[0] >= RETRY_S
+        if check.namespace != "kube-system":
+            return is_new or interval_s <= RETRY_S
+        # The control plane logs errors about other objects, which have checks of their own.
+        return not check.name.startswith(CONTROL_PLANE_PODS) and (is_new or interval_s <= MAX_PAUSE_S)
 
     def _is_tolerated(self, signal: Signal) -> bool:
         """Return whether errors that last until capture have coexisted with passing status checks all along."""
@@ -385,6 +388,8 @@ class _History:
         vouched = self._vouched_for(signal)
         passing = "the status checks pass at capture"
         if not signal.dated:
+            if signal.fault and signal.fault.id == "chain-lags":
+                return False, "the node is still behind when its log ends"
             if signal.age_s > GAP_S and not (signal.fault and signal.fault.persistent):
                 return True, f"last reported {humanize_duration(signal.age_s)} before the events were listed"
             return (True, passing) if vouched else (None, "the lines have no timestamp")

@@ -345,7 +345,7 @@ class Dependencies:
         onset = server.check.since
         created = unix_time(client.record.get("metadata", "creationTimestamp"))
         is_new = client.kind == "Pod" and onset and created and 0 <= onset - created <= ONSET_S
-        return bool(is_new) and not self._objects.started_at_onset(server.record, onset)
+        return bool(is_new) and not self._objects.changed_at_onset(server.record, onset)
 
     def _find_named_programs(self, client: Failure, text: str) -> Iterator[Failure]:
         """Yield the failing StatefulSet pods whose program an error names, as that of a Redis client does."""

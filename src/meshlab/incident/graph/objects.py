@@ -18,6 +18,7 @@ from meshlab.incident.detect.coverage import CONTROLLERS
 from meshlab.incident.graph.interface import Line
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number, as_string, dig
 from meshlab.model.snapshot import Detail, Record
+from meshlab.model.snapshot.config_maps import CONFIG_MAP, list_config_map_uses
 from meshlab.model.snapshot.health import unix_time
 
 CONTROL_PLANE_PODS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd")
@@ -221,9 +222,19 @@ class ObjectIndex:
         )
         return max(filter(None, starts), default=math.nan)
 
-    def started_at_onset(self, pod: Record, onset: float | None) -> bool:
-        """Return whether a pod began to run just before a failure."""
-        return onset is not None and -5 <= onset - self.get_start(pod) <= ONSET_S
+    def get_last_change(self, pod: Record) -> float:
+        """Return when a running pod started, or else when a ConfigMap that it mounts was edited later."""
+        mounted = (use.name for use in list_config_map_uses(pod.pod_spec) if use.is_mounted)
+        edits = (
+            unix_time(write.get("time"))
+            for config_map in filter(None, (self.find(CONFIG_MAP, pod.namespace, name) for name in mounted))
+            for write in as_mappings(config_map.get("metadata", "specWrites"))
+        )
+        return max((self.get_start(pod), *filter(None, edits)))
+
+    def changed_at_onset(self, pod: Record, onset: float | None) -> bool:
+        """Return whether a pod began to run, or was reconfigured, just before a failure."""
+        return onset is not None and -5 <= onset - self.get_last_change(pod) <= ONSET_S
 
     def is_static(self, pod: Record) -> bool:
         """Return whether the kubelet runs a pod independently of the API."""

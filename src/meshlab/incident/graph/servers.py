@@ -68,37 +68,41 @@ class ServerChecks:
 
     def _point_to_server(self, clients: Sequence[Failure]) -> bool:
         """Return whether several workloads fail, or a pod that had been working and has not been changed."""
-        return _count_workloads(clients) > 1 or any(map(self._had_worked, clients))
+        return _count_workloads(clients) > 1 or any(
+            self._had_worked(client) and self._list_implicated(client) for client in clients
+        )
 
     def _had_worked(self, client: Failure) -> bool:
         if client.record is None or client.check.since is None or client.check.kind not in (ERRORS, "pod"):
             return False
-        return client.check.since - self.clients.objects.get_start(client.record) > 3 * ONSET_S
+        return client.check.since - self.clients.objects.get_last_change(client.record) > 3 * ONSET_S
 
-    def _list_restarted(self, client: Failure) -> list[ServiceAddress]:
-        """Return the Services of a client in which a pod started just before the client began to fail."""
+    def _list_implicated(self, client: Failure) -> list[ServiceAddress]:
+        """Return the Services that a client's error names. If it had worked, prefer those that changed at its onset."""
         assert client.record is not None
-        return [
+        named = [
+            address
+            for address in self.dependencies.list_named(client)
+            if client.record not in self.clients.list_servers(address)
+        ]
+        if not self._had_worked(client):
+            return named
+        changed = [
             address
             for address in self.clients.list_needed(client.record)
             for server in self.clients.list_servers(address)
-            if self.clients.objects.started_at_onset(server, client.check.since)
+            if self.clients.objects.changed_at_onset(server, client.check.since)
         ]
+        return (
+            changed or named or self.clients.list_described(" ".join(list_own_errors(client)), client.record)
+        )
 
     def _list_suspects(self, client: Failure) -> list[ServiceAddress]:
         """Return the addresses that a client's error can be about. One outside the cluster has no namespace."""
         text = " ".join(list_own_errors(client))
         if client.record is None or LOOKUP_ERROR_PATTERN.search(text):
             return []
-        addresses = [
-            address
-            for address in self.dependencies.list_named(client)
-            if client.record not in self.clients.list_servers(address)
-        ]
-        if self._had_worked(client):
-            addresses = (
-                self._list_restarted(client) or addresses or self.clients.list_described(text, client.record)
-            )
+        addresses = self._list_implicated(client)
         if not addresses and _has_remote_error(client):
             hosts = self.clients.find_external_hosts(text, client.record)
             addresses = [ServiceAddress("", host) for host in hosts] or self.clients.list_configured(

@@ -18,7 +18,7 @@ from meshlab.incident.episodes.baseline import GAP_S
 from meshlab.incident.episodes.grouping import Episode, episodes
 from meshlab.incident.episodes.signals import NODE_PROGRAMS, RETRY_S, Signal
 from meshlab.incident.graph.focus import Focus
-from meshlab.incident.graph.interface import LOG, ROLES, Failure, ObjectDiagnosis, RootCause
+from meshlab.incident.graph.interface import ERRORS, LOG, ROLES, Failure, ObjectDiagnosis, RootCause
 from meshlab.incident.graph.objects import guess_workload_name
 from meshlab.incident.rank.hypotheses import EpisodeRanking, Hypothesis, rank_episode
 
@@ -267,6 +267,8 @@ def _explains(hypothesis: Hypothesis, cause: RootCause, signal: Signal, scope: _
     # A kubelet reports the faults of its pods and its CNI plugin. They do not stop it from reporting.
     if explanation.fault.id == "node-unreachable" and lead.fault and lead.fault.subject == "pod":
         return False
+    if cause.lead.check.kind == ERRORS and explanation.role != "cause":
+        return lead.fault is not None and lead.serious and lead.resolved is False
     if explanation.role == "symptom":
         return lead.serious or (
             lead.fault is not None and (lead.role != "symptom" or lead.fault.severity != "minor")

@@ -69,7 +69,7 @@ def _iter_address_entries(key: str, value: str) -> Iterator[dict[str, Any]]:
 
 def list_config_map_uses(pod_spec: Mapping[str, Any]) -> list[ConfigMapUse]:
     """Return the references to ConfigMaps in a pod's environments and volumes."""
-    uses = []
+    uses: list[ConfigMapUse] = []
     for group in ("containers", "initContainers"):
         for container in as_mappings(pod_spec.get(group)):
             uses += _iter_environment_uses(container)
