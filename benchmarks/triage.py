@@ -11,7 +11,7 @@ Two further cases are kubectl dumps of 1,000 and 10,000 pods, with a Deployment 
 is down, which triage must find, and every tenth Deployment is in a crash loop and has a log. Budget: twelve times as
 long for ten times the pods.
 
-The last two are 1,000 and 10,000 Prometheus series of 1,000 points, in responses of 100 series. One pod leaks memory,
+The last two are 1,000 and 10,000 Prometheus series of 1,000 points, in one response. One pod leaks memory,
 which triage must find. Budget: twelve times the time and memory for ten times the series.
 
 `--small` runs one case of each kind at a reduced size.
@@ -166,9 +166,10 @@ def write_series(file: Path, count: int) -> None:
         }
 
     with file.open("wb") as stream:
-        for first in range(0, count, 100):
-            data = {"resultType": "matrix", "result": list(map(build_series, range(first, first + 100)))}
-            stream.write(orjson.dumps({"status": "success", "data": data}) + b"\n")
+        stream.write(b'{"status":"success","data":{"resultType":"matrix","result":[')
+        for number in range(count):
+            stream.write((b"," if number else b"") + orjson.dumps(build_series(number)))
+        stream.write(b"]}}")
 
 
 def measure_series(count: int) -> tuple[float, float]:

@@ -10,6 +10,7 @@ from itertools import accumulate
 import pytest
 
 import meshlab
+from meshlab.incident.collect.files import responses
 from meshlab.incident.pipeline import analyse_files
 
 pytestmark = pytest.mark.long
@@ -133,3 +134,19 @@ def test_notebook_and_report_plot_the_series(tmp_path):
     incident = meshlab.load_incident(tmp_path / "range.json")
     for page in (incident._repr_html_(), incident.report(tmp_path / "report.html").read_text()):
         assert "data:image/png" in page and "from 50 ms to 9 s" in page and "<u>" not in page
+
+
+@pytest.mark.parametrize(("lines", "ongoing"), [(30, None), (59, False)])
+def test_silent_log_of_a_ready_pod_is_only_a_suspicion(tmp_path, lines, ongoing):
+    logs = {"api-0.log": build_log(["batch stored"] * lines), "other.log": build_log(["tick"] * 60)}
+    assert triage(tmp_path, {**logs, "pods.txt": PODS})[0] is ongoing
+
+
+def test_large_response_is_split_without_losing_series(monkeypatch):
+    monkeypatch.setattr(responses, "LINE_BYTES", 2000)
+    series = [json.loads(build_series("a", step(1, n), path=']]},{"metric":')) for n in range(20)]
+    data = json.dumps({"status": "success", "data": {"resultType": "matrix", "result": series}}).encode()
+    chunks = [data[start : start + 500] for start in range(0, len(data), 500)]
+    lines = b"".join(responses.split_response(chunks, chunks[0])).splitlines()
+    assert len(lines) > 5
+    assert [one for line in lines for one in json.loads(line)["data"]["result"]] == series

@@ -178,4 +178,7 @@ def build_finding(
     proof = cite_rows([*filter(None, cited), *rows])
     fault_id = fault.id if fault.id != fault.kind else ""
     result = IncidentFinding(fault.kind, component, text, start, end, state, proof, fault_id)
+    if last and "series" in rows[-1].keys:
+        # All samples of a response share one line, so the proof does not date the last one.
+        result = replace(result, last=last)
     return replace(result, recovery=burst.recovery.evidence if burst.recovery else "", **fields)

@@ -20,6 +20,7 @@ from meshlab.incident.detect import (
 from meshlab.incident.detect.chains import heights, lag, limits, missing_peers, rejected_blocks, rewinds
 from meshlab.incident.detect.etcd import disk, leaders, learners, members, peers, storage
 from meshlab.incident.detect.interface import (
+    UNKNOWN_TIME,
     UNNAMED_MACHINE,
     Detector,
     Evidence,
@@ -174,10 +175,11 @@ def _annotate_finding(finding: IncidentFinding, rows: Mapping[str, EvidenceRow])
     """Fill in the time of a finding's latest line, and whether two programs or nodes corroborate it."""
     proof = [rows[line] for line in finding.proof if line in rows]
     source_by_reporter = {(row.component, row.actor): row.source for row in deduplicate_rows(proof)}
+    last = get_time_span(proof)[1] if finding.last == UNKNOWN_TIME else finding.last
     return replace(
         finding,
         component=finding.component or UNNAMED_MACHINE,
-        last=finding.end or get_time_span(proof)[1] or finding.start,
+        last=finding.end or last or finding.start,
         corroborated=finding.corroborated or len(set(source_by_reporter.values())) > 1,
     )
 

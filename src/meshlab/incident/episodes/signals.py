@@ -270,6 +270,8 @@ class _History:
         if check and not check.healthy and not outdated and self._is_among_last_lines(signal):
             reason = f"{check.label} is still failing at capture"
             return replace(signal, resolved=False, resolution=reason, failing=True)
+        if self._is_measured_at_capture(signal):
+            return replace(signal, resolved=False, resolution="its metrics still show it", refuted=False)
         if not repeats and self._outlasts_readiness(signal):
             reason = "it is still being logged, and the pod's probes do not test it"
             return replace(signal, resolved=False, resolution=reason, refuted=False)
@@ -284,6 +286,12 @@ class _History:
         is_background = chronic and resolved and not (repeats and signal.serious)
         return replace(signal, background="chronic" if is_background else "")
 
+    def _is_measured_at_capture(self, signal: Signal) -> bool:
+        """Return whether the latest samples of a chain node show its fault."""
+        if signal.program != "prometheus" or signal.fault is None or signal.fault.subject != "chain":
+            return False
+        return self._capture.at - signal.last <= RETRY_S and not (signal.finding and signal.finding.recovery)
+
     def _classify_shift(self, signal: Signal, shift: Shift) -> Signal:
         """Decide by the series itself: a passing probe says nothing about it."""
         place = signal.places[0]
@@ -295,6 +303,8 @@ class _History:
             return replace(signal, resolved=True, resolution="the series returned to its usual level")
         if self._capture.at - signal.last > GAP_S:
             return replace(signal, resolved=True, resolution="the series ends well before the capture")
+        if signal.last - self._baseline.span(signal.file)[1] > RETRY_S / 2:
+            return replace(signal, resolution="its log is silent, or was saved earlier")
         if shift["quantity"] == "activity":
             return replace(signal, resolution="the change lasts, but it may be harmless")
         if shift["quantity"] == "resource" and check and check.healthy:

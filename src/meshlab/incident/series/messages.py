@@ -37,6 +37,8 @@ MIN_LINES = 10
 SAMPLED_LINES, LAST_LINES = 48, 16
 """Fields are read from this many evenly spaced lines of a message, and from its last ones."""
 MAX_BINS = 500
+MAX_COLLECTION_S = 60.0
+"""The logs of one capture can be saved this far apart."""
 IDENTIFYING_WORDS = 5
 """Templates that start with the same words are one message, which can have optional fields."""
 _PROGRESS = Quantity("progress", (-1,), factor=5.0)
@@ -85,7 +87,7 @@ def find_log_shifts(
         end = max(float(template.times[-1]) for template in own_templates)
         # The silence of a running pod is evidence too. Any other log may have been saved earlier.
         if log.owner and log.owner.kind == "Pod" and log.owner.health.state == "up":
-            end = max(end, captured_at)
+            end = captured_at if captured_at - end > MAX_COLLECTION_S else end
         for message in _group_messages(log, own_templates):
             # An error is reported as such, and its numbers are mostly the delays between retries.
             if message.template.level in ERROR_LEVELS:

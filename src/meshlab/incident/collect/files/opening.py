@@ -18,6 +18,7 @@ from meshlab.incident.collect.files.layouts import EXCLUDED_FILE_PATTERN, infer_
 from meshlab.incident.collect.files.manifest import MANIFEST_PATTERN, list_missing_evidence
 from meshlab.incident.collect.files.masking.stream import mask_secrets
 from meshlab.incident.collect.files.names import make_printable, sanitize_path
+from meshlab.incident.collect.files.responses import split_response
 from meshlab.incident.collect.files.source import EvidenceFile, LimitExceeded, UnreadFile
 from meshlab.incident.collect.files.store import EvidenceFileStore
 from meshlab.incident.collect.files.unpacker import Unpacker
@@ -159,7 +160,7 @@ class EvidenceImporter:
         secret_counts: Counter[str] = Counter()
         name = self._store.names.allocate(file.names)
         try:
-            text = normalize_line_endings(convert_to_utf8(stream.iter_chunks(), head))
+            text = split_response(normalize_line_endings(convert_to_utf8(stream.iter_chunks(), head)), head)
             path, digest, size = self._store.write_copy(name, mask_secrets(text, secret_counts))
         except OSError as error:
             self._record_unread(name, f"cannot be copied: {(error.strerror or str(error)).lower()}")

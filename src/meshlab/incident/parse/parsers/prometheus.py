@@ -222,7 +222,7 @@ def _parse_series(entry: Mapping[str, Any]) -> Iterator[LogRecord]:
         pair
         for pair in (raw if isinstance(raw, list) else ())
         if isinstance(pair, (list, tuple)) and len(pair) == 2 and isinstance(pair[0], (int, float))
-        if abs(pair[0]) < _MAX_UNIX_TIME
+        if 0 <= pair[0] < _MAX_UNIX_TIME
     ]
     if not pairs:
         return
