@@ -68,6 +68,7 @@ nav:
       - reference/capacity.md
       - reference/latency.md
       - reference/drains.md
+      - reference/network.md
       - reference/backups.md
       - reference/clients.md
       - reference/diagnosis.md
