@@ -41,6 +41,20 @@ PENDING: ConfigApplyStatus
 APPLIED: ConfigApplyStatus
 FAILED: ConfigApplyStatus
 
+class EtcdBackupSpec(_message.Message):
+    __slots__ = ("created_at", "snapshot")
+    CREATED_AT_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    created_at: _timestamp_pb2.Timestamp
+    snapshot: str
+    def __init__(self, created_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., snapshot: _Optional[str] = ...) -> None: ...
+
+class EtcdBackupStatusSpec(_message.Message):
+    __slots__ = ("error",)
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    error: str
+    def __init__(self, error: _Optional[str] = ...) -> None: ...
+
 class EtcdBackupStoreStatusSpec(_message.Message):
     __slots__ = ("configuration_name", "configuration_error")
     CONFIGURATION_NAME_FIELD_NUMBER: _ClassVar[int]
