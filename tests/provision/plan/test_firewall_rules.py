@@ -20,6 +20,7 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.aws.firewall import build_egress_rules, build_ingress_rules
 from support.provision.sent_configs import render_sent_documents
 
+pytestmark = pytest.mark.long
 ANYWHERE, OPERATORS, STRANGER = "0.0.0.0/0", "10.50.0.0/24", "198.51.100.7"
 BLOCK = {"apiVersion": "v1alpha1", "kind": "NetworkDefaultActionConfig", "ingress": "block"}
 PEER_PORTS = {
@@ -129,6 +130,12 @@ def test_patches_with_a_default_action_are_kept_and_compared(starter, target):
     pods, operators = describe_firewalls(plan, topology)
     assert topology.networks.pods in pods and OPERATORS in operators
     assert describe_firewalls(Plan.from_dict(json.loads(json.dumps(plan.to_dict()))), topology) == []
+
+
+def test_a_patch_replaces_only_the_firewall_of_its_own_machine(starter, target):
+    topology = edit(with_patches(starter, BLOCK | {"ingress": "accept"}), "worker-2", patches=())
+    sent = render_sent_documents(preview(topology, target))
+    assert BLOCK in sent["worker-2"] and BLOCK not in sent["worker-1"]
 
 
 def test_a_rule_patch_adds_to_the_generated_rules(starter, target):

@@ -310,15 +310,3 @@ def test_existing_cluster_keeps_kubespan_until_a_patch_disables_it(tmp_path: Pat
     assert not is_on("")
     assert is_on("", "talos/mesh")
     assert not is_on("{apiVersion: v1alpha1, kind: KubeSpanConfig, enabled: false}", "talos/mesh")
-
-
-@pytest.mark.parametrize("mode", ["direct", "omni"])
-def test_firewall_patch_covers_only_its_own_machine(target: Target, mode: str) -> None:
-    starter = load("starter")
-    components = [
-        replace(item, patches=()) if item.name == "worker-2" else item for item in starter.components
-    ]
-    cluster = replace(starter, components=tuple(components))
-    plan = preview(cluster, target, mode=mode)
-    (notice,) = (line for line in format_approval_notices(plan, cluster) if "worker-firewall" in line)
-    assert "worker-2" in notice and "worker-1" not in notice

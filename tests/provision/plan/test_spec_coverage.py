@@ -66,8 +66,8 @@ REFUSED_FIELDS = {
     "versions": "vault",
 }
 """The fields that cannot change alone. For any other field, an error does not count as an effect."""
-OTHER_MODE_FIELDS = {"direct": {"workers_at_once"}, "omni": {"endpoint"}}
-"""What a mode has no use for: direct mode changes one worker at a time, and Omni provides the API endpoint."""
+OTHER_MODE_FIELDS = {"direct": {"workers_at_once", "backup_every"}, "omni": {"endpoint"}}
+"""Direct mode changes one worker at a time, and always reports that it has no backups. Omni provides the endpoint."""
 VALID_VALUES = {
     "labels": (("more", "1"),),
     "images": (("etcd", "mirror.lab/etcd:v3.6.12"),),

@@ -35,10 +35,11 @@ node-ports-closed:
   - &routed
     links: {uplink: {routed: true}} # the example's other error
     firewalls:
-      around-masters:
+      around-masters: &open-to-nodes
         rules: [{protocol: tcp, ports: 1-65535, sources: [region, hall]}, {protocol: udp, ports: 4789, sources: [region, hall]}]
+      around-workers: *open-to-nodes
 node-ports-public:
-  - {firewalls: {around-workers: {rules: [{protocol: tcp, ports: 10250, sources: [region, hall]}]}}}
+  - {firewalls: {around-workers: {rules: [*wireguard, {protocol: tcp, ports: 10250, sources: [region, hall]}]}}}
   - {firewalls: {around-workers: {rules: [*wireguard]}}}
 overlay-slash-24: [{overlay: {claimed-prefix: null}}]
 nat-peers-cannot-meet: [&public {machines: {worker-2: {nat: false, public-address: true}}}]
