@@ -73,6 +73,7 @@ nav:
       - reference/clients.md
       - reference/diagnosis.md
       - reference/emulator.md
+      - reference/auto-unseal.md
       - faults.md
   - Evidence:
       - accuracy.md

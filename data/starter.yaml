@@ -90,7 +90,7 @@ workloads:
     replicas: 3
     machines: *control-plane
     image: "openbao/openbao:2.7.2"
-    seal: shamir
+    seal: awskms  # a restarted pod unseals itself; outside EC2, or for --only workloads, use shamir
     cores: 2
     memory: 8GiB
     storage: 10GiB
@@ -133,5 +133,4 @@ firewalls:
 # Trade-offs of this design; decide on them before production. Without its entry, each is a warning in `meshlab review`.
 accepted-risks:
   - {rule: shared-fate-vault-etcd, reason: Dedicated nodes for Vault would need three more instances.}
-  - {rule: shamir-seal-needs-people, reason: OpenBao 2.7 has no built-in AWS seal. `meshlab apply` unseals a restarted pod.}
   - {rule: mtu-pod-overlay, reason: "Large pod packets are fragmented in the tunnel. Talos 1.14 corrects that, and needs Omni 1.11."}

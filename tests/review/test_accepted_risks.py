@@ -10,7 +10,7 @@ from meshlab.cli import app
 from meshlab.model import InputError
 from meshlab.model.spec import data_file, dump, parse
 
-TRADE_OFFS = {"mtu-pod-overlay", "shared-fate-vault-etcd", "shamir-seal-needs-people"}
+TRADE_OFFS = {"mtu-pod-overlay", "shared-fate-vault-etcd"}
 
 
 def accept(entry):

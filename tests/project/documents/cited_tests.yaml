@@ -303,6 +303,8 @@ conformance-live.md:
   - test_geth_accepts_the_generated_flags_and_probes
   OpenBao 2.7.2:
   - test_openbao_2_7_has_no_built_in_kms_seal
+  - test_plugin_is_downloaded_again_only_if_its_cache_is_damaged
+  - test_real_plugin_unseals_without_its_registry
   Distribution 2.8.2:
   - test_the_client_reads_a_real_registry
   Probe pod:
