@@ -22,25 +22,14 @@
 # - `AT`: a time in the episode to analyse, such as `"2026-03-10 03:15"` (UTC). `None` selects the ongoing or most
 #   severe one.
 # - `OPTIONS`: further arguments of `load_incident`, such as `{"baseline": "yesterday.zip", "about": "shop/api"}`.
-# - `CAUSE`, `FAULT`, `EVIDENCE`, `REJECT`, `ACTIONS`: your conclusion. See *Confirm the cause*.
-# - `DETAILS`, `EVENTS`, `REMOVE_EVENTS`: the team's part of the report. See *Finish the report*.
-# - `DRILL`: set it to `True` to run the second half, which injects a fault into an emulated cluster.
+# - `OUT`: the folder for the report.
 
 # %% tags=["parameters"]
 LOGS = None
 SPEC = None
 AT = None
 OPTIONS = {}
-CAUSE = None
-FAULT = None
-EVIDENCE = None
-REJECT = []
-ACTIONS = []
-DETAILS = {}
-EVENTS = []
-REMOVE_EVENTS = []
 OUT = "../out"
-DRILL = False
 
 # %% [markdown]
 # ## Load the logs
@@ -146,28 +135,22 @@ incident.widget("logs")
 # %% [markdown]
 # ## Confirm the cause
 #
-# The ranking is a proposal; the report should state your conclusion. Set these parameters and run the notebook again:
+# The ranking is a proposal; the report should state your conclusion. Write it in the next cell:
 #
-# - `CAUSE`: a rank to confirm, a fault of the catalog such as `"machine-lost=cp-2"`, or your own words.
-# - `FAULT`: the rank or fault that your own words describe, for its onset, advice and replay. By default it is the
-#   ranked cause that cites your evidence; `"unknown"` selects none.
-# - `EVIDENCE`: the lines that show it, such as `["etcd.log:43-49"]`, or rows of `incident.logs()`.
-# - `REJECT`: the ranks that you have ruled out. `CAUSE` counts the ranks that remain.
-# - `ACTIONS`: your own follow-up actions.
+# - `with_cause` takes a rank to confirm, a fault of the catalog such as `"machine-lost=cp-2"`, or your own words.
+#   Its `evidence=` takes lines such as `["etcd.log:43-49"]`, or rows of `incident.logs()`.
+# - `without_cause` takes the ranks that you have ruled out.
+# - `with_actions` adds your follow-up actions, and `without_action` removes a recommendation.
 #
 # For the example, the cell writes a cause. `fault=1` links the words to the first ranked cause, for its advice and
 # its simulation.
 
 # %%
-final = incident.without_cause(*REJECT) if REJECT else incident
-if CAUSE:
-    final = final.with_cause(CAUSE, fault=FAULT, evidence=EVIDENCE)
-elif not (LOGS or REJECT):
+final = incident  # to confirm the first cause: incident.with_cause(1)
+if not LOGS:
     slow_writes = incident.logs(contains="slow fdatasync").head(3)
     final = final.with_cause("A backup job saturated the disk of cp-1", fault=1, evidence=slow_writes)
     final = final.with_actions("Move the backup job off the control plane")
-if ACTIONS:
-    final = final.with_actions(*ACTIONS)
 table(final.causes()[["cause", "confidence", "evidence"]].head(2).fillna(""))
 
 # %% [markdown]
@@ -201,20 +184,14 @@ final.actions()
 # %% [markdown]
 # ## Finish the report
 #
-# - `DETAILS`: any of `title`, `owner`, `trigger`, `resolution` and `impact` (on customers), as a dictionary.
-# - `EVENTS`: entries for the timeline, such as `[("03:15", "On-call paged")]`, in UTC.
-# - `REMOVE_EVENTS`: the entries to leave out, each by its time or by words from its text.
+# - `with_details` sets `title`, `owner`, `trigger`, `resolution` and `impact` (on customers).
+# - `with_event` adds an entry to the timeline, in UTC.
+# - `without_event` removes one, by its time or by words from its text.
 
 # %%
 if not LOGS:
     final = final.with_details(owner="Platform team", resolution="The backup job was stopped.")
     final = final.with_event("03:15", "On-call paged")
-if DETAILS:
-    final = final.with_details(**DETAILS)
-for time, text in EVENTS:
-    final = final.with_event(time, text)
-for entry in REMOVE_EVENTS:
-    final = final.without_event(entry)
 table(final.timeline())
 
 # %% [markdown]
@@ -228,74 +205,6 @@ table(final.timeline())
 final.report(f"{OUT}/post-mortem.html")
 
 # %% [markdown]
-# ## Optional: run a failure drill
-#
-# The remaining cells run only with `DRILL = True`. They emulate `cluster` on this computer, cut the power of a control
-# plane node, and compare the recording with the simulation. This takes a few minutes and needs the `emulate` extra.
-#
-# ### Predict the outage
-
-# %%
-if DRILL:
-    victim = cluster.control_plane[0].name
-    expected = cluster.simulate(fail=victim, duration="2m", replicates=50)
-    display(expected, expected.plot())
-
-# %% [markdown]
-# ### Start the embedded cluster
-#
-# Approve and run the plan in the panel, then run this cell again. If an earlier drill has left a recording, that
-# recording is used and the bring-up is skipped.
-
-# %% tags=["varies"]
-if DRILL:
-    live = cluster.emulate()
-    drill = live.drill(machine=victim, folder=f"{OUT}/incident-notebook")
-    if not drill.recorded:
-        bringup = live.plan().widget()
-        display(bringup)
-        bringup.result()
-
-# %% [markdown]
-# ### Inject the fault
-#
-# Choose a fault and press the red button, or call `drill.run()`. The cluster is probed for 75 seconds, and the fault
-# starts after the first ten. Each recording gets its own folder.
-
-# %% tags=["varies"]
-if DRILL:
-    display(drill)
-
-# %% [markdown]
-# ### Compare predicted and observed
-#
-# The diagnosis is not told which fault was injected: it simulates every candidate and compares each with the
-# recording. Move the slider to step through the incident.
-
-# %% tags=["varies"]
-if DRILL:
-    recording = drill.incident()
-    display(recording, recording.widget())
-
-# %% [markdown]
-# Downtime outside its predicted interval means that the model or the cluster needs a closer look.
-
-# %% tags=["varies"]
-if DRILL:
-    display(recording.outages(), recording.actions())
-
-# %% [markdown]
-# ### Share the results
-#
-# The report, and the slider as a page that works without Jupyter:
-
-# %% tags=["varies"]
-if DRILL:
-    display(recording.report(drill.folder / "report.html"))
-    display(recording.export_replay(f"{OUT}/incident.html"))
-
-# %% [markdown]
-# **Heal** in the drill panel removes the fault, and `live.stop_emulator()` shuts the embedded cluster down.
-#
 # On a real cluster, `meshlab observe` records an incident while it happens, and `meshlab incident collect` saves the
-# logs afterwards. Set `LOGS` to the folder that either command writes.
+# logs afterwards. Set `LOGS` to the folder that either command writes. To rehearse an incident, run the drill in
+# [day-two operations](05-day-two.ipynb).

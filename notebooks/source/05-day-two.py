@@ -25,6 +25,7 @@ OPERATION = "reboot"  # or "upgrade", "snapshot", "defragment"
 MACHINE = None  # the machine to reboot; None: the last control plane node
 DRAIN = None  # None: evict its pods first if the node is Ready; False: do not
 TALOS = None  # the version to upgrade to; None: the version in the spec
+DRILL = False  # True: inject a fault into the embedded cluster instead of running the operation
 
 # %%
 from pathlib import Path
@@ -111,7 +112,7 @@ plan
 # node, the run waits until its applications and storage replicas can spare it.
 
 # %% tags=["varies"]
-panel = None if plan.empty else plan.widget()
+panel = None if plan.empty or DRILL else plan.widget()
 panel
 
 # %% [markdown]
@@ -122,7 +123,7 @@ panel
 
 # %% tags=["varies"]
 if panel is None:
-    print("There is nothing to change.")
+    print("No operation was run.")
 else:
     panel.result()
     Path(OUT).mkdir(parents=True, exist_ok=True)
@@ -141,5 +142,59 @@ else:
 # | Remove a machine | `live.plan(retire=name)` |
 # | Rotate a CA | `live.plan(rotate_ca="talos")` |
 # | Recover from permanent quorum loss | `live.plan(recover="etcd")`, then `live.plan(recover="vault")` |
+
+# %% [markdown]
+# ## Optional: run a failure drill
 #
-# `live.stop_emulator()` stops the embedded cluster and deletes its data.
+# The remaining cells run only with `DRILL = True`. They cut the power of a control plane node of the embedded
+# cluster, and compare the recording with the simulation. This takes a few minutes and needs `TARGET = None`.
+#
+# ### Predict the outage
+
+# %%
+if DRILL:
+    victim = control_plane[0]
+    expected = cluster.simulate(fail=victim, duration="2m", replicates=50)
+    display(expected, expected.plot())
+
+# %% [markdown]
+# ### Inject the fault
+#
+# Choose a fault and press the red button, or call `drill.run()`. The cluster is probed for 75 seconds, and the fault
+# starts after the first ten. Each recording gets its own folder.
+
+# %% tags=["varies"]
+if DRILL:
+    drill = live.drill(machine=victim, folder=f"{OUT}/incident-notebook")
+    display(drill)
+
+# %% [markdown]
+# ### Compare predicted and observed
+#
+# The diagnosis is not told which fault was injected: it simulates every candidate and compares each with the
+# recording. Move the slider to step through the incident.
+
+# %% tags=["varies"]
+if DRILL:
+    recording = drill.incident()
+    display(recording, recording.widget())
+
+# %% [markdown]
+# Downtime outside its predicted interval means that the model or the cluster needs a closer look.
+
+# %% tags=["varies"]
+if DRILL:
+    display(recording.outages(), recording.actions())
+
+# %% [markdown]
+# ### Share the results
+#
+# The report, and the slider as a page that works without Jupyter:
+
+# %% tags=["varies"]
+if DRILL:
+    display(recording.report(drill.folder / "report.html"))
+    display(recording.export_replay(f"{OUT}/incident.html"))
+
+# %% [markdown]
+# **Heal** in the drill panel removes the fault. `live.stop_emulator()` stops the embedded cluster and deletes its data.

@@ -48,7 +48,6 @@ pytestmark = [
     pytest.mark.filterwarnings("default::ResourceWarning"),
 ]
 BRING_UP = "02-guided-bring-up"
-POST_MORTEM = "03-incident-post-mortem"
 DAY_TWO = "05-day-two"
 DRILL = ("DRILL = False", "DRILL = True")
 ROOT = Path(__file__).resolve().parents[2]
@@ -94,7 +93,9 @@ def notebook_dir(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     folder = scratch / "project" / "notebooks"
     folder.mkdir(parents=True)
     for path in (ROOT / "notebooks").glob("*.ipynb"):
-        (folder / path.name).write_text(path.read_text("utf-8").replace(*DRILL), "utf-8")
+        (folder / path.name).write_text(path.read_text("utf-8"), "utf-8")
+    day_two = (folder / f"{DAY_TWO}.ipynb").read_text("utf-8")
+    (folder / "drill.ipynb").write_text(day_two.replace(*DRILL), "utf-8")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("MESHLAB_STATE", str(scratch / "state"))
         patch.delenv("MESHLAB_APPROVE", raising=False)
@@ -334,7 +335,7 @@ def test_plan_notebooks_are_accessible(
 
 @pytest.mark.nightly
 def test_post_mortem_identifies_killed_machine(cluster: BringUpObservations, script: ModuleType) -> None:
-    executed = execute(script, POST_MORTEM, cluster.folder, DRILL)
+    executed = execute(script, DAY_TWO, cluster.folder, DRILL)
     assert find_leaked_secrets(executed) == []
     recorded = meshlab.load_incident(cluster.folder.parent / "out" / "incident-notebook")
     assert recorded.causes().iloc[0].components == "master-1"
@@ -348,7 +349,7 @@ def test_incident_slider_updates_states(
 ) -> None:
     """Reuse the incident recorded by the preceding post-mortem test."""
     assert (browser_run.folder.parent / "out" / "incident-notebook" / "incident.json").exists()
-    with open_notebook(server, f"{POST_MORTEM}.ipynb") as tab:
+    with open_notebook(server, "drill.ipynb") as tab:
         run_all(tab)
         panel = tab.locator(".meshlab-incident-panel")
         panel.scroll_into_view_if_needed()

@@ -151,6 +151,13 @@ def test_notebook_is_parameterised_and_generic(script: ModuleType, name: str) ->
     assert not re.search(r"master-\d|worker-\d|us-east|dc-1", code)
 
 
+def test_post_mortem_has_at_most_five_parameters_and_no_drill(script: ModuleType) -> None:
+    cells = script.from_source(NAMES[2]).cells
+    (parameters,) = (cell for cell in cells if "parameters" in cell.metadata.get("tags", []))
+    assert len(parameters.source.splitlines()) <= 5
+    assert not any(".emulate(" in cell.source for cell in cells)
+
+
 def test_changed_output_is_reported(script: ModuleType) -> None:
     committed = script.read_committed(NAMES[0])
     current = script.read_committed(NAMES[0])
