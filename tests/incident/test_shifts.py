@@ -136,10 +136,12 @@ def test_notebook_and_report_plot_the_series(tmp_path):
         assert "data:image/png" in page and "from 50 ms to 9 s" in page and "<u>" not in page
 
 
-@pytest.mark.parametrize(("lines", "ongoing"), [(30, None), (59, False)])
-def test_silent_log_of_a_ready_pod_is_only_a_suspicion(tmp_path, lines, ongoing):
+@pytest.mark.parametrize(("lines", "faults"), [(30, ["progress-stops"]), (59, [])])
+def test_silent_log_of_a_ready_pod_is_only_a_suspicion(tmp_path, lines, faults):
     logs = {"api-0.log": build_log(["batch stored"] * lines), "other.log": build_log(["tick"] * 60)}
-    assert triage(tmp_path, {**logs, "pods.txt": PODS})[0] is ongoing
+    ongoing, causes = triage(tmp_path, {**logs, "pods.txt": PODS})
+    assert not ongoing
+    assert [cause["fault"] for cause in causes] == faults
 
 
 def test_large_response_is_split_without_losing_series(monkeypatch):
