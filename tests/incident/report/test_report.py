@@ -27,6 +27,7 @@ from meshlab.incident.rank.simulation.replay import Outage
 from meshlab.incident.record import build_incident_from_samples
 from meshlab.incident.report.blocks import REPLAY, Page
 from meshlab.incident.report.counterfactuals import CHANGES, SPEC_CHANGES, Counterfactual
+from meshlab.incident.report.document import build_report
 from meshlab.incident.report.formatting import (
     describe_outages,
     find_indirect_outages,
@@ -384,6 +385,21 @@ def test_summary_shows_error_budget_and_status(analysis):
         text.startswith("vault: unavailable") and "% of a month's error budget" in text for text in texts
     )
     assert any(text.startswith("Ongoing") and "master-1 unreachable" in text for text in texts)
+
+
+def test_summary_has_whole_seconds_and_no_nested_parentheses(analysis):
+    status = (Statement("Down for 73.2 s (on 2 node(s) (both cordoned))."),)
+    report = build_report(replace(analysis.report.facts, status=status))
+    assert Statement("Down for 73 s (on 2 nodes, both cordoned).") in get_blocks(report, "summary")
+    assert not re.search(r"\d\.\d+ s\b|observer", str(get_blocks(report, "summary")))
+
+
+def test_long_first_page_is_shortened_and_follows_in_full(analysis):
+    notes = (Statement("word " * 200),) * 3
+    report = build_report(replace(analysis.report.facts, cause_notes=notes))
+    first_page = markdown(replace(report, sections=report.sections[:5], quotes={}))
+    assert sum(any(map(str.isalnum, word)) for word in first_page.split()) < 400
+    assert notes[0] in get_blocks(report, "unabridged-cause")
 
 
 def test_causal_chain_starts_at_cause(analysis):

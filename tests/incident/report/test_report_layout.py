@@ -89,6 +89,7 @@ def test_first_page_fits_one_sheet(report_page: Any) -> None:
     box = report_page.locator(".first").bounding_box()
     assert titles == ["Summary", "Impact", "Timeline", "Cause", "Actions"]
     assert box["y"] + box["height"] <= LETTER_HEIGHT_PX
+    assert len(" ".join(report_page.locator("h1, .first").all_inner_texts()).split()) < 400
 
 
 @pytest.mark.parametrize("paper", PAPER_WIDTHS_PX)

@@ -72,16 +72,18 @@ class Report(Page):
 def build_report(facts: ReportFacts, *, author: str = "") -> Report:
     """Return the report. Its first five sections are the first page, and sections without content are left out."""
     incident = facts.incident
+    title = f"Post-mortem of {facts.name}: {get_cause_name(facts)}"
+    subtitle = " · ".join(filter(None, (facts.subtitle, author)))
     all_sections = (
-        *build_first_page(facts),
+        *build_first_page(facts, f"{facts.written.get('title') or title} {subtitle}"),
         *sections.list_overflow_sections(facts),
         *sections.list_lesson_sections(facts),
         *facts.details,
         *sections.list_log_sections(facts),
     )
     report = Report(
-        f"Post-mortem of {facts.name}: {get_cause_name(facts)}",
-        " · ".join(filter(None, (facts.subtitle, author))),
+        title,
+        subtitle,
         tuple(section for section in all_sections if section.blocks),
         facts,
     )

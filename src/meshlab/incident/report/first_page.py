@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from meshlab.incident.detect.formatting import format_count, join_names, shorten_text, summarize_names
@@ -14,6 +16,7 @@ from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.summary import list_confirmed
 from meshlab.incident.report.log_lines import format_log_line
 from meshlab.incident.report.timeline import WRITTEN, format_milestone, select_milestones
+from meshlab.incident.report.word_limit import fit_first_page
 from meshlab.reporting.blocks import Block, Code, Section, Sentence, Statement
 
 MAX_IMPACT_ENTRIES = 5
@@ -21,6 +24,8 @@ MAX_ACTIONS = 5
 MAX_COMMANDS = 2
 MAX_QUOTES, MAX_CHOSEN_QUOTES = 2, 4
 MAX_QUOTE_LENGTH = 600
+_FRACTION_PATTERN = re.compile(r"(?<![\w.])\d{1,9}\.\d+(?=(?:(?: to |–)[\d.]+)? s\b)")
+_NESTING_PATTERN = re.compile(r"(\([^()]*?) ?\(([^()]*)\)")
 ACTION_LABELS = {
     "now": "Now",
     "if it recurs": "If it recurs",
@@ -34,18 +39,40 @@ ACTION_LABELS = {
 }
 
 
-def build_first_page(facts: ReportFacts) -> tuple[Section, ...]:
+def build_first_page(facts: ReportFacts, heading: str = "") -> tuple[Section, ...]:
+    """Return the five sections, and then any that did not fit below `heading` in full."""
     impact = (
         *_quote_detail(facts, "impact", "Customer impact"),
         *_limit(facts.impact, MAX_IMPACT_ENTRIES, "Impact in detail"),
     )
-    return (
+    sections = (
         Section("Summary", tuple(_summarize(facts)), anchor="summary"),
         Section("Impact", impact, anchor="impact"),
         Section("Timeline", _list_timeline(facts), anchor="timeline"),
         Section("Cause", tuple(_explain_cause(facts)), anchor="cause"),
         Section("Actions", tuple(_list_actions(facts)), anchor="actions"),
     )
+    written = [
+        *(facts.written.get(name) for name in ("trigger", "resolution", "impact")),
+        *(event["text"] for event in facts.written.get("added_events", ())),
+        *(action.text for action in facts.actions if action.kind == "follow-up"),
+    ]
+    return tuple(fit_first_page(sections, heading, [text for text in written if text]))
+
+
+def simplify(text: str) -> str:
+    """Return a sentence of the summary with whole seconds and without nested parentheses.
+
+    Examples
+    --------
+    >>> simplify("cp-1 was down for 73.2 s, from 03:15:02.4 (2 node(s) (one cordoned))")
+    'cp-1 was down for 73 s, from 03:15:02 (2 nodes, one cordoned)'
+    """
+    text = re.sub(r"(?<=\d\d:\d\d:\d\d)\.\d+", "", text.replace("(s)", "s"))
+    text = _FRACTION_PATTERN.sub(lambda seconds: str(round(float(seconds[0])) or "under 1"), text)
+    while _NESTING_PATTERN.search(text):
+        text = _NESTING_PATTERN.sub(r"\1, \2", text)
+    return text.replace(") (", "; ")
 
 
 def get_cause_name(facts: ReportFacts) -> str:
@@ -69,18 +96,22 @@ def _quote_detail(facts: ReportFacts, name: str, label: str) -> list[Statement]:
     return [Statement(f"{label}: {facts.written[name]}")] if facts.written.get(name) else []
 
 
+def _simplify_all(*statements: Statement | None) -> list[Statement]:
+    return [replace(statement, text=simplify(statement.text)) for statement in statements if statement]
+
+
 def _summarize(facts: ReportFacts) -> Iterator[Block]:
     if list_confirmed(facts.ranking):
         yield Sentence(f"Cause, confirmed by the operator: {get_cause_name(facts).rstrip('.')}.", lead=True)
     else:
-        yield Sentence(facts.conclusion.text, lead=True)
-    yield from _quote_detail(facts, "trigger", "Trigger") or filter(None, [facts.trigger])
+        yield Sentence(simplify(facts.conclusion.text), lead=True)
+    yield from _quote_detail(facts, "trigger", "Trigger") or _simplify_all(facts.trigger)
     yield from _quote_detail(facts, "resolution", "Resolution")
-    yield from facts.status
+    yield from _simplify_all(*facts.status)
     if facts.replay_check.reproduces is False:
         yield Statement("Simulating this cause does not reproduce the symptoms; see Cause.")
     for change, saving in list(select_worthwhile(facts.counterfactuals or ()).items())[:1]:
-        yield Statement(f"Most effective change: {change}, which {saving}.", (COUNTERFACTUALS,))
+        yield Statement(simplify(f"Most effective change: {change}, which {saving}."), (COUNTERFACTUALS,))
 
 
 def _list_timeline(facts: ReportFacts) -> tuple[Block, ...]:

@@ -64,7 +64,11 @@ def collect_recording_facts(
         onset=epoch + first.start_bounds[0] if first else None,
         milestones=tuple(_list_milestones(observed, explanation)),
         format_time=lambda time: formatting.format_recording_time(observed, time - epoch),
-        cause_notes=(*_trace_consequences(observed, explanation), *_describe_earlier_anomalies(explanation)),
+        cause_notes=(
+            *_trace_consequences(observed, explanation),
+            *_describe_earlier_anomalies(explanation),
+            *_list_observer_caveats(observed, explanation),
+        ),
         replay_check=check_replay(explanation, replay.outages, is_confirmed=bool(list_confirmed(ranking))),
         actions=recommend_actions(incident, explanation, replay.outages, results or (), ranking),
         counterfactuals=results,
@@ -151,19 +155,21 @@ def _conclude(explanation: Explanation) -> tuple[str, Statement]:
     return (best.logged_cause or best).name, Statement(text, evidence)
 
 
-def _describe_status(incident: Incident, explanation: Explanation) -> Iterator[Statement]:
-    observed = incident.timeline
+def _list_observer_caveats(observed: Timeline, explanation: Explanation) -> Iterator[Statement]:
     if explanation.all_silent:
         yield Statement(
             f"{to_sentence(formatting.ALL_SILENT)} This report assumes that the observer was working."
         )
     if hidden := formatting.describe_unprobed_time(explanation):
         yield Statement(to_sentence(hidden), cite_last_failures(observed, ["management"]))
+    yield from (Statement(to_sentence(note)) for note in get_overload_notes(observed))
+
+
+def _describe_status(incident: Incident, explanation: Explanation) -> Iterator[Statement]:
     if explanation.known and (reason := explanation.best.logged_cause):
         yield Statement(f"Underlying cause: {reason.name}: {reason.text}.", reason.proof[:2])
     if explanation.first_symptom:
-        yield describe_final_state(observed)
-    yield from (Statement(to_sentence(note)) for note in get_overload_notes(observed))
+        yield describe_final_state(incident.timeline)
     if incident.notes.strip():
         yield Statement(f"Operator notes: {incident.notes.strip()}")
 
