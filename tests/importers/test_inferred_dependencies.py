@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+import meshlab
 from meshlab.importers.from_snapshot import topology_of, with_workloads
 from meshlab.model.dependencies.edges import UNKNOWN_DEPENDENCIES, Dependency, list_dependencies
 from meshlab.model.failover import failover_assumptions
@@ -94,3 +95,46 @@ def test_edge_follows_a_workload_that_is_renamed():
     topology = topology_of(snapshot)
     for variant in (topology, with_workloads(topology, snapshot)):
         assert variant.workload("api").needs == ("etcd-application",)
+
+
+FROM_CONFIG_MAP = {"envFrom": [{"configMapRef": {"name": "settings"}}]}
+
+
+def import_with_config_map(container, data):
+    config_map = {"metadata": {"namespace": "shop", "name": "settings"}, "data": data}
+    records = [record for record in build_snapshot(container) if record.kind != "Node"]
+    snapshot = Snapshot([*records, kubernetes_record("ConfigMap", config_map, "shop.json")])
+    return with_workloads(meshlab.new_cluster("lab", workers=2), snapshot)
+
+
+@pytest.mark.parametrize(
+    ("container", "data", "is_needed"),
+    [
+        (FROM_CONFIG_MAP, {"DB_HOST": "db"}, True),
+        (FROM_CONFIG_MAP, {"app.json": '{"user": "ann", "password": "x", "host": "db"}'}, True),
+        (FROM_CONFIG_MAP, {"app.yaml": "store:\n  url: postgres://ann:x@db:5432/a?ssl=off\n"}, True),
+        (FROM_CONFIG_MAP, {"nginx.conf": "# server db:80;\nserver_name db;"}, False),
+        (FROM_CONFIG_MAP | env("DB_HOST", "localhost"), {"DB_HOST": "db"}, False),
+        ({}, {"DB_HOST": "db"}, False),
+    ],
+)
+def test_addresses_in_a_referenced_config_map_become_edges(container, data, is_needed):
+    assert bool(parse(dump(import_with_config_map(container, data))).workload("api").needs) is is_needed
+
+
+@pytest.mark.long
+def test_outage_through_an_inferred_edge_is_uncertain_until_the_edge_is_stated():
+    inferred = meshlab.load(import_with_config_map(FROM_CONFIG_MAP, {"DB_HOST": "db"}))
+    for cluster, uncertain in ((inferred, ("api",)), (inferred.update("api", inferred_from={}), ())):
+        for result in (cluster.fail("postgres"), cluster.simulate(fail="postgres", replicates=2)):
+            assert result.uncertain == uncertain
+            assert ("api may be down" in result.title) == bool(uncertain)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("source", ["configMapRef", "secretRef"])
+def test_headline_names_a_workload_whose_configuration_was_not_read(source):
+    cluster = meshlab.load(topology_of(build_snapshot({"envFrom": [{source: {"name": "settings"}}]})))
+    for result in (cluster.fail("postgres"), cluster.simulate(fail="postgres", replicates=2)):
+        assert "the dependencies of api are unknown" in result.title
+    assert "dependencies" not in cluster.update("api", needs=["postgres"]).fail("etcd").title

@@ -2,20 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Names
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, State, Topology
-from meshlab.model.dependencies.edges import list_dependency_notes
+from meshlab.model.dependencies.edges import (
+    describe_unknown_dependencies,
+    has_inferred_needs,
+    list_dependency_notes,
+    without_inferred_needs,
+)
 from meshlab.model.failover import failover_assumptions
 from meshlab.model.internet import list_uplink_assumptions
 from meshlab.model.omissions import list_omissions
 from meshlab.model.scope import compute_scope
 from meshlab.model.serving import NO_SERVICES
 from meshlab.simulate.run.steady_state import (
+    WorkloadState,
     compute_service_and_workload_states,
     describe_worker_outage,
     find_unknown_services,
@@ -55,6 +62,11 @@ def _find_stopped_members(topology: Topology, members: Sequence[tuple[str, str]]
     return machines_by_service
 
 
+def _list_affected(states: Mapping[str, State], workloads: Sequence[WorkloadState]) -> list[str]:
+    interrupted = {workload.name for workload in workloads if workload.interrupted}
+    return [name for name, state in states.items() if not state.serving or name in interrupted]
+
+
 class SteadyState(Result):
     """The state of each service once the cluster has settled. Returned by `Cluster.fail`.
 
@@ -88,6 +100,16 @@ class SteadyState(Result):
         self.coverage = compute_scope(topology)
         self.unknown = find_unknown_services(topology, self.states, self._workloads)
 
+    @cached_property
+    def uncertain(self) -> tuple[str, ...]:
+        """The services whose outage rests only on inferred dependencies, which they may be able to do without."""
+        affected = _list_affected(self.states, self._workloads)
+        if not has_inferred_needs(self._topology, affected):
+            return ()
+        stated = without_inferred_needs(self._topology)
+        certain = _list_affected(*compute_service_and_workload_states(stated, self.down, self.stopped))
+        return tuple(name for name in affected if name not in (*certain, *self.unknown))
+
     @property
     def title(self) -> str:
         known_states = {name: state for name, state in self.states.items() if name not in self.unknown}
@@ -95,12 +117,18 @@ class SteadyState(Result):
         degraded_names = [name for name, state in known_states.items() if state is State.DEGRADED]
         interrupted_names = [workload.name for workload in self._workloads if workload.interrupted]
         outages = {"unavailable": unavailable_names, "down until pods are rescheduled": interrupted_names}
+        outages = {
+            label: [name for name in names if name not in self.uncertain] for label, names in outages.items()
+        }
+        outages["may be down"] = list(self.uncertain)
         phrases = [f"{format_name_list(names)} {label}" for label, names in outages.items() if names]
         outcome = "; ".join(filter(None, (self.worker_outage, *phrases)))
         if self.coverage.missing:
             outcome = (
                 f"{outcome}; otherwise {INCOMPLETE_IMPORT_OUTCOME}" if outcome else INCOMPLETE_IMPORT_OUTCOME
             )
+        if self.down and (unknown := describe_unknown_dependencies(self._topology, unavailable_names)):
+            outcome = f"{outcome or 'no known outage'}; {unknown}"
         outcome = outcome or ("no outage" if self.states else "no services")
         return f"With {format_name_list(self.down) or 'nothing'} down: {outcome}" + (
             f"; {format_name_list(degraded_names)} degraded" if degraded_names else ""

@@ -6,6 +6,7 @@ import math
 import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import astuple, fields, replace
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -14,6 +15,11 @@ from meshlab.api.analysis.failures import INCOMPLETE_IMPORT_OUTCOME, resolve_fai
 from meshlab.api.arguments import Duration, Names
 from meshlab.api.result import Result, Table, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, Topology, units
+from meshlab.model.dependencies.edges import (
+    describe_unknown_dependencies,
+    has_inferred_needs,
+    without_inferred_needs,
+)
 from meshlab.model.sanitize import format_count
 from meshlab.model.scope import compute_scope
 from meshlab.parameters import Parameters
@@ -39,6 +45,8 @@ if TYPE_CHECKING:
     from meshlab.views.panels.scenarios import ScenarioPanel
 
 HOUR_S = 3600.0
+_CONTROL_REPLICATES = 20
+"""The runs that show whether an outage remains without the inferred dependencies."""
 
 
 def build_scenario(
@@ -175,6 +183,8 @@ class Simulation(Result):
         if any(outlook.mean for outlook in services.values()):
             runs = f"at least 95 % of {runs}"
         outcome = outcome or (f"no downtime in {runs}" if services else "no services")
+        if unknown := describe_unknown_dependencies(self._topology):
+            outcome += f"; {unknown}"
         title = f"{self.scenario.name}: {outcome}"
         if maintenance := self.prediction.maintenance:
             return f"{title}. The maintenance {maintenance.verdict}"
@@ -184,16 +194,36 @@ class Simulation(Result):
             return f"{title}. Up but degraded: {format_name_list(degraded_names, 3)}"
         return title
 
+    @cached_property
+    def uncertain(self) -> tuple[str, ...]:
+        """The services whose outage rests only on inferred dependencies, which they may be able to do without."""
+        affected = [name for name, outlook in self.prediction.services.items() if outlook.p95]
+        if not has_inferred_needs(self._topology, affected):
+            return ()
+        control = simulate(
+            without_inferred_needs(self._topology),
+            self.scenario,
+            replicates=min(self.prediction.replicates, _CONTROL_REPLICATES),
+            seed=self.prediction.seed,
+            parameters=self._parameters,
+        )
+        return tuple(name for name in affected if not control.services[name].mean)
+
     def _describe_downtime(self) -> str:
         """Name the service with the longest downtime, and count the others. Empty if none is down at p95."""
         outages = {name: outlook for name, outlook in self.prediction.services.items() if outlook.p95}
         if not outages:
             return ""
-        name, *others = sorted(outages, key=lambda name: -outages[name].p95)
+        name, *others = sorted(outages, key=lambda name: (name in self.uncertain, -outages[name].p95))
         worst = outages[name]
         bound = "at least" if worst.truncated else "up to"
-        text = f"{name} is down for {bound} {format_seconds(worst.p95)} (p95)"
-        return f"{text}; also down: {format_name_list(others, 3)}" if others else text
+        verb = "may be" if name in self.uncertain else "is"
+        phrases = [f"{name} {verb} down for {bound} {format_seconds(worst.p95)} (p95)"]
+        if certain := [other for other in others if other not in self.uncertain]:
+            phrases.append(f"also down: {format_name_list(certain, 3)}")
+        if uncertain := [other for other in others if other in self.uncertain]:
+            phrases.append(f"{format_name_list(uncertain, 3)} may be down")
+        return "; ".join(phrases)
 
     @property
     def notes(self) -> Sequence[str]:

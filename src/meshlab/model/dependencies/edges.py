@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
+from dataclasses import replace
 from typing import NamedTuple
 
-from meshlab.model.components import Service, Workload
+from meshlab.model.components import Component, Service, Workload, is_specified
+from meshlab.model.gaps import map_components
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
 
 SPEC = "spec"
+UNREAD_CONFIGURATION = "unread-configuration"
+"""The key of the gap of a workload whose ConfigMaps or Secrets were not read."""
 UNKNOWN_DEPENDENCIES = "Dependencies between applications are unknown and not counted; state them in `needs`."
 
 
 class Dependency(NamedTuple):
     """An edge from a client to what it needs. The client keeps serving without an `optional` one.
 
-    `source` is ``spec``, ``profile NAME``, ``env VARIABLE`` or ``arg FLAG``.
+    `source` is ``spec``, ``profile NAME``, ``env VARIABLE``, ``arg FLAG`` or ``configmap NAME/KEY``.
     """
 
     client: str
@@ -68,6 +72,34 @@ def list_required_services(topology: Topology, workload: Workload) -> list[str]:
     return list(dict.fromkeys(names))
 
 
+def without_inferred_needs(topology: Topology) -> Topology:
+    """Return the topology with every inferred dependency optional; the same object if there is none."""
+
+    def relax(component: Component) -> Component:
+        if not isinstance(component, Workload) or not component.inferred_from:
+            return component
+        implied = topology.platform.list_implied_dependencies(component)
+        inferred = [name for name, _ in component.inferred_from if name not in implied]
+        return replace(component, optional_needs=(*component.optional_needs, *inferred))
+
+    return map_components(topology, relax)
+
+
+def has_inferred_needs(topology: Topology, names: Collection[str]) -> bool:
+    return any(workload.inferred_from for workload in topology.all_workloads if workload.name in names)
+
+
+def describe_unknown_dependencies(topology: Topology, down: Collection[str] = ()) -> str:
+    """Name the applications with unread configuration and no stated `needs`, except those that are `down` anyway."""
+    names = [
+        application.name
+        for application in topology.applications
+        if not is_specified(application, UNREAD_CONFIGURATION) and application.name not in down
+        if dict(application.inferred_from).keys() >= set(application.needs)
+    ]
+    return f"the dependencies of {join_truncated(names, 3)} are unknown" if names else ""
+
+
 def list_dependency_notes(topology: Topology) -> list[str]:
     """Say which dependencies were inferred, or that none is known."""
     workloads = topology.all_workloads
@@ -80,9 +112,9 @@ def list_dependency_notes(topology: Topology) -> list[str]:
         for name, source in workload.inferred_from
         if name in topology.dependencies_of(workload)
     ]
-    if not inferred:
-        return []
-    return [
-        f"Inferred: {join_truncated(inferred, 2)}. Addresses in ConfigMaps and Secrets are not read; "
-        "correct `needs` and `optional-needs`."
-    ]
+    notes = []
+    if inferred:
+        notes.append(f"Inferred: {join_truncated(inferred, 2)}. Correct `needs` and `optional-needs`.")
+    if unknown := describe_unknown_dependencies(topology):
+        notes.append(f"Some ConfigMaps or Secrets were not read, so {unknown}; state them in `needs`.")
+    return notes

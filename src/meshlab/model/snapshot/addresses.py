@@ -80,6 +80,12 @@ def without_unconfirmed_names(value: Any, known_names: Container[str]) -> Any:
     return {key: without_unconfirmed_names(child, known_names) for key, child in value.items()}
 
 
+def may_hold_address(name: str) -> bool:
+    """Return whether the name of a setting suggests that its value is an address or a connection string."""
+    is_connection_string = name.lower().endswith(("dsn", "connection_string"))
+    return is_connection_string or bool(_HOST_NAME_PATTERN.search(name) or _ADDRESS_NAME_PATTERN.search(name))
+
+
 def extract_addresses(name: str, value: str) -> list[str]:
     """Return each ``host[:port]`` in a setting that could belong to a Service.
 
@@ -123,8 +129,10 @@ def find_file_addresses(text: str) -> list[str]:
         words = _FILE_WORD_PATTERN.findall(_COMMENT_PATTERN.sub("", line[:_MAX_VALUE_LENGTH]))
         words = [word.rstrip(":") for word in words if word != ":"]
         for name, word, following in zip(["", *words], words, [*words[1:], ""], strict=False):
-            if name == "server_name" or (CREDENTIAL_NAME_PATTERN.search(name) and not name.endswith("_pass")):
-                break
+            if CREDENTIAL_NAME_PATTERN.search(name) and not name.endswith(
+                "_pass"
+            ):  # as in nginx's proxy_pass
+                continue
             value = f"{word}:{following}" if name.endswith(("replicaof", "slaveof")) else word
             addresses += extract_addresses(f"{name} host" if _PORT_PATTERN.search(value) else name, value)
     return list(dict.fromkeys(addresses))[:_MAX_FILE_ADDRESSES]

@@ -1,15 +1,19 @@
-"""Infer the `needs` of imported workloads from the Service addresses in their environments and arguments."""
+"""Infer the `needs` of workloads from the Service addresses in their environments, arguments and ConfigMaps."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import cache
 
 from meshlab.importers.configs.kubernetes.drafts import WorkloadDraft
 from meshlab.importers.configs.kubernetes.objects import Index
 from meshlab.importers.configs.normalize import normalize_name
+from meshlab.model.dependencies.edges import UNREAD_CONFIGURATION
 from meshlab.model.dependencies.services import ServiceResolver, selects
+from meshlab.model.parsing.coercion import as_mappings, as_string, dig
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.snapshot import Record
+from meshlab.model.snapshot.addresses import may_hold_address
 
 
 def apply_dependencies(index: Index, drafts: Sequence[WorkloadDraft], names: Sequence[str]) -> None:
@@ -48,3 +52,23 @@ def apply_dependencies(index: Index, drafts: Sequence[WorkloadDraft], names: Seq
                     f"assuming that the largest, {backends[0]}, must serve"
                 )
         draft.fields |= {"needs": tuple(sorted(sources)), "inferred_from": tuple(sorted(sources.items()))}
+        if unread := dict.fromkeys(_iter_unread_configuration(draft, resolver)):
+            draft.gaps.append(
+                f"{UNREAD_CONFIGURATION}: {join_truncated(unread, 3)} may name further dependencies"
+            )
+
+
+def _iter_unread_configuration(draft: WorkloadDraft, resolver: ServiceResolver) -> Iterator[str]:
+    """Yield an application's ConfigMaps that were not read, and its Secrets that may hold addresses."""
+    if draft.group.namespace == "kube-system" or draft.group.controller == "job":
+        return
+    for name in resolver.list_unread_config_maps(draft.spec, draft.group.namespace):
+        yield f"ConfigMap {normalize_name(name)}"
+    for container in as_mappings(draft.spec.get("containers")):
+        secrets = [dig(source, "secretRef", "name") for source in as_mappings(container.get("envFrom"))]
+        secrets += (
+            dig(variable, "valueFrom", "secretKeyRef", "name")
+            for variable in as_mappings(container.get("env"))
+            if may_hold_address(as_string(variable.get("name")))
+        )
+        yield from (f"Secret {normalize_name(str(secret))}" for secret in secrets if secret)

@@ -19,7 +19,7 @@ from meshlab.model.snapshot.records import Record
 
 EXPORT_HINT = (
     "create the file with "
-    "`kubectl get nodes,pods,deploy,sts,ds,cj,svc,pdb,hpa,limits,quota,pv,pvc,sc -A -o json`"
+    "`kubectl get nodes,pods,deploy,sts,ds,cj,svc,cm,pdb,hpa,limits,quota,pv,pvc,sc -A -o json`"
 )
 BUNDLE_PODS = "systemPods.yaml"
 """The file of a support bundle that lists the pods of kube-system."""
