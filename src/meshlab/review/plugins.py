@@ -41,7 +41,7 @@ def _validate(value: object) -> Finding:
     finding = require_type(value, Finding)
     if finding.severity not in SEVERITY_ORDER:
         raise MeshlabError(f"a severity must be one of {', '.join(SEVERITY_ORDER)}")
-    if isinstance(finding.components, str):
+    if not isinstance(finding.components, tuple | list):
         raise MeshlabError("the components of a finding must be a tuple of names")
     finding = replace(finding, components=tuple(finding.components))
     for text in (
