@@ -17,6 +17,9 @@ NO_STATE_MESSAGE = (
     "meshlab has no state for the bound cluster. If meshlab created or imported it, pass its target or state_dir= to"
     " bind(). To import it, run `meshlab import --live TALOSCONFIG`. To create a new cluster, bind only aws= and omni="
 )
+UNCHECKED_REVISION_MESSAGE = (
+    "The state's revision was not checked: no lease can be read, so a newer copy may exist."
+)
 AWS_ONLY_HINT = "to delete them and stop their charges without Omni, use --aws-only"
 
 
@@ -189,8 +192,6 @@ def _format_workload_notices(plan: Plan, topology: Topology) -> list[str]:
 
 def describe_unreachable_steps(plan: Plan) -> list[str]:
     """Return the distinct reasons why steps, or the state itself, could not be checked, most common first."""
-    from meshlab.provision.run.handover import UNCHECKED_REVISION_MESSAGE
-
     reasons = Counter(plan.reasons.get(step.id, "") for step in plan.unreachable_steps)
     lines = [
         f"{count} step{'' if count == 1 else 's'} {reason}"

@@ -10,7 +10,7 @@ from meshlab.api.live.cluster_status import ClusterStatus
 from meshlab.api.live.managed_state import read_managed_state
 from meshlab.model import InputError
 from meshlab.model.snapshot import Snapshot
-from meshlab.provision.notices import describe_unreachable_steps
+from meshlab.provision.notices import UNCHECKED_REVISION_MESSAGE, describe_unreachable_steps
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.run import handover, start
 from meshlab.provision.state.backups import describe_outdated_backup, record_backup, restore_over
@@ -94,4 +94,4 @@ def test_plan_and_status_say_when_the_revision_was_not_checked(team, monkeypatch
     plan = PlanRequest().plan(TOPOLOGY, team.alice.target)
     managed = read_managed_state(TOPOLOGY, team.alice.target, Snapshot(), WAIT_TIMEOUT_S)
     for lines in (describe_unreachable_steps(plan), ClusterStatus(TOPOLOGY, Snapshot(), managed).notes):
-        assert (handover.UNCHECKED_REVISION_MESSAGE in lines) != is_reachable
+        assert (UNCHECKED_REVISION_MESSAGE in lines) != is_reachable

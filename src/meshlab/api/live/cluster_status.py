@@ -13,8 +13,8 @@ from meshlab.api.live.status_warnings import format_warnings
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.topology import Topology
+from meshlab.provision.notices import UNCHECKED_REVISION_MESSAGE
 from meshlab.provision.request import PlanRequest
-from meshlab.provision.run.handover import UNCHECKED_REVISION_MESSAGE
 
 
 class ClusterStatus(Status):

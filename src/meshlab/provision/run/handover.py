@@ -19,9 +19,6 @@ from meshlab.provision.state.shared.sync import SharedState, SyncRecord
 from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.state.workspace import Workspace
 
-UNCHECKED_REVISION_MESSAGE = (
-    "The state's revision was not checked: no lease can be read, so a newer copy may exist."
-)
 NO_LEASE_WARNING = (
     "warning: the cluster's lease is unreachable, so a newer copy of the state, or a run from such a copy, would go"
     " unnoticed. Make sure that nobody else is changing this cluster"
