@@ -83,7 +83,7 @@ class _MarkdownWriter:
                 return description and f"*{caption}*: {description}"
 
     def render_table(self, table: blocks.Table) -> str:
-        caption = f"*{self.render_text(table.caption)}*"
+        caption = f"*{self.render_text(table.caption)}*" if table.caption else ""
         if not table.rows:
             return f"{caption} (none)"
         header_row, *rows = (

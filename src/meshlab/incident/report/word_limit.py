@@ -11,14 +11,13 @@ MAX_WORDS = 400
 _RESERVED_WORDS = 25
 """For the owner, the links and other words that a renderer adds."""
 _STEPS = (
-    ("actions", 40),
+    ("actions", MAX_WORDS),  # Only the reasons go. An action can end with its condition.
     ("cause", 25),
     ("timeline", 14),
     ("impact", 20),
     ("cause", 14),
     ("timeline", 8),
     ("summary", 30),
-    ("actions", 16),
     ("impact", 10),
     ("summary", 16),
     ("cause", 8),
