@@ -63,3 +63,8 @@ def test_a_budget_needs_every_price_and_agrees_with_cost() -> None:
     total = cluster.cost().to_dict()["total"]["mid"]
     assert "cost" not in find_problems(cluster, budget=total + 1)
     assert "cost" in find_problems(cluster, budget=total - 1)
+
+
+def test_a_budget_check_names_a_derived_price() -> None:
+    cluster = meshlab.starter().update("cp-1", instance_type="m6i.8xlarge")
+    assert "m6i.8xlarge" in cluster.check(budget=1500).to_markdown()

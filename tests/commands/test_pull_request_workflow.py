@@ -98,7 +98,7 @@ def project(meshlab: Callable[..., CliResult], repository: None) -> None:
         (lambda: edit_spec("name: api, replicas: 4", "name: api, replicas: 8"), "N+1"),
         (lambda: load("cluster.yaml").remove("cp-3").save("cluster.yaml"), "quorum"),
         (lambda: edit_spec("growth:\n", GROWTH), "capacity"),
-        (lambda: edit_spec("m6i.2xlarge", "m6i.8xlarge"), "cost"),
+        (lambda: edit_spec("m6i.2xlarge", "x2iedn.2xlarge"), "cost"),
     ],
     ids=["lost N+1", "lost quorum", "a disk that fills", "an unpriced instance"],
 )

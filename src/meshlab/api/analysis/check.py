@@ -13,6 +13,7 @@ from meshlab.api.result import Result, build_frame
 from meshlab.model import Topology
 from meshlab.model.sanitize import join_names, join_truncated
 from meshlab.model.scope import compute_scope
+from meshlab.planning.cost.price_notes import list_bill_notes
 from meshlab.planning.progress import Progress
 from meshlab.planning.regressions import DesignResults, compare_results
 from meshlab.planning.report.formatting import span
@@ -81,7 +82,9 @@ class DesignCheck(Result):
         yield from compute_scope(after.topology).notes
         if after.headroom.status == "unknown":
             yield after.headroom.answer
-        if after.cost.missing and self._budget is None:
+        if self._budget is not None:
+            yield from (f"Prices: {note}." for note in list_bill_notes(after.topology))
+        elif after.cost.missing:
             items = (text.partition(": ")[0] for text in after.cost.missing)
             yield f"Without a price: {join_truncated(items, 3)}."
         yield f"Forecasts cover {span(self._horizon_s)} and rest on the spec's estimates. Downtime sums all services."
