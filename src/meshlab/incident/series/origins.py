@@ -113,7 +113,7 @@ class _CallGraph:
 
 def _measure(finding: IncidentFinding) -> float:
     """Return the strength of a finding. Its series are correlated, so each further one counts less."""
-    return sum(measure_strength(shift) / 4**rank for rank, shift in enumerate(finding.shifts))
+    return sum(measure_strength(shift) * 0.25**rank for rank, shift in enumerate(finding.shifts))
 
 
 def _explains(server: IncidentFinding, client: IncidentFinding, graph: _CallGraph) -> bool:

@@ -36,7 +36,7 @@ def _draw_shift(axes: Axes, shift: Shift) -> None:
     from matplotlib import dates
 
     def locate(time: float) -> float:
-        return float(dates.date2num(datetime.fromtimestamp(time, UTC)))
+        return float(dates.date2num(datetime.fromtimestamp(time, UTC)))  # type: ignore[no-untyped-call]
 
     times, values = zip(*shift["points"], strict=True)
     axes.plot(list(map(locate, times)), values, color=TEXT_COLOUR, linewidth=1.2)
@@ -44,9 +44,10 @@ def _draw_shift(axes: Axes, shift: Shift) -> None:
     axes.axvspan(locate(shift["start"]), locate(shift["end"]), color=GRID_COLOUR, alpha=0.5, linewidth=0)
     levels = shift["before"], shift["after"]
     axes.set_yticks(levels, [format_value(level, shift["unit"]) for level in levels])
-    locator = dates.AutoDateLocator(UTC, minticks=3)
+    locator = dates.AutoDateLocator(UTC, minticks=3)  # type: ignore[no-untyped-call]
     axes.xaxis.set_major_locator(locator)
-    axes.xaxis.set_major_formatter(dates.ConciseDateFormatter(locator, UTC, show_offset=False))
+    formatter = dates.ConciseDateFormatter(locator, UTC, show_offset=False)  # type: ignore[no-untyped-call]
+    axes.xaxis.set_major_formatter(formatter)
     # The default font lacks many scripts.
     title = (
         sanitize_text(describe_shift(shift), single_line=True).encode("latin-1", "replace").decode("latin-1")
