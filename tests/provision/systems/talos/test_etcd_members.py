@@ -94,7 +94,7 @@ def record_talos_writes(step: Step, method: str) -> list[tuple[str, tuple[object
     context.connections.talos.return_value.__exit__.return_value = False
     getattr(create_operation(step), method)(context)
     client = context.connections.talos.return_value.__enter__.return_value
-    return [(name, arguments) for name, arguments, _ in client.method_calls if name != "service_list"]
+    return [(name, arguments) for name, arguments, _ in client.method_calls if not name.endswith("list")]
 
 
 @pytest.mark.parametrize("meets_at", ["10.20.3.11", "10.77.0.3"])
