@@ -71,6 +71,7 @@ nav:
       - reference/network.md
       - reference/backups.md
       - reference/clients.md
+      - reference/provisioning.md
       - reference/diagnosis.md
       - reference/emulator.md
       - reference/auto-unseal.md
