@@ -78,9 +78,10 @@ class Domains(NamedTuple):
         """Return, for each node, the sum of `counts` over its domain."""
         if self.per_node:
             return counts
-        sums: Array = np.bincount(self.ids, counts)
+        [nodes] = counts.astype(bool).nonzero()  # few nodes have a pod of any one group
+        sums: Array = np.bincount(self.ids[nodes], counts[nodes], self.size + 1)
         sums[0] = 0
-        return sums.take(self.ids)
+        return sums[self.ids]
 
 
 class SpreadConstraint(NamedTuple):

@@ -6,7 +6,7 @@ StatefulSet pods and attached volumes wait for their node.
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -39,6 +39,7 @@ class OutageFinder:
         self._dependents: dict[str, list[str]] = defaultdict(list)
         self._storage_users: dict[ReplicatedStorage, list[str]] = defaultdict(list)
         self._groups_by_node: dict[str, set[ServingGroup]] = defaultdict(set)
+        self.ready_pods: dict[str, Counter[str]] = {}  # By workload, then by node
         for service in topology.services:
             for dependency in service.needs:
                 self._dependents[dependency].append(service.name)
@@ -47,8 +48,15 @@ class OutageFinder:
                 self._dependents[dependency].append(workload.name)
             for storage in platform.list_storage(workload):
                 self._storage_users[storage].append(workload.name)
+            unready = workload.unready_replicas
+            self.ready_pods[workload.name] = Counter(
+                node
+                for replica, node in enumerate(initial_nodes[workload.name])
+                if node and replica not in unready
+            )
             for node in initial_nodes[workload.name]:
                 self._groups_by_node[node].add(platform.get_group(workload))
+        self.ready_totals = {name: pods.total() for name, pods in self.ready_pods.items()}
 
     def find_unavailable(
         self,
@@ -71,7 +79,7 @@ class OutageFinder:
             Components that are known to be unavailable, such as etcd.
         """
         platform = self.topology.platform
-        loss = _Loss(self, lost, count_running)
+        loss = _Loss(self, set(lost), count_running)
         affected = {group for node in lost for group in self._groups_by_node.get(node, ())}
         affected.update(map(platform.get_group, also_affected))
         unavailable = set(failed)
@@ -109,11 +117,9 @@ class _Loss:
             nodes = self.finder.initial_nodes[member.name]
             total += len(nodes)
             unready = member.unready_replicas
-            surviving = sum(
-                bool(node) and node not in self.lost
-                for replica, node in enumerate(nodes)
-                if replica not in unready
-            )
+            pods = self.finder.ready_pods[member.name]
+            lost_pods = sum(pods[node] for node in pods.keys() & self.lost)
+            surviving = self.finder.ready_totals[member.name] - lost_pods
             scheduled = self.count_running(member.name)
             running = max(scheduled - len(unready), min(scheduled, surviving))
             if running > surviving and (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import weakref
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
@@ -225,8 +225,7 @@ class Placement:
 
     def running(self, workload: str) -> int:
         """Return how many pods of a workload have a node."""
-        nodes = self._state.where[_lookup_index(self._cluster.workload_index, workload)]
-        return len(nodes) - nodes.count(UNBOUND)
+        return int(self._state.running[_lookup_index(self._cluster.workload_index, workload)])
 
     def eligible(self, workload: str) -> tuple[str, ...]:
         """Return the machines that a workload's node selector, node affinity and tolerations allow."""
@@ -269,7 +268,16 @@ class Placement:
         The Node objects remain, so they still count for topology spread. A `drain` also evicts the pods that tolerate
         an unreachable node. Disruption budgets and etcd quorum are not checked, and earlier Pending pods stay Pending.
         """
+        return self._lose(self._state.copy(), machines, drain)
+
+    def iter_after_losses(self, losses: Iterable[Iterable[str]]) -> Iterator[Placement]:
+        """Yield the result of `after_loss` for each loss. Each may only be read, and only until the next."""
         state = self._state.copy()
+        for machines in losses:
+            yield self._lose(state, machines, drain=False)
+            state.revert_to(self._state)
+
+    def _lose(self, state: Scheduler, machines: Iterable[str], drain: bool) -> Placement:
         names = [machines] if isinstance(machines, str) else machines
         lost_nodes = sorted({_lookup_index(self._cluster.node_index, name) for name in names})
         state.open[lost_nodes] = False

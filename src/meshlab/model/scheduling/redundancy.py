@@ -193,9 +193,9 @@ def _compute_losses(topology: Topology, domains: Sequence[str], scale: Scale) ->
     rules = ExceptionRules.from_placement(topology, initial_placement)
     initial_pods = rules.classify_initial(initial_placement.pending, already_down)
     disconnected = _list_disconnected_workers(topology)
-    for (domain, name), machines in members.items():
+    placements = initial_placement.iter_after_losses(members.values())
+    for ((domain, name), machines), placement in zip(members.items(), placements, strict=True):
         failed_machines = {*machines, *topology.not_ready}
-        placement = initial_placement.after_loss(machines)
         affected_workloads = {w for m in machines for w in initial_placement.pods_on(m)} | {
             move.workload for move in placement.moves
         }

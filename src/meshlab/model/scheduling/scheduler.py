@@ -21,6 +21,7 @@ Pod = tuple[int, int]
 UNBOUND = -1
 MAX_NODES_FOR_VICTIM_COMPARISON = 20
 """In larger clusters, preemption takes the first node with victims of the lowest priority."""
+_COPIED_FIELDS = ("open", "used", "free", "running", "homes", "_tiers", "_disk_space")
 
 
 class Scheduler:
@@ -28,7 +29,8 @@ class Scheduler:
 
     `where[workload_index][replica]` is a node index or `UNBOUND`. `homes` holds the previous node of each
     unbound pod, which is where its volumes are. `open` marks the nodes that accept pods; the others still count
-    for topology spread, as NotReady nodes do. `used` and `free` hold amounts by resource and node.
+    for topology spread, as NotReady nodes do. `used` and `free` hold amounts by resource and node, and
+    `running` the number of bound pods by workload.
     """
 
     def __init__(self, cluster: CompiledCluster) -> None:
@@ -39,20 +41,38 @@ class Scheduler:
         self._disk_space = cluster.disk_space.copy()
         self.where: list[list[int]] = [[] for _ in cluster.templates]
         self.pods: list[tuple[Pod, ...]] = [()] * len(cluster.names)
+        self.running = np.zeros(len(cluster.templates), np.int32)
         self.homes: dict[Pod, int] = {}
         # Usage by [tier, resource, node]. The highest tier is omitted because it cannot be preempted.
         self._tiers = np.zeros((max(0, len(cluster.priorities) - 1), *self.used.shape))
         # The number of pods by group and node.
-        self._counts = [np.zeros(len(cluster.names))] * len(cluster.lowest_tier)
+        self._counts = [np.zeros(len(cluster.names), np.int32)] * len(cluster.lowest_tier)
         self._unshared_workloads: set[int] = set()
+        self._changed_nodes: set[int] = set()
 
     def copy(self) -> Scheduler:
         """Return an independent state. Per-workload data is shared until one side changes it."""
         other = copy.copy(self)
-        for name in ("open", "used", "free", "where", "pods", "homes", "_tiers", "_counts", "_disk_space"):
+        for name in (*_COPIED_FIELDS, "where", "pods", "_counts"):
             setattr(other, name, getattr(self, name).copy())
         self._unshared_workloads, other._unshared_workloads = set(), set()
+        other._changed_nodes = set()
         return other
+
+    def revert_to(self, original: Scheduler) -> None:
+        """Undo all changes to a copy of `original`. In a large cluster, that is quicker than making another copy.
+
+        This state must not have been copied itself.
+        """
+        for name in _COPIED_FIELDS:
+            setattr(self, name, getattr(original, name).copy())
+        for workload_index in self._unshared_workloads:
+            self.where[workload_index] = original.where[workload_index]
+            for group in self.cluster.templates[workload_index].groups:
+                self._counts[group] = original._counts[group]
+        for node in self._changed_nodes:
+            self.pods[node] = original.pods[node]
+        self._unshared_workloads, self._changed_nodes = set(), set()
 
     def add(self, workload_index: int, home: int = UNBOUND) -> Pod:
         """Create an unbound pod of a workload."""
@@ -86,6 +106,8 @@ class Scheduler:
 
     def _update_usage(self, workload_index: int, node: int, sign: int) -> None:
         self._unshare(workload_index)
+        self._changed_nodes.add(node)
+        self.running[workload_index] += sign
         template = self.cluster.templates[workload_index]
         for resource_index, amount in template.amounts:
             self.used[resource_index, node] += sign * amount
@@ -179,12 +201,11 @@ class Scheduler:
 
     def schedule(self, pod: Pod) -> int:
         """Bind a pod to its best feasible node and return that node, or `UNBOUND`."""
-        mask = self.feasible(pod)
-        if not np.count_nonzero(mask):
+        [nodes] = self.feasible(pod).nonzero()
+        if not len(nodes):
             return UNBOUND
         cost = self._score_nodes(self.cluster.templates[pod[0]])
-        cost[~mask] = np.inf
-        node = int(cost.argmin())
+        node = int(nodes[cost[nodes].argmin()])
         self.bind(pod, node)
         return node
 

@@ -16,11 +16,15 @@ from meshlab.model.scheduling.compiled import (
 )
 from meshlab.model.scheduling.placement import UnscheduledPod
 from meshlab.model.scheduling.scheduler import MAX_NODES_FOR_VICTIM_COMPARISON, UNBOUND
-from meshlab.planning.capacity.kernels import scheduling as kernels
+from meshlab.planning.capacity.kernels import state as layout
+from meshlab.planning.capacity.kernels.scheduling import find_step_with_unscheduled_pods
 from meshlab.planning.capacity.trials import BEFORE_ANY_LOSS, LossOutcome, WorkloadSizes
 
-_MOBILITY = {"any": kernels.ANY_NODE, "zone": kernels.SAME_ZONE, "none": kernels.SAME_NODE}
-_CONTROLLERS = {"daemonset": kernels.DAEMONSET, "static": kernels.STATIC}
+MAX_BLOCK_NODES = 64
+MAX_COARSE_DOMAINS = 16
+"""A topology key with more domains, such as the hostname, is evaluated for each node."""
+_MOBILITY = {"any": layout.ANY_NODE, "zone": layout.SAME_ZONE, "none": layout.SAME_NODE}
+_CONTROLLERS = {"daemonset": layout.DAEMONSET, "static": layout.STATIC}
 
 
 class KernelTrials:
@@ -54,17 +58,17 @@ class KernelTrials:
         """Yield the state before any loss and after each of `losses`, if it leaves pods unscheduled."""
         pods, homes = self._build_pods(sizes)
         start = self._build_state(homes)
-        state = self._build_state(homes)
-        buffers = self._build_buffers(len(homes))
+        state = self._build_state(homes)._replace(clock=start.clock)
+        buffers = self._build_buffers(pods)
 
         def try_steps(steps: Array) -> int:
-            return kernels.find_step_with_unscheduled_pods(
+            return find_step_with_unscheduled_pods(
                 self._arrays, pods, start, state, buffers, self._loss_starts, self._loss_nodes, steps
             )
 
         unscheduled = []
         not_ready_steps = [] if self._open.all() else [len(self._loss_starts) - 2]
-        for step in (kernels.INITIAL_PLACEMENT, *not_ready_steps):
+        for step in (layout.INITIAL_PLACEMENT, *not_ready_steps):
             try_steps(np.array([step], np.int64))
             unscheduled += self._list_unscheduled(pods, state, buffers)
             start, state = state, start
@@ -77,7 +81,7 @@ class KernelTrials:
             )
             remaining = remaining[position + 1 :]
 
-    def _build_pods(self, sizes: WorkloadSizes) -> tuple[kernels.PodArrays, Array]:
+    def _build_pods(self, sizes: WorkloadSizes) -> tuple[layout.PodArrays, Array]:
         """Return the pods and the stated node of each."""
         requests = self._requests.copy()
         requests[:, 0] = np.ceil(np.round(sizes.cores * 1000, 6))
@@ -88,11 +92,11 @@ class KernelTrials:
             -requests[:, 0],
             -requests[:, 1],
             self._eligible_counts,
-            -traits[:, kernels.TIER],
-            traits[:, kernels.CONTROLLER] != kernels.DAEMONSET,
+            -traits[:, layout.TIER],
+            traits[:, layout.CONTROLLER] != layout.DAEMONSET,
         )
         ranks = np.argsort(np.lexsort(keys))
-        order = np.lexsort((*keys, traits[:, kernels.MOBILITY] != kernels.SAME_NODE))
+        order = np.lexsort((*keys, traits[:, layout.MOBILITY] != layout.SAME_NODE))
         homes = np.insert(self._homes, np.repeat(self._home_starts[1:], sizes.added_replicas), UNBOUND)
         counts = np.diff(self._home_starts) + sizes.added_replicas
         workloads = np.repeat(np.arange(len(counts)), counts)
@@ -101,11 +105,13 @@ class KernelTrials:
         positions[queue] = np.arange(len(queue))
         starts = np.append(0, counts.cumsum())
         stated_counts = self._stated_counts + sizes.added_replicas
-        return kernels.PodArrays(requests, starts, workloads, queue, positions, order, stated_counts), homes
+        shapes = _number_distinct_rows(requests)
+        pods = layout.PodArrays(requests, shapes, starts, workloads, queue, positions, order, stated_counts)
+        return pods, homes
 
-    def _build_state(self, homes: Array) -> kernels.State:
+    def _build_state(self, homes: Array) -> layout.State:
         cluster = self._cluster
-        return kernels.State(
+        return layout.State(
             self._open.copy(),
             cluster.system.copy(),
             cluster.allocatable - cluster.system,
@@ -113,16 +119,24 @@ class KernelTrials:
             np.full(len(homes), UNBOUND, np.int64),
             homes.copy(),
             np.zeros(len(homes), np.int64),
-            np.full(len(homes), kernels.SETTLED, np.int8),
-            np.zeros(1, np.int64),
+            np.full(len(homes), layout.SETTLED, np.int8),
+            np.ones(len(self._arrays.block_starts) - 1, np.int64),
+            np.ones(1, np.int64),
         )
 
-    def _build_buffers(self, pod_count: int) -> kernels.Buffers:
+    def _build_buffers(self, pods: layout.PodArrays) -> layout.Buffers:
         resource_count, node_count = self._cluster.allocatable.shape
-        return kernels.Buffers(
-            np.zeros(node_count, bool),
-            np.zeros(node_count),
-            np.zeros(node_count + 1, np.int32),
+        pod_count = len(pods.workloads)
+        rule_count = np.diff(self._arrays.rule_starts).max(initial=0)
+        block_count = len(self._arrays.block_starts) - 1
+        shape_count = pods.shapes.max(initial=0) + 1
+        return layout.Buffers(
+            np.zeros((rule_count, node_count + 1), np.int32),
+            np.zeros((rule_count, 2), np.int64),
+            np.zeros(2, np.int64),
+            np.zeros(block_count),
+            np.zeros((shape_count, block_count)),
+            np.zeros((shape_count, block_count), np.int64),
             np.zeros(node_count + 1, bool),
             np.zeros((resource_count, node_count)),
             np.zeros(node_count, np.int64),
@@ -131,9 +145,9 @@ class KernelTrials:
         )
 
     def _list_unscheduled(
-        self, pods: kernels.PodArrays, state: kernels.State, buffers: kernels.Buffers
+        self, pods: layout.PodArrays, state: layout.State, buffers: layout.Buffers
     ) -> list[UnscheduledPod]:
-        indices = np.sort(pods.queue[state.status == kernels.UNSCHEDULED])
+        indices = np.sort(pods.queue[state.status == layout.UNSCHEDULED])
         columns = (pods.workloads[indices], state.homes[indices], buffers.insufficient[indices])
         return [
             UnscheduledPod(w, home, tuple(compress(self._cluster.resources, is_lacking)))
@@ -142,7 +156,7 @@ class KernelTrials:
 
 
 def _build_outcome(
-    loss: int, unscheduled: list[UnscheduledPod], pods: kernels.PodArrays, state: kernels.State
+    loss: int, unscheduled: list[UnscheduledPod], pods: layout.PodArrays, state: layout.State
 ) -> LossOutcome:
     running = {
         w: int(np.count_nonzero(state.where[pods.starts[w] : pods.starts[w + 1]] != UNBOUND))
@@ -155,6 +169,26 @@ def _concatenate(lists: Sequence[Sequence[int]]) -> tuple[Array, Array]:
     """Return the start of each list, followed by the total length, and all items."""
     starts = np.cumsum([0, *map(len, lists)], dtype=np.int64)
     return starts, np.fromiter(chain.from_iterable(lists), np.int64)
+
+
+def _number_distinct_rows(matrix: Array) -> Array:
+    """Return a number for each row, which equal rows share."""
+    order = np.lexsort(matrix.T)
+    numbers = np.zeros(len(matrix), np.int64)
+    numbers[order[1:]] = np.diff(matrix[order], axis=0).any(axis=1).cumsum()
+    return numbers
+
+
+def _group_equivalent_nodes(properties: Array) -> list[list[int]]:
+    """Return blocks of nodes, in ascending order, that agree in every row of a matrix with one column per node."""
+    classes: dict[bytes, list[int]] = {}
+    for n, column in enumerate(properties.T):
+        classes.setdefault(column.tobytes(), []).append(n)
+    return [
+        nodes[start : start + MAX_BLOCK_NODES]
+        for nodes in classes.values()
+        for start in range(0, len(nodes), MAX_BLOCK_NODES)
+    ]
 
 
 class _RowIndex:
@@ -170,7 +204,7 @@ class _RowIndex:
         return np.array([row for _, row in self._rows.values()], dtype).reshape(len(self._rows), node_count)
 
 
-def _build_cluster_arrays(cluster: CompiledCluster) -> kernels.ClusterArrays:
+def _build_cluster_arrays(cluster: CompiledCluster) -> layout.ClusterArrays:
     masks = _RowIndex()
     domain_rows = _RowIndex()
     rules: list[list[tuple[int, ...]]] = []
@@ -191,36 +225,46 @@ def _build_cluster_arrays(cluster: CompiledCluster) -> kernels.ClusterArrays:
             members[group].append(w)
         exclusions = ((group, domains) for (_, group, _), domains in template.exclusions.items())
         filters = [
-            *build_rules(kernels.EXCLUSION, exclusions),
-            *build_rules(kernels.AFFINITY, template.affinity),
+            *build_rules(layout.EXCLUSION, exclusions),
+            *build_rules(layout.AFFINITY, template.affinity),
         ]
         for spread in template.spread:
             indices = (spread.group, index_domains(spread.domains), masks.add(spread.counted_nodes))
             filters.append(
-                (kernels.SPREAD, *indices, spread.slack, spread.min_domains, spread.skips_lost_nodes)
+                (layout.SPREAD, *indices, spread.slack, spread.min_domains, spread.skips_lost_nodes)
             )
         preferences = list(template.preferences)
         if template.workload.replicas <= 1:  # it has no default spread, but may gain replicas
             default_spread = cluster.list_default_spread(template.workload)
             preferences += [(len(members), domains, DEFAULT_SPREAD_WEIGHT) for domains in default_spread]
             members.append([w])
-        rules.append([*filters, *build_rules(kernels.PREFERENCE, (entry[:2] for entry in preferences))])
+        rules.append([*filters, *build_rules(layout.PREFERENCE, (entry[:2] for entry in preferences))])
         weights += [0.0] * len(filters) + [weight for _, _, weight in preferences]
     traits = [_list_traits(template, masks) for template in cluster.templates]
     domain_ids = domain_rows.to_matrix(len(cluster.names), np.uint32)
     group_starts, group_members = _concatenate(members)
-    return kernels.ClusterArrays(
-        traits=np.array(traits, np.int64).reshape(-1, kernels.SELF_AFFINE + 1),
+    mask_rows = masks.to_matrix(len(cluster.names), bool)
+    domain_counts = domain_ids.max(axis=1, initial=0).astype(np.int64)
+    is_coarse = domain_counts <= MAX_COARSE_DOMAINS
+    block_starts, block_nodes = _concatenate(
+        _group_equivalent_nodes(np.vstack([mask_rows, domain_ids[is_coarse], cluster.zones, cluster.unsized]))
+    )
+    return layout.ClusterArrays(
+        traits=np.array(traits, np.int64).reshape(-1, layout.SELF_AFFINE + 1),
         local_storage=np.array([template.local_storage for template in cluster.templates], float),
         rule_starts=np.cumsum([0, *map(len, rules)], dtype=np.int64),
-        rules=np.array(list(chain.from_iterable(rules)), np.int64).reshape(-1, kernels.SKIPS_LOST_NODES + 1),
+        rules=np.array(list(chain.from_iterable(rules)), np.int64).reshape(-1, layout.SKIPS_LOST_NODES + 1),
         rule_weights=np.array(weights, float),
         group_starts=group_starts,
         group_members=group_members,
         lowest_tier=np.array(cluster.lowest_tier, np.int64),
-        masks=masks.to_matrix(len(cluster.names), bool),
+        masks=mask_rows,
         domain_ids=domain_ids,
-        domain_counts=domain_ids.max(axis=1, initial=0).astype(np.int64),
+        domain_counts=domain_counts,
+        is_coarse=is_coarse,
+        block_starts=block_starts,
+        block_nodes=block_nodes,
+        blocks=np.searchsorted(block_starts, block_nodes.argsort(), "right") - 1,
         zones=cluster.zones.astype(np.int64),
         inverse_allocatable=cluster.inverse_allocatable,
         unsized=cluster.unsized,
@@ -238,7 +282,7 @@ def _list_traits(template: PodTemplate, masks: _RowIndex) -> tuple[int, ...]:
         template.workload.preempts,
         _MOBILITY[template.mobility],
         _MOBILITY[template.shared_mobility],
-        _CONTROLLERS.get(template.workload.controller, kernels.OTHER_CONTROLLER),
+        _CONTROLLERS.get(template.workload.controller, layout.OTHER_CONTROLLER),
         template.workload.evictable,
         bool(template.affinity) and template.affinity[0][0] in template.groups,
     )
