@@ -8,6 +8,7 @@ resource.
 
 from __future__ import annotations
 
+import copy
 import math
 from collections import defaultdict
 from collections.abc import Mapping
@@ -125,7 +126,7 @@ class PodTemplate:
     """Soft rules as (group, domains, weight). A positive weight repels the pod and a negative one attracts it."""
 
     def __post_init__(self) -> None:
-        self.amounts = [(r, amount) for r, amount in enumerate(self.request.tolist()) if amount]
+        self.set_request(self.request)
         self.eligible_node_count = int(np.count_nonzero(self.selected_nodes & self.tolerated_nodes))
         self.local_storage = self.workload.local_storage()
         # Where a new pod may run, given the volumes that it shares with the running ones.
@@ -133,6 +134,11 @@ class PodTemplate:
         self.shared_mobility = (
             "none" if shared_types & {"local", "attached"} else "zone" if "zonal" in shared_types else "any"
         )
+
+    def set_request(self, request: Array) -> None:
+        """Set the request, and list its nonzero `amounts` with their resource index."""
+        self.request = request
+        self.amounts = [(r, amount) for r, amount in enumerate(request.tolist()) if amount]
 
     @property
     def is_one_per_node(self) -> bool:
@@ -217,6 +223,16 @@ class CompiledCluster:
         for w in range(len(self.templates)):
             self._add_affinity(w)
             self._add_spread(w)
+
+    def with_requests(self, cores: Array, memory: Array) -> CompiledCluster:
+        """Return a copy whose pods request these cores and bytes, by workload. Its `workloads` are unchanged."""
+        other = copy.copy(self)
+        other.templates = [copy.copy(template) for template in self.templates]
+        for template, pod_cores, pod_bytes in zip(
+            other.templates, cores.tolist(), memory.tolist(), strict=True
+        ):
+            template.set_request(np.ceil([round(pod_cores * 1000, 6), pod_bytes, *template.request[2:]]))
+        return other
 
     def _build_resource_matrix(self, rows: list[dict[str, float]]) -> Array:
         amounts = np.array([[row.get(name, 0.0) for row in rows] for name in self.resources])

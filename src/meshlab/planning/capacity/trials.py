@@ -67,21 +67,33 @@ class PlainTrials:
     def __init__(self, topology: Topology, losses: Sequence[Sequence[str]]) -> None:
         self._topology = topology
         self._losses = losses
+        self._clusters: dict[bytes, CompiledCluster] = {}  # The latest one, by added replicas
+        self._outcomes: dict[bytes, dict[int, LossOutcome]] = {}  # By sizes, then by loss
 
     def iter_outcomes(self, sizes: WorkloadSizes, losses: Sequence[int]) -> Iterator[LossOutcome]:
         """Yield the state before any loss and after each of `losses`, if it leaves pods unscheduled."""
+        outcomes = self._outcomes.setdefault(b"".join(column.tobytes() for column in sizes), {})
+        start = None
+        for loss in (BEFORE_ANY_LOSS, *losses):
+            if start is None and loss not in outcomes:
+                start, outcomes[BEFORE_ANY_LOSS] = self._place(sizes)
+            if start is not None and loss not in outcomes:
+                placement = start.after_loss(self._losses[loss])
+                outcomes[loss] = _build_outcome(loss, placement.list_unscheduled(), placement)
+            if outcomes[loss].unscheduled:
+                yield outcomes[loss]
+
+    def _place(self, sizes: WorkloadSizes) -> tuple[Placement, LossOutcome]:
+        key = sizes.added_replicas.tobytes()
+        if key not in self._clusters:
+            self._clusters = {key: CompiledCluster(sizes.apply(self._topology))}
         not_ready = self._topology.not_ready
-        start = place_compiled(CompiledCluster(sizes.apply(self._topology)), True, not_ready)
+        start = place_compiled(self._clusters[key].with_requests(sizes.cores, sizes.memory), True, not_ready)
         unscheduled = start.list_unscheduled()
         if not_ready:
             start = start.after_loss(not_ready)
             unscheduled += start.list_unscheduled()
-        if unscheduled:
-            yield _build_outcome(BEFORE_ANY_LOSS, unscheduled, start)
-        for loss in losses:
-            placement = start.after_loss(self._losses[loss])
-            if unscheduled := placement.list_unscheduled():
-                yield _build_outcome(loss, unscheduled, placement)
+        return start, _build_outcome(BEFORE_ANY_LOSS, unscheduled, start)
 
 
 def _build_outcome(loss: int, unscheduled: list[UnscheduledPod], placement: Placement) -> LossOutcome:
