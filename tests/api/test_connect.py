@@ -6,6 +6,7 @@ import sys
 import zipfile
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import yaml
@@ -20,6 +21,8 @@ from meshlab.live.kube_context import load_context
 from meshlab.live.kubernetes_bound import BoundKubernetesApi
 from meshlab.live.kubernetes_snapshot import list_kind
 from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
+from meshlab.prometheus.client import Prometheus
+from meshlab.prometheus.transport import PrometheusError
 from support import needs
 from support.clock import until
 
@@ -243,3 +246,17 @@ def test_triage_asks_for_the_failing_pod_and_one_pod_per_workload(api_server, mo
     assert pod["metadata"]["name"] in list_log_requests()
     # The printed role cannot read logs.
     assert any(pod["metadata"]["name"] in text for text in document["capture"]["coverage"]["not_covered"])
+
+
+def test_triage_uses_metrics_and_reports_failed_queries(api_server, monkeypatch):
+    def query_range(client, query, start, end, step, **options):
+        if "cpu" in query:
+            raise PrometheusError("too many samples", 422)
+        values = [[end - step * age, "2e8" if age > 20 else "3e9"] for age in range(100, -1, -1)]
+        series = {"metric": {"__name__": "memory_bytes", "pod": "ledger"}, "values": values}
+        return SimpleNamespace(series=[series] if "working_set" in query else [], warnings=())
+
+    monkeypatch.setattr(Prometheus, "query_range", query_range)
+    cluster = meshlab.connect(api_server.reader, prometheus=False)
+    page = cluster.triage(prometheus="http://prometheus.invalid")._repr_html_()
+    assert "ledger uses far more resources" in page and "too many samples" in page
