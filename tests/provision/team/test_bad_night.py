@@ -133,9 +133,10 @@ def test_vault_returns_by_itself_after_a_restart(night, node):
                 return boot_id
         return None
 
+    until(read_boot_id_if_healthy, "a healthy Vault", pause_s=2)
     before = read_boot_id_if_healthy()
     assert before
-    SupervisorClient.load(night.emulator.directory).call("/fault", {"fault": "reboot", "component": node})
+    SupervisorClient.load(night.emulator.directory).call("/fault", {"fault": "restart", "component": node})
     until(lambda: read_boot_id_if_healthy() not in (None, before), "three unsealed voters", pause_s=2)
     assert_data_is_there(night.alice)
 
@@ -187,3 +188,21 @@ def test_second_operator_restores_vault(night):
 def test_cluster_is_whole(night):
     assert_data_is_there(night.bob)
     assert night.bob.run("drift")["drift"] == []
+    until(lambda: night.bob.run("status")["components"]["mesh"]["state"] == "up", "a healthy mesh", pause_s=5)
+
+
+def test_backups_alone_restore_the_whole_control_plane(night):
+    bob = night.bob
+    for command in read_example("--snapshot etcd --yes"):
+        run(bob, command)
+    backups = bob.run("status")["backups"]
+    for node in night.spec.control_plane:
+        terminate_instance(night.spec, load_target(bob), node.name)
+    bob.run("apply", "--yes", "--until", "talos/ready")
+    bob.run("pause", "--stop")
+    bob.apply("--recover", "etcd", "--snapshot", backups["etcd"]["name"])
+    restore_vault = ("--recover", "vault", "--snapshot", backups["vault"]["name"])
+    until(lambda: bob.call("plan", *restore_vault).returncode == 0, "Vault's empty pods", pause_s=5)
+    bob.apply(*restore_vault)
+    bob.apply()
+    assert_data_is_there(bob)

@@ -87,9 +87,15 @@ class MachineReader:
     def _read_peers(self, client: Any) -> Iterator[Record]:
         from meshlab.live.talos.resources import KUBESPAN_PEER_STATUS
 
-        for peer in client.list(KUBESPAN_PEER_STATUS):
-            state = _get_enum_name(peer.spec, "state")
-            yield self._build_record("KubeSpanPeer", peer.spec.label or peer.id, Health(state, state))
+        peers = [
+            (peer.spec.label or peer.id, _get_enum_name(peer.spec, "state"))
+            for peer in client.list(KUBESPAN_PEER_STATUS)
+        ]
+        # A replaced machine remains a peer, under the same name, until its discovery record expires.
+        running = {self.machine.name, *(name for name, state in peers if state == "up")}
+        for name, state in peers:
+            if state == "up" or name not in running:
+                yield self._build_record("KubeSpanPeer", name, Health(state, state))
 
     def _read_etcd_status(self, client: Any) -> Iterator[Record]:
         status = client.etcd_status()

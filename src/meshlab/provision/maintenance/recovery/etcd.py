@@ -107,7 +107,10 @@ def _validate_and_add_steps(
     survivors = _select_survivors(states, lost)
     snapshot_settings = _resolve_snapshot(snapshot, open_snapshot_store(observed.context))
     source = _select_bootstrap_node(survivors, snapshot)
-    _add_recovery_steps(builder, [node.machine for node in survivors], source, snapshot_settings)
+    api_step = _add_recovery_steps(builder, [node.machine for node in survivors], source, snapshot_settings)
+    # Lost nodes, and new ones, lack Vault's data too. It then needs its own recovery.
+    if not lost and any(node.has_data for node in survivors):
+        add_vault_and_chain_recovery(builder, survivors[0].machine, api_step)
 
 
 def get_recovery_arguments(plan: Plan, topology: Topology) -> tuple[tuple[str, ...], Path | None] | None:
@@ -176,7 +179,10 @@ def _select_survivors(nodes: Sequence[EtcdNodeState], lost: Collection[str]) -> 
         )
     survivors = [node for node in nodes if node.machine.name not in lost]
     if not survivors:
-        raise CannotPlan("no control-plane node is left: create new ones with `meshlab apply`")
+        raise CannotPlan(
+            "no control-plane node is left: create new ones with `meshlab apply --until talos/ready`, end that run"
+            " with `meshlab pause --stop`, and restore a snapshot without --lost"
+        )
     if sum(node.has_data for node in survivors) > len(nodes) // 2:
         raise CannotPlan(
             f"{sum(node.has_data for node in survivors)} of {len(nodes)} etcd members are running with their data, so"
@@ -228,7 +234,8 @@ def _resolve_snapshot(snapshot: Path | None, store: EncryptedSnapshotStore) -> d
 
 def _add_recovery_steps(
     builder: PlanBuilder, survivors: Sequence[Machine], source: Machine, snapshot_settings: dict[str, str]
-) -> None:
+) -> str:
+    """Add the steps, and return the one after which the Kubernetes API serves."""
     addresses = [machine.address for machine in survivors]
     backup_step = ""
     if "saved_by" in snapshot_settings:
@@ -306,5 +313,4 @@ def _add_recovery_steps(
         kubelets_step,
         settings={"machines": [machine.name for machine in (*survivors, *builder.topology.workers)]},
     )
-    if len(survivors) == len(builder.topology.control_plane):
-        add_vault_and_chain_recovery(builder, survivors[0], api_step)
+    return api_step
