@@ -43,6 +43,12 @@ UNDO_S = 20
 """How long an undo has to take effect."""
 
 
+def capture_evidence(cluster: RealCluster, folder: Path) -> None:
+    """Save what `triage --from-cluster` reads."""
+    live = meshlab.connect(cluster.kubeconfig)
+    save_evidence(live._validated_topology, live._require_binding("triage"), folder, 120)
+
+
 class Recorder:
     """Observes one application from outside the cluster."""
 
@@ -54,12 +60,11 @@ class Recorder:
 
     def record(self, fault: Fault, folder: Path) -> None:
         folder.mkdir(parents=True)
-        live = meshlab.connect(self._cluster.kubeconfig)
-        live.snapshot().save(folder / "before.zip")
+        meshlab.connect(self._cluster.kubeconfig).snapshot().save(folder / "before.zip")
 
         def capture(name: str) -> None:
             if fault.component:
-                save_evidence(live._validated_topology, live._require_binding("triage"), folder / name, 120)
+                capture_evidence(self._cluster, folder / name)
 
         with ThreadPoolExecutor(1) as pool:
             # A drain takes effect while it is being injected. Other injections may first have to prepare.

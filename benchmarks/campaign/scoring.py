@@ -14,6 +14,8 @@ Document = dict[str, Any]
 
 OUTAGE_S = 30
 """A service has stopped serving if it is down for this long. Moving a pod takes less."""
+OUTAGE_SHARE = 0.2
+"""Users see an outage if this share of the requests for one path fails."""
 _ONSET_S = 60
 
 
@@ -23,8 +25,7 @@ def replay(folder: Path) -> Document:
     answers: Document = {}
     if case["scenario"]:
         answers["predicted_s"] = _predict_downtime(folder, case)
-    if case["component"]:
-        answers |= {name: _triage(folder / name) for name in ("during", "repaired")}
+    answers |= {name: _triage(folder / name) for name in ("during", "repaired") if (folder / name).exists()}
     (folder / "answers.json").write_text(json.dumps(answers, indent=1))
     return case | answers
 
@@ -41,7 +42,7 @@ def _predict_downtime(folder: Path, case: Document) -> dict[str, int]:
 
 def _triage(evidence: Path) -> Document:
     incident = meshlab.load_incident(evidence)
-    columns = ["cause", "object", "quote", "confidence"]
+    columns = ["cause", "kind", "object", "quote", "confidence"]
     causes = incident.causes()[columns].fillna("").to_dict("records")
     return (causes[0] if causes else dict.fromkeys(columns, "")) | {"ongoing": incident.ongoing}
 
@@ -57,11 +58,44 @@ def list_harmed(undo: Document) -> list[str]:
     return [name for name, seconds in undo["after_s"].items() if seconds and not undo["before_s"][name]]
 
 
+def is_serving(statuses: dict[str, dict[str, int]]) -> bool:
+    """Whether every path was requested, and every request succeeded."""
+    return all(set(counts) == {"200"} for counts in statuses.values())
+
+
+def is_valid(case: Document) -> bool:
+    """Whether users' requests, if recorded, confirm a healthy start and then an outage, or none in a control."""
+    if "requests" not in case:
+        return True
+    before, during = case["requests"]["before"], case["requests"]["during"]
+    has_outage = any(
+        counts and counts.get("200", 0) <= (1 - OUTAGE_SHARE) * sum(counts.values())
+        for counts in during.values()
+    )
+    return is_serving(before) and (has_outage if case["component"] else is_serving(during))
+
+
+def is_control(case: Document) -> bool:
+    return not case["component"] and not case["scenario"]
+
+
+def is_called_healthy(case: Document) -> bool:
+    """Whether triage says that the failure is over, or finds neither a failure nor a cause."""
+    answer = case["during"]
+    return answer["ongoing"] is False or (answer["ongoing"] is None and answer["kind"] in ("", "no-fault"))
+
+
+def is_component_right(case: Document) -> bool:
+    answer = case["during"]
+    names = "|".join(map(re.escape, (case["component"], *case.get("alternatives", ()))))
+    has_component = re.search(rf"\b({names})\b", answer["object"] or answer["cause"])
+    return bool(has_component) and not is_called_healthy(case)
+
+
 def is_diagnosis_right(case: Document) -> bool:
     answer = case["during"]
-    has_component = re.search(rf"\b{re.escape(case['component'])}\b", answer["object"] or answer["cause"])
     has_reason = re.search(case["reason"], f"{answer['cause']} {answer['quote']}", re.IGNORECASE)
-    return bool(has_component and has_reason) and answer["ongoing"] is not False
+    return is_component_right(case) and bool(has_reason)
 
 
 def is_false_alarm(case: Document) -> bool:
@@ -83,7 +117,9 @@ def list_errors(case: Document) -> list[str]:
         errors.append(f"{case['scenario']}: predicted {case['predicted_s']}, measured {case['downtime_s']}")
     if case["component"] and not is_diagnosis_right(case):
         errors.append(f"expected {case['component']} ({case['reason']}), got {case['during']}")
-    if case["component"] and is_false_alarm(case):
+    if is_control(case) and not is_called_healthy(case):
+        errors.append(f"alarm on a control: {case['during']}")
+    if "repaired" in case and is_false_alarm(case):
         errors.append(f"alarm after the repair: {case['repaired']}")
     for undo in case.get("undos", ()):
         if harmed := list_harmed(undo):
@@ -102,13 +138,25 @@ def summarize(cases: list[Document]) -> list[str]:
     ]
     undos = [undo for case in cases for undo in case.get("undos", ())]
     lines = [
+        f"triage: right component in {sum(map(is_component_right, diagnosed))} of {len(diagnosed)}",
         f"triage: right component and reason in {len(diagnosed) - len(wrong)} of {len(diagnosed)}",
         f"triage: {wrong.count('high')} wrong at high confidence",
-        f"triage: an alarm after {sum(map(is_false_alarm, diagnosed))} of {len(diagnosed)} repairs",
-        f"triage: {sum(bool(list_harmed(undo)) for undo in undos)} of {len(undos)} undos stopped a serving workload",
-        f"simulate: right set of stopped services in {sum(map(is_prediction_right, predicted))} of {len(predicted)}"
-        f" (nothing stopped in {sum(not _list_stopped(case['downtime_s']) for case in predicted)})",
+        f"triage: {sum(map(is_called_healthy, diagnosed))} faults called healthy",
     ]
+    if controls := list(filter(is_control, cases)):
+        alarms = sum(not is_called_healthy(case) for case in controls)
+        lines.append(f"triage: an alarm on {alarms} of {len(controls)} controls")
+    if repaired := [case for case in cases if "repaired" in case]:
+        harmful = sum(bool(list_harmed(undo)) for undo in undos)
+        lines += [
+            f"triage: an alarm after {sum(map(is_false_alarm, repaired))} of {len(repaired)} repairs",
+            f"triage: {harmful} of {len(undos)} undos stopped a serving workload",
+        ]
+    if predicted:
+        lines.append(
+            f"simulate: right set of stopped services in {sum(map(is_prediction_right, predicted))} of {len(predicted)}"
+            f" (nothing stopped in {sum(not _list_stopped(case['downtime_s']) for case in predicted)})"
+        )
     if errors_s:
         lines.append(
             f"simulate: {len(errors_s)} measured or predicted outages;"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import random
+import re
 from pathlib import Path
 
 import pytest
@@ -56,3 +57,46 @@ def test_prediction_needs_exactly_the_stopped_services(load, db, web, is_right):
 def test_undo_is_harmful_only_to_what_served_before(load):
     undo = {"before_s": {"db": 0, "api": 10, "web": 0}, "after_s": {"db": 4, "api": 10, "web": 0}}
     assert load("scoring").list_harmed(undo) == ["db"]
+
+
+@pytest.mark.long
+def test_store_uses_exactly_its_config_maps(load):
+    manifests = load("store.manifests")
+    used = set()
+    for name in manifests.SERVERS:
+        pod = manifests.build_server(name)["spec"]["template"]["spec"]
+        for source in (*pod["volumes"], *pod["containers"][0]["envFrom"]):
+            used |= {source[key]["name"] for key in ("configMap", "configMapRef") if key in source}
+    assert used == set(manifests.CONFIG)
+
+
+def test_bare_symptom_is_never_the_reason_of_a_store_fault(load):
+    for kind, case in load("store.faults").CASES.items():
+        assert kind.startswith("control-") == (not case.component)
+        symptom = f"{case.component} is not Ready: CrashLoopBackOff, connection refused, status 502"
+        assert not case.component or not re.search(case.reason, symptom, re.IGNORECASE), kind
+
+
+@pytest.mark.parametrize(
+    ("component", "before", "during", "is_valid"),
+    [
+        ("db", {"200": 9}, {"200": 5, "502": 5}, True),
+        ("db", {"200": 9}, {"200": 9, "502": 1}, False),
+        ("db", {"200": 9}, {}, False),
+        ("db", {"200": 8, "502": 1}, {"502": 9}, False),
+        ("", {"200": 9}, {"200": 9}, True),
+        ("", {"200": 9}, {"200": 9, "502": 1}, False),
+    ],
+)
+def test_requests_must_confirm_a_case(load, component, before, during, is_valid):
+    case = {"component": component, "requests": {"before": {"/": before}, "during": {"/": during}}}
+    assert load("scoring").is_valid(case) is is_valid
+
+
+@pytest.mark.parametrize(
+    ("ongoing", "kind", "errors"),
+    [(True, "crash", 1), (None, "crash", 1), (None, "no-fault", 0), (False, "crash", 0)],
+)
+def test_alarm_on_a_control_is_an_error(load, ongoing, kind, errors):
+    case = {"component": "", "scenario": None, "during": ANSWER | {"ongoing": ongoing, "kind": kind}}
+    assert len(load("scoring").list_errors(case)) == errors

@@ -35,13 +35,16 @@ DEBIAN_PACKAGES = (
 FOLDER = Path(os.environ.get("MESHLAB_CLUSTER_PROGRAMS") or Path(__file__).parents[3] / "build" / "cluster")
 CONDA = FOLDER / "conda"
 DEBIAN = FOLDER / "debian"
+EXTRA = FOLDER / "extra"
 _BIN_FOLDERS = [
     root / name for root in (DEBIAN, Path("/")) for name in ("usr/bin", "usr/sbin", "bin", "sbin")
 ]
 ENVIRONMENT = {
     "PATH": os.pathsep.join(map(str, (CONDA / "bin", *_BIN_FOLDERS))),
     "LD_LIBRARY_PATH": os.pathsep.join(
-        f"{DEBIAN}/{name}/{sysconfig.get_config_var('MULTIARCH')}" for name in ("usr/lib", "lib")
+        f"{root}/{name}/{sysconfig.get_config_var('MULTIARCH')}"
+        for root in (DEBIAN, EXTRA)
+        for name in ("usr/lib", "lib")
     ),
 }
 """The whole environment of the cluster's programs. It has no proxy settings or credentials."""
@@ -85,12 +88,25 @@ def install() -> None:
             shutil.rmtree(folder, ignore_errors=True)
         channel = ("--override-channels", "-c", "conda-forge")
         subprocess.run([conda, "create", "-y", "-q", "-p", CONDA, *channel, *CONDA_PACKAGES], check=True)
-        _unpack_debian_packages()
+        _unpack_debian_packages(DEBIAN, DEBIAN_PACKAGES, ("postgresql", "postgresql-client"))
         stamp.write_text(wanted)
 
 
-def _unpack_debian_packages() -> None:
-    """Unpack the packages, PostgreSQL, and those of their dependencies that the host lacks."""
+def install_extra(packages: tuple[str, ...], metapackages: tuple[str, ...]) -> None:
+    """Download Debian packages that the cluster itself does not need into `EXTRA`, unless it has them."""
+    FOLDER.mkdir(parents=True, exist_ok=True)
+    stamp = EXTRA / "packages.txt"
+    wanted = "\n".join((*packages, *metapackages))
+    with FileLock(FOLDER / "install.lock"):
+        if stamp.exists() and stamp.read_text() == wanted:
+            return
+        shutil.rmtree(EXTRA, ignore_errors=True)
+        _unpack_debian_packages(EXTRA, packages, metapackages)
+        stamp.write_text(wanted)
+
+
+def _unpack_debian_packages(root: Path, packages: tuple[str, ...], metapackages: tuple[str, ...]) -> None:
+    """Unpack the packages, the versioned package of each metapackage, and the dependencies that the host lacks."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         folder.chmod(0o755)  # apt downloads as another user
@@ -99,10 +115,9 @@ def _unpack_debian_packages() -> None:
         private = (f"-oDir::State::lists={folder}/lists", f"-oDir::Cache={folder}", "-oDebug::NoLocking=1")
         apt_get = ("apt-get", "-qq", "-oAcquire::Retries=3", *private)
         subprocess.run([*apt_get, "update"], check=True)
-        depends = subprocess.check_output(["apt-cache", *private, "depends", "postgresql"], text=True)
-        major = re.findall(r"postgresql-(\d+)", depends)[0]
-        packages = (*DEBIAN_PACKAGES, f"postgresql-{major}", f"postgresql-client-{major}")
+        depends = subprocess.check_output(["apt-cache", *private, "depends", "-i", *metapackages], text=True)
+        versioned = re.findall(r"^  \S+: ([a-z-]+\d\S*)$", depends, re.MULTILINE)
         download = ("install", "--download-only", "--reinstall", "--no-install-recommends")
-        subprocess.run([*apt_get, *download, *packages], check=True)
+        subprocess.run([*apt_get, *download, *packages, *versioned], check=True)
         for archive in sorted(folder.glob("archives/*.deb")):
-            subprocess.run(["dpkg", "--extract", archive, DEBIAN], check=True)
+            subprocess.run(["dpkg", "--extract", archive, root], check=True)

@@ -1,0 +1,1 @@
+"""A second application, made of third-party servers, and its faults."""
