@@ -26,7 +26,7 @@ CASES_DIR = SHARED_DATA / "field" / "post"
 START_TOLERANCE_S = 1.5
 """The maximum difference between the start of a finding and the published start."""
 KNOWN_START_MISMATCHES = ("06", "16")
-"""Cases whose files do not support the published start time; see docs/accuracy.md."""
+"""Cases whose files do not support the published start time: a skewed clock, and another tunnel."""
 _TOKEN_PATTERN = re.compile(r"\d+(?:[.,:]\d+)*|[^\W\d_]{4,}")
 _NUMBERS = {"two": "2", "three": "3", "twice": "2"}
 _EQUIVALENT_PHRASES = {

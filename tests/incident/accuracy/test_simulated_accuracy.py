@@ -1,6 +1,6 @@
 """Score diagnoses of simulated faults on five topologies.
 
-Use MESHLAB_INCIDENTS=2000 and ``-s`` to reproduce the table in docs/accuracy.md.
+Use MESHLAB_INCIDENTS=2000 and ``-s`` to print the scores.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Test clock correction on real etcd logs after artificially skewing one member's timestamps.
 
 The emulated machines share a clock, so each line's true time is known. `make test-long` runs one incident. Use
-MESHLAB_INCIDENTS=30 and ``-s`` to reproduce the table in docs/accuracy.md.
+MESHLAB_INCIDENTS=30 and ``-s`` to print the scores.
 """
 
 from __future__ import annotations

@@ -519,19 +519,19 @@ threat-model.md:
   - test_emulator_runs_only_the_unmodified_script
   - test_unsafe_settings_are_rejected
 accuracy.md:
-  AWS steps, 185 kill points:
+  sample of AWS steps:
   - test_killed_runner_leaves_no_orphan_or_duplicate
-  'Bring-up and destroy: 456 kills direct, 401 with Omni':
+  every kill point of a bring-up and destroy:
   - test_runner_kills_leave_no_duplicates_or_leftovers
-  1,000 random crash schedules:
+  1,000 random crash:
   - test_runs_converge_despite_random_failures
-  'Day-two operations: 26 direct, 24 with Omni':
+  the day-two operations:
   - test_permanent_loss_of_two_control_plane_nodes
-  Seal migration on Vault 2.0.1, 195 kills:
+  a seal migration:
   - test_seal_migration_survives_runner_kills
-  Quorum guard against brute force, 370,915 steps:
+  against brute force:
   - test_guard_matches_oracle_on_maintenance_sequences
-  Power loss on ext4, 25 of 31 points:
+  Power loss is tested on ext4:
   - test_power_loss_repeats_no_step_and_loses_no_key
   Concurrent commands, a full disk:
   - test_concurrent_commands_share_one_run

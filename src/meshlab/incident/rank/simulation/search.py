@@ -39,7 +39,7 @@ UNKNOWN_SHARE = 0.05
 MODEL_ERROR_SHARE = 0.04
 """The share of every probability that goes to "unknown cause", for confident errors of the model.
 
-Their measured rate was 2 % on simulated incidents and 8 % on injected ones (docs/accuracy.md).
+Their measured rate was 2 % on simulated incidents and 8 % on injected ones.
 """
 
 
