@@ -20,7 +20,7 @@ from meshlab.provision.adopt import (
     is_adopted,
     require_created_by_meshlab,
 )
-from meshlab.provision.connectivity import require_connectivity
+from meshlab.provision.connectivity import require_connectivity, require_usable_pod_mtu
 from meshlab.provision.doctor.checklist import Checklist, check_plan, check_unplannable
 from meshlab.provision.maintenance.config_rollout import (
     Rollout,
@@ -149,6 +149,7 @@ def plan_bringup(
         for system in SYSTEMS:
             system.bring_up(builder)
         if not report_only:
+            require_usable_pod_mtu(topology)
             require_connectivity(builder, compare_live=compare_live)
         if compare_live:
             add_rollout(builder, observed, rollout, drain)
@@ -187,7 +188,8 @@ def _require_supported_mode(builder: PlanBuilder) -> None:
             f"the emulator booted its bare-metal machines for {target.mode} mode: omit --mode {builder.mode}, or run"
             f" `meshlab emulate down` and `meshlab emulate up{' --omni' if builder.mode == 'omni' else ''}`"
         )
-    if builder.mode == "omni" and not (target.omni_endpoint or topology.orchestrator or target.clients):
+    is_omni_bound = target.clients is not None and target.clients.omni is not None
+    if builder.mode == "omni" and not (target.omni_endpoint or topology.orchestrator or is_omni_bound):
         raise CannotPlan("Omni mode needs Omni's URL: add `orchestrator` to the spec, or use --mode direct")
 
 

@@ -1,4 +1,4 @@
-"""Compare the ingress firewalls that a plan gives to its machines with what must connect."""
+"""Compare the ingress firewalls and the pod MTU that a plan gives to its machines with what must connect."""
 
 from __future__ import annotations
 
@@ -21,6 +21,8 @@ from meshlab.review.ingress import find_firewalls
 from meshlab.review.node_ports import find_blocked_pairs, iter_node_services
 
 _TALOS_API_PORT = ingress.TALOS_API_PORTS[0]
+_MIN_IPV4_MTU = 576
+_MIN_IPV6_MTU = 1280
 
 
 def require_connectivity(builder: PlanBuilder, *, compare_live: bool) -> None:
@@ -35,6 +37,16 @@ def require_connectivity(builder: PlanBuilder, *, compare_live: bool) -> None:
             _require_access(builder, machine, rules, compare_live)
     if allowed:
         _require_node_traffic(topology, allowed)
+
+
+def require_usable_pod_mtu(topology: Topology) -> None:
+    """Refuse to apply a pod MTU below the packet size that every IP host must accept."""
+    networks = topology.networks
+    minimum = _MIN_IPV6_MTU if ":" in networks.pods else _MIN_IPV4_MTU
+    if topology.versions.applies_pod_mtu and 0 < networks.pod_mtu < minimum:
+        raise CannotPlan(
+            f"`networks.pod-mtu` is {networks.pod_mtu} bytes: set at least {minimum}, or remove it for the default"
+        )
 
 
 def _read_firewalls(steps: Iterable[Step]) -> dict[str, list[FirewallRule] | None]:
@@ -79,10 +91,11 @@ def _require_access(
     cluster = [topology.networks.pods, *(node.address for node in topology.machines)]
     for port in (_TALOS_API_PORT, API_PORT) if machine.role == "control-plane" else (_TALOS_API_PORT,):
         sources = ingress.subtract_networks(ingress.list_sources(rules, "tcp", port), cluster)
-        if not sources or (own_address and ingress.subtract_networks([own_address], sources)):
+        is_closed = not ingress.select_usable_sources(sources, machine)
+        if is_closed or (own_address and ingress.subtract_networks([own_address], sources)):
             raise CannotPlan(
                 f"the firewall of {machine.name} blocks TCP {port} from {own_address or 'outside the cluster'},"
-                f" {consequence}: add the address from which meshlab connects to `networks.operators`"
+                f" {consequence}: {ingress.format_operators_hint(topology, machine)}"
             )
 
 

@@ -65,8 +65,10 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     from meshlab.provision.connectivity import describe_firewalls
     from meshlab.provision.drain_preview import format_drain_notices
     from meshlab.provision.protection.summary import format_protection_notices
+    from meshlab.provision.systems.aws.reachability import describe_lockout
     from meshlab.provision.systems.aws.unsupported import list_scaling_groups
     from meshlab.provision.systems.chains.resync import describe_resyncs
+    from meshlab.provision.systems.chains.sysctls import describe_low_sysctls
     from meshlab.provision.systems.talos.installer import describe_unapplied_extensions
     from meshlab.provision.systems.talos.manifest_sync import describe_manifest_sync
     from meshlab.provision.systems.talos.patches.conflicts import list_virtual_ips
@@ -111,7 +113,15 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
         for name in on_ec2[1:]
     ]
     lines += describe_firewalls(plan, topology)
+    if lockout := describe_lockout(plan, topology):
+        lines.append(lockout)
+    lines += describe_low_sysctls(plan, topology)
     orchestrator = topology.orchestrator
+    if orchestrator is None and plan.mode == "omni" and not plan.actions:
+        lines.append(
+            "the spec has no `orchestrator`, so a target without Omni's URL refuses this plan: add one, or use"
+            " --mode direct"
+        )
     if orchestrator is not None and plan.mode == "direct":
         omissions = ", without disk encryption" if orchestrator.disk_encryption else ""
         remark = " (after `emulate up --omni`)" if plan.target == "embedded" else ""
@@ -119,7 +129,9 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
             f"machines are configured directly{omissions}; use --mode omni{remark} to go through {orchestrator.name}"
         )
     if plan.mode == "direct":
-        lines.append("this plan schedules no etcd backups: run `meshlab apply --snapshot etcd` regularly")
+        lines.append(
+            "this plan schedules no etcd backups: run `meshlab apply SPEC --snapshot etcd` regularly"
+        )
     elif not (orchestrator and orchestrator.backup_every):
         lines.append("etcd will have no backups, so Omni cannot restore it: set `orchestrator.backup-every`")
     if unknown_kinds := list_unknown_kinds(documents):
@@ -148,6 +160,7 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
 
 def _describe_workload_omissions(topology: Topology) -> list[str]:
     from meshlab.provision.connectivity import describe_port_forwarding
+    from meshlab.provision.systems.vault.seal import check_kms_support
 
     lines = [
         f"{workload.name} has no machine, so it is not deployed"
@@ -155,6 +168,8 @@ def _describe_workload_omissions(topology: Topology) -> list[str]:
         if not workload.machines
     ]
     for vault in (workload for workload in topology.workloads if workload.role == "vault"):
+        if vault.seal == "awskms" and (seal := check_kms_support(vault)).status != "pass":
+            lines.append(f"{vault.name} may not start: {seal.detail}; {seal.fix}")
         if not vault.audit_storage:
             lines.append(
                 f"{vault.name} writes its audit log only to stdout; set `audit-storage` to add a volume"

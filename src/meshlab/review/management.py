@@ -153,8 +153,8 @@ def check_etcd_backups(topology: Topology) -> Iterator[Finding]:
                 f"the design states no backups of {group.name}",
                 "Talos takes none. If etcd's data is lost or damaged on every member, all Kubernetes objects are lost.",
                 f"raft-groups {group.name}: backup-every is not set",
-                "Schedule a job, such as `meshlab apply --snapshot etcd --yes` with shared state. Set `backup-every`"
-                f" on {group.name} to its interval.",
+                "Schedule a job, such as `meshlab apply SPEC --snapshot etcd --yes` with shared state."
+                f" Set `backup-every` on {group.name} to its interval.",
                 lacks_input=True,
             )
         elif omni is not None:

@@ -18,6 +18,7 @@ from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos.machine_config import generate_machine_config
+from meshlab.live.talos.patch import apply_patches
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
 from meshlab.model.spec import dump, reference
@@ -31,6 +32,7 @@ from meshlab.provision.systems.talos.configuration import parse_cluster_settings
 from meshlab.provision.systems.talos.patches.references import read_patch_texts
 from meshlab.views.panels.components.step_preview import StepImpacts, render_step_preview
 from support import needs
+from support.provision.sent_configs import render_config
 
 INSTALLER = "registry.example/installer:v1.12.6"
 OTHER_VALUES = {
@@ -114,6 +116,30 @@ def test_every_field_that_changes_an_apply_changes_the_export(mode: Any) -> None
                 used[name] = export_files(topology, Target.live(), mode)
     assert len(used) > 60
     assert [name for name, files in used.items() if files == exported] == []
+
+
+@pytest.mark.long
+def test_direct_export_has_the_settings_that_need_talos_1_14() -> None:
+    cluster = edit_reference(
+        patches=[{"apiVersion": "v1alpha1", "kind": "KubeNodeConfig", "labels": {"a": "b"}}]
+    )
+    versions = replace(cluster.versions, talos="v1.14.1", flannel_policies=True)
+    assert (
+        "KubeNodeConfig"
+        in export_files(replace(cluster, versions=versions), Target.live(), "direct")[README_FILE]
+    )
+
+    default = replace(reference(), versions=versions)
+    cluster = replace(default, networks=replace(default.networks, pod_mtu=1310))
+    before, after = (
+        plan_bringup(item, Target.live(), "direct", compare_live=False) for item in (default, cluster)
+    )
+    step, file = "talos/master-1-config", "talos/controlplane.network.yaml"
+    files = export_files(cluster, Target.live(), "direct")
+    exported = apply_patches(render_config(before[step].settings), [files[file]])
+    assert yaml_text.load_all(exported) == yaml_text.load_all(render_config(after[step].settings))
+    assert files[README_FILE].count(f"@{file}") == len(cluster.control_plane)
+    assert "backendMTU: 1360" in ClusterPlan(after, cluster, None).preview(step).content
 
 
 def test_direct_export_installs_the_image_of_the_spec() -> None:

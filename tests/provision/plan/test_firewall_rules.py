@@ -16,8 +16,9 @@ from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.connectivity import describe_firewalls, require_connectivity
 from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
-from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.systems.aws.firewall import build_egress_rules, build_ingress_rules
+from meshlab.provision.systems.aws.reachability import describe_lockout, require_reachable_machines
 from support.provision.sent_configs import render_sent_documents
 
 pytestmark = pytest.mark.long
@@ -195,10 +196,23 @@ def test_a_lockout_is_refused_unless_meshlab_has_another_path(starter, target, c
     assert preview(topology, replace(target, reach=(ReachRule("10.41.0.0/24", "endpoint", "10.21.1.11"),)))
 
 
-@pytest.mark.parametrize("operators", [(), (ANYWHERE,)])
+@pytest.mark.parametrize("operators", [(), (ANYWHERE,), ("fd00:50::/48",)])
 def test_direct_mode_needs_the_operators_addresses(starter, target, operators):
-    with pytest.raises(CannotPlan, match=r"networks\.operators"):
-        preview(with_operators(starter, *operators), target)
+    hint = rf"networks\.operators.*{''.join(operators)}"
+    topology = with_operators(starter, *operators)
+    with pytest.raises(CannotPlan, match=hint):
+        preview(topology, target)
+
+    only_ec2 = topology.without("worker-firewall")
+    plan = preview(only_ec2, target)
+    assert any("TCP 6443 and 50000" in notice for notice in format_approval_notices(plan, only_ec2))
+    vpn = replace(target, real=True, reach=(ReachRule("10.21.0.0/16", "private"),))
+    with pytest.raises(CannotPlan, match=hint):
+        require_reachable_machines(
+            PlanBuilder(only_ec2, vpn), replace(plan, actions={"aws/vpc": Action.CREATE})
+        )
+    admitted = with_operators(starter, *operators, OPERATORS)
+    assert not describe_lockout(preview(admitted, target), admitted)
 
 
 def test_this_host_must_be_admitted_if_it_is_in_the_same_site(starter, target):

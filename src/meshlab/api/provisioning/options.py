@@ -61,7 +61,7 @@ def build_request(topology: Topology, options: Mapping[str, Any]) -> PlanRequest
 
 
 def flags_to_keywords(text: str) -> str:
-    """Spell the command-line flags in a message as keyword arguments.
+    """Spell the command-line flags in a message as keyword arguments. Commands in backticks stay unchanged.
 
     Examples
     --------
@@ -69,12 +69,20 @@ def flags_to_keywords(text: str) -> str:
     "add recover='etcd' or leave_out="
     """
 
+    flags = "|".join(name.replace("_", "-") for name in ("mode", *_REQUEST_DEFAULTS, *_FIELD_BY_OPTION))
+    values = "|".join(value for choices in _CHOICES.values() for value in choices)
+
     def to_keyword(match: re.Match[str]) -> str:
         return f"{match[1].replace('-', '_')}={repr(match[2]) if match[2] else ''}"
 
-    text = text.replace("--no-drain", "drain=False")
-    flags = "|".join(name.replace("_", "-") for name in ("mode", *_REQUEST_DEFAULTS, *_FIELD_BY_OPTION))
-    return re.sub(rf"--({flags})\b(?: (etcd|vault|omni|direct|workloads|MACHINE)\b)?", to_keyword, text)
+    def translate(part: str) -> str:
+        if part.startswith("`") and not part.startswith("`--"):
+            return part
+        part = part.replace("--no-drain", "drain=False")
+        part = re.sub(r"(?: --leave-out \S+)+$", lambda match: f" leave_out={match[0].split()[1::2]}", part)
+        return re.sub(rf"--({flags})(?![\w-])(?: ({values}|MACHINE)(?![\w-]))?", to_keyword, part)
+
+    return "".join(map(translate, re.split(r"(`[^`]*`)", text)))
 
 
 def _check_option(topology: Topology, name: str, value: Any) -> Any:

@@ -5,15 +5,19 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from functools import reduce
 from typing import Any
 
 from meshlab.importers.configs.omni_template import CLASSES_FILE
 from meshlab.live import yaml_text
 from meshlab.live.omni import install_disks, machine_labels
+from meshlab.live.talos.config_schema.documents import split_v1alpha1
 from meshlab.live.talos.config_schema.images import set_images
 from meshlab.live.talos.config_schema.minors import get_default_installer, get_minor
 from meshlab.live.talos.config_secrets import mask_secrets
-from meshlab.live.talos.patch import parse_documents
+from meshlab.live.talos.machine_config import build_flannel_patch
+from meshlab.live.talos.patch import Document, apply_patch_document, parse_documents
+from meshlab.live.talos.settings import ClusterSettings
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
@@ -153,6 +157,8 @@ def _export_talos_patches(settings: Mapping[str, Any]) -> dict[str, str]:
         patch = rendering.build_control_plane_patch(cluster)
         patch[0]["cluster"]["apiServer"]["disablePodSecurityPolicy"] = True
         files["talos/controlplane.yaml"] = yaml_text.dump_all(patch)
+        if cluster.flannel_mtu:
+            files["talos/controlplane.network.yaml"] = yaml_text.dump_all(_build_network_patch(cluster))
     documents = rendering.build_machine_patch(node)
     image = node.install_image or get_default_installer(cluster.talos_version)
     documents[0]["machine"] |= {
@@ -165,6 +171,16 @@ def _export_talos_patches(settings: Mapping[str, Any]) -> dict[str, str]:
     for number, text in enumerate(_read_redacted_patches(settings["node"]), 1):
         files[f"talos/{node.hostname}-patch-{number:02d}.yaml"] = _PATCH_HEADER + text
     return files
+
+
+def _build_network_patch(cluster: ClusterSettings) -> list[Document]:
+    """Return the patch that sets flannel's MTU. Talos rejects that document beside ``cluster.network``."""
+    network = rendering.build_cluster_patch(cluster)[0]["cluster"]["network"] | {
+        "dnsDomain": cluster.dns_domain
+    }
+    _, *documents = split_v1alpha1([{"cluster": {"network": network}}], {"KubeFlannelCNIConfig"})
+    deletion = {"cluster": {"network": {"$patch": "delete"}}}
+    return [deletion, *reduce(apply_patch_document, build_flannel_patch(cluster), documents)]
 
 
 def _read_redacted_patches(node: Mapping[str, Any]) -> list[str]:

@@ -8,6 +8,7 @@ import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from meshlab.live.talos.config_layout.folding import REPLACED_FIELDS, list_replacing_kinds
 from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.model import Topology
 from meshlab.provision.compare import is_wait_step
@@ -15,6 +16,7 @@ from meshlab.provision.export.aws import EXPORTERS
 from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.systems.talos.patches.references import list_planned_documents
 
 _EXPORTED_OPERATIONS = frozenset({*EXPORTERS, "aws.vpc-dns", "omni.cluster", "talos.config"})
 
@@ -73,6 +75,9 @@ def _describe_differences(step: Step) -> Iterator[str]:
     if step.operation not in ("omni.cluster", "talos.config"):
         return
     yield "The registry logins of a target file are not exported"
+    if step.operation == "talos.config":
+        for kind in sorted(list_replacing_kinds(list_planned_documents([step]))):
+            yield f"{kind} replaces {', '.join(REPLACED_FIELDS[kind])}: move any such generated settings into it"
     if any(node.get("patches") for node in settings.get("nodes", {}).values()):
         yield "Patch ids are those of a new cluster; on a running one, apply keeps the ids that Omni has"
     for node in settings["nodes"].values() if "nodes" in settings else [settings["node"]]:

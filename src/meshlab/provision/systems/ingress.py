@@ -95,6 +95,25 @@ def list_sources(rules: Iterable[FirewallRule], protocol: str, port: int) -> lis
     )
 
 
+def select_usable_sources(sources: Iterable[str], machine: Machine) -> list[str]:
+    """Return the CIDRs of an IP version in which the machine has an address."""
+    versions = {
+        ip_network(address).version for address in (machine.address, *machine.other_addresses) if address
+    }
+    return [cidr for cidr in sources if ip_network(cidr, strict=False).version in versions]
+
+
+def format_operators_hint(topology: Topology, machine: Machine) -> str:
+    """Say how to admit meshlab to a machine, and why entries of `networks.operators` do not."""
+    hint = "add the address from which meshlab connects to `networks.operators`"
+    for cidr in topology.networks.operators:
+        if is_internet(cidr):
+            hint += f"; {cidr} is ignored, because the APIs are not opened to the whole internet"
+        elif not select_usable_sources([cidr], machine):
+            hint += f"; {cidr} has another IP version than {machine.address}"
+    return hint
+
+
 def find_blocked(needs: Iterable[FirewallRule], rules: Sequence[FirewallRule]) -> list[FirewallRule]:
     """Return the `needs` of which the rules block any port or source. Private sources do not count as the internet."""
 

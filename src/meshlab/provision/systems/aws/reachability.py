@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import ipaddress
+from collections.abc import Iterable, Mapping
+from typing import Any
 
+from meshlab.model import Machine, Topology
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Action, Plan
+from meshlab.provision.systems import ingress
 from meshlab.provision.systems.aws.firewall import PRIVATE_API_PORTS, build_ingress_rules
 
 
@@ -15,8 +19,8 @@ def require_reachable_machines(builder: PlanBuilder, plan: Plan) -> None:
     Raises
     ------
     CannotPlan
-        The plan creates a VPC for which the target has no `reach` rule, or the target uses public IPs
-        and the firewall allows no public source.
+        The plan creates a VPC for which the target has no `reach` rule, or the firewall allows no source
+        from which the target can connect.
     """
     if not builder.target.real or plan.actions.get("aws/vpc") is not Action.CREATE:
         return
@@ -38,17 +42,43 @@ def require_reachable_machines(builder: PlanBuilder, plan: Plan) -> None:
         )
     if any(rule.by == "public" for rule in reach_rules):
         _require_public_source(builder)
+    if any(rule.by != "endpoint" for rule in reach_rules) and (
+        lockout := describe_lockout(plan, builder.topology)
+    ):
+        raise CannotPlan(lockout)
+
+
+def describe_lockout(plan: Plan, topology: Topology) -> str:
+    """Say which of the APIs that direct mode needs are closed by the plan's security group; "" if none is."""
+    group = next((step for step in plan if step.id == "aws/security-group"), None)
+    if group is None or plan.mode != "direct":
+        return ""
+    aws_sites = {site.name for site in topology.sites if site.place == "aws-region"}
+    for machine in (machine for machine in topology.machines if machine.site in aws_sites):
+        ports = list(PRIVATE_API_PORTS) if machine.role == "control-plane" else [ingress.TALOS_API_PORTS[0]]
+        if closed := [str(port) for port in ports if not _list_peers(group.settings["rules"], port, machine)]:
+            return (
+                f"the security group blocks TCP {' and '.join(closed)} from outside the group, which would lock"
+                f" meshlab out: {ingress.format_operators_hint(topology, machine)}"
+            )
+    return ""
+
+
+def _list_peers(rules: Iterable[Mapping[str, Any]], port: int, machine: Machine) -> list[str]:
+    """Return the CIDRs from which a machine's TCP port can be reached."""
+    peers = [
+        peer
+        for rule in rules
+        if rule["protocol"] == "tcp" and rule["first"] <= port <= rule["last"]
+        for peer in rule["peers"]
+        if "/" in peer
+    ]
+    return ingress.select_usable_sources(peers, machine)
 
 
 def _require_public_source(builder: PlanBuilder) -> None:
     for port, api_name in PRIVATE_API_PORTS.items():
-        peers = [
-            peer
-            for rule in build_ingress_rules(builder)
-            if rule["protocol"] == "tcp" and rule["first"] <= port <= rule["last"]
-            for peer in rule["peers"]
-            if peer != "self"
-        ]
+        peers = _list_peers(build_ingress_rules(builder), port, builder.cloud_machines[0])
         if all(ipaddress.ip_network(peer).is_private for peer in peers):
             raise CannotPlan(
                 f"the target connects over public IPs, but the firewall allows {api_name} (tcp {port}) only from"
