@@ -268,7 +268,7 @@ lookups-fail:
   leads-to: [crash, dns, refused, timeout, unhealthy]
   check: kubectl -n kube-system get configmap coredns -o yaml
   advice:
-    do: check the cluster domain in the Corefile, the log of CoreDNS, and network policies for port 53
+    do: check the log of CoreDNS, the cluster domain in its Corefile, and network policies for port 53
     why: the probes of CoreDNS do not test a lookup
     never: do not roll back the clients because of this error alone
 

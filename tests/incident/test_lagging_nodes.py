@@ -8,7 +8,9 @@ import pytest
 
 import meshlab
 from meshlab.incident.parse.parsers.commands.reachability import parse_traceroute
+from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.fallback import guess_level
+from meshlab.incident.report.from_logs.summary import clock_lines
 
 START = datetime(2026, 9, 14, 9, tzinfo=UTC)
 GETH, LIGHTHOUSE = "WARN [%m-%d|%H:%M:%S.000] ", "%b %d %H:%M:%S.000 ERROR "
@@ -43,6 +45,7 @@ def test_lag_has_a_start_and_a_trend(step, expected, tmp_path):
     cause = get_cause(incident)
     assert (incident.ongoing, cause["fault"], cause["at"][11:16]) == (True, "chain-lags", "09:00")
     assert expected in cause["confidence_evidence"][-1]
+    assert "at 09:10:00Z it was behind by" in cause["text"]
 
 
 def push_blocks(rates, cost_ms):
@@ -141,3 +144,21 @@ def test_level_in_brackets_is_a_whole_word():
 def test_traceroute_compares_whole_addresses(hop, passed):
     text = f"traceroute to db (10.40.0.2), 30 hops max, 60 byte packets\n 1  gw ({hop})  0.4 ms"
     assert parse_traceroute(text).fields["passed"] is passed
+
+
+@pytest.mark.parametrize("fields", [{}, {"caller": "api/orders.go:7"}, {"error": "no space left on device"}])
+def test_zap_format_does_not_identify_etcd(fields):
+    item = {"ts": START.isoformat(), "level": "error", "msg": "order rejected", **fields}
+    assert [record.program for record in EtcdParser().parse_item(item)] == [""]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("has_dates", [False, True])
+def test_log_without_dates_gives_a_time_of_day_and_advice_that_works(has_dates, tmp_path):
+    prefix = "%Y-%m-%dT%H:%M:%S.000000000Z " * has_dates
+    record = f"{prefix}{TRON_PEERS}\n{prefix}==== Peer stats: all 0, active 0, passive 0"
+    incident = load(tmp_path, "tron-1.log", record, [""] * 8)
+    cause = get_cause(incident)
+    assert "09:00:00" in cause["at" if has_dates else "time_of_day"]
+    assert "all 0" in cause["quote"]["text"] and "tron-1" in cause["name"]
+    assert ("--timestamps" in "".join(clock_lines(incident._summary["clocks"]))) is not has_dates

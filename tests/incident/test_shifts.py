@@ -127,6 +127,12 @@ def test_chain_metrics_show_chain_faults(tmp_path, metric, values, faults):
     assert (bool(ongoing), [cause["fault"] for cause in causes]) == (bool(faults), faults)
 
 
+def test_chain_fault_names_the_replica_and_its_values(tmp_path):
+    series = (build_series("p2p_peers", step(25, 25 * index), pod=f"ethereum-{index}") for index in (0, 1))
+    _, (cause,) = triage(tmp_path, {"range.json": "".join(series)})
+    assert cause["name"].startswith("ethereum-0:") and "from 25 to 0" in cause["quote"]["text"]
+
+
 def test_notebook_and_report_plot_the_series(tmp_path):
     (tmp_path / "range.json").write_text(
         build_series("latency_seconds", step(0.05, 9), pod="api-0", path="<u>$\\x$")

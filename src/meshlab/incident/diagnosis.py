@@ -17,7 +17,7 @@ from typing import Any
 from meshlab.incident.advise.actions import build_advice, build_check_command
 from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
-from meshlab.incident.detect.formatting import format_count
+from meshlab.incident.detect.formatting import format_count, summarize_names
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, serialize_citation
 from meshlab.incident.detect.vault.pods import find_vault_pod
 from meshlab.incident.episodes.baseline import GAP_S, Baseline, Burst
@@ -109,6 +109,7 @@ def diagnose(
     document = {
         "ongoing": _is_ongoing(all_episodes, classified_signals, capture, within[1]),
         "capture": capture.to_dict(),
+        "logs_from": format_rfc3339(min((span.first for span in baseline.spans.values()), default=math.nan)),
         **failing.to_dict(),
         "episodes": [writer.serialize_episode(*pair) for pair in zip(all_episodes, rankings, strict=True)],
         "background": [
@@ -400,11 +401,18 @@ class _DiagnosisWriter:
                 if other is not cause and abs(other.probability - cause.probability) < 0.1 * cause.probability
             ],
         }
+        if findings and not document["at"] and "time_of_day" in findings[0].details:
+            document["time_of_day"] = findings[0].details["time_of_day"]
         if findings and locations and locations[0] in self._metric_places:
             # One line holds every series of a response, so only the finding tells which one it means.
-            document["quote"] = quote = serialize_citation(locations[0], findings[0].text)
+            quotes = [
+                serialize_citation(finding.proof[0], finding.text)
+                for finding in (*findings, *effects)
+                if self._metric_places.intersection(finding.proof[:1])
+            ][:MAX_LINES]
+            document["quote"] = quotes[0]
             others = (location for location in locations if location not in self._metric_places)
-            document["for"] = [{**quote, "raw": quote["text"]}, *self._cite_lines(others)]
+            document["for"] = [*({**one, "raw": one["text"]} for one in quotes), *self._cite_lines(others)]
         if lead.finding and lead.finding.shifts:
             document |= self._serialize_shifts(lead.finding)
         return document | self._serialize_root(cause, cause.root, document) if cause.root else document
@@ -518,6 +526,12 @@ def _describe_fault(cause: Hypothesis) -> str:
         return f"unclassified errors from {source}"
     other_component_count = len({signal.component for signal in cause.signals}) - 1
     program = lead.finding.details.get("program", "") if lead.finding else ""
-    return lead.fault.describe(lead.component, program) + (
-        f" (and {other_component_count} more)" if other_component_count else ""
-    )
+    title = lead.fault.describe(lead.component, program)
+    replicas = {
+        signal.finding.details.get("replica", "")
+        for signal in cause.signals
+        if signal.finding and signal.component == lead.component
+    }
+    if names := sorted(replicas - {"", lead.component}):
+        title = f"{summarize_names(names)}: {title}"
+    return title + (f" (and {other_component_count} more)" if other_component_count else "")

@@ -44,6 +44,23 @@ def test_ready_pod_does_not_cancel_a_repeating_error(shop, end_s, ongoing, tmp_p
     assert shop.triage(tmp_path)["ongoing"] is ongoing
 
 
+@pytest.mark.parametrize("error", ["getaddrinfo EAI_AGAIN stock", "dial tcp: lookup stock: i/o timeout"])
+def test_failed_lookups_of_a_ready_pod_point_to_dns(shop, error, tmp_path):
+    shop.log("cart", *[f"ERROR {error}"] * 30, end_s=2, interval_s=20)
+    assert get_cause(shop, tmp_path)["fault"] == "lookups-fail"
+
+
+@pytest.mark.long
+def test_report_of_a_repeating_error_has_its_text_first_line_and_duration(shop, tmp_path):
+    shop.log("cart", "INFO started", end_s=1_500)
+    shop.log("cart", *["ERROR cannot store the order"] * 30, interval_s=10)
+    report = meshlab.load_incident(shop.save(tmp_path / "evidence")).report(tmp_path / "r.md").read_text()
+    title, _, period, *lines = report.splitlines()
+    onset = next(line for line in lines if "| Cause |" in line)
+    assert "cannot store" in title and "cannot store" in onset and onset.endswith(":2 |")
+    assert " min" in period and "logged errors during the last" in report
+
+
 def test_ready_pods_never_take_the_log_budget_of_a_failing_one(shop):
     for number in range(MAX_LOGS):
         shop.add_application(f"app{number}", "worker-1")

@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S, FaultDefinition
 from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.detect.formatting import format_dateless_time
 from meshlab.incident.detect.interface import (
     UNKNOWN_TIME,
     IncidentFinding,
@@ -181,4 +182,6 @@ def build_finding(
     if last and "series" in rows[-1].keys:
         # All samples of a response share one line, so the proof does not date the last one.
         result = replace(result, last=last)
+    if start == UNKNOWN_TIME and rows and (time_of_day := format_dateless_time(rows[0])):
+        fields["details"] = {**fields.get("details", {}), "time_of_day": time_of_day}
     return replace(result, recovery=burst.recovery.evidence if burst.recovery else "", **fields)

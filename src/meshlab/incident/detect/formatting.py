@@ -7,6 +7,7 @@ import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
+from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.sanitize import format_count as format_count
 from meshlab.model.sanitize import join_names as join_names
@@ -32,8 +33,17 @@ def format_time_of_day(seconds: float) -> str:
     return f"{datetime.fromtimestamp(math.floor(seconds), UTC):%H:%M:%S}"
 
 
+def format_dateless_time(row: EvidenceRow) -> str:
+    """Return ``HH:MM:SS`` in the log's own time zone if a row has a time but no date; else an empty string."""
+    if row.dated or "time_of_day_s" not in row.keys:
+        return ""
+    return format_time_of_day(get_float(row, "time_of_day_s") % 86_400)
+
+
 def format_time_suffix(row: EvidenceRow, preposition: str = "at") -> str:
     """Return a phrase such as `` at 03:04:05Z``, or "" if the time of the row is too uncertain."""
+    if time_of_day := format_dateless_time(row):
+        return f" {preposition} {time_of_day} log time"
     return (
         f" {preposition} {format_time_of_day(row.time)}Z"
         if row.dated and row.uncertainty <= MAX_UNCERTAINTY_S

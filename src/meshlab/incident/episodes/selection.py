@@ -174,6 +174,8 @@ def _build_headline(diagnosis: Document, episode: Document | None, captured: flo
         parts.append(f"{episode['count']} times in {_format_duration(end - _parse_time(episode['from']))}")
     elif end - start >= 1:
         parts.append(f"for {'at least ' if episode['truncated'] else ''}{_format_duration(end - start)}")
+    elif "time_of_day" in cause:
+        parts.append(f"from {cause['time_of_day']} log time (the log has no dates)")
     if captured - end >= RETRY_S:
         last = "" if episode["resolved"] else "last logged "
         reference = "capture" if state else "the logs end"

@@ -402,7 +402,7 @@ class _History:
                 return False, "the node is still behind when its log ends"
             if signal.age_s > GAP_S and not (signal.fault and signal.fault.persistent):
                 return True, f"last reported {humanize_duration(signal.age_s)} before the events were listed"
-            return (True, passing) if vouched else (None, "the lines have no timestamp")
+            return (True, passing) if vouched else (None, "the lines have no date")
         if math.isfinite(self._find_ready_time(signal.component, signal.last)):
             return True, f"{signal.component} became ready afterwards"
         # A log in local time can end after the capture.

@@ -53,6 +53,7 @@ _APPLICATION_FAULTS = (
     "job-failed",
     "pod-not-ready",
     "service-unreachable",
+    "lookups-fail",
     "errors-repeat",
     "requests-fail",
 )

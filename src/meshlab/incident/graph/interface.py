@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
@@ -10,6 +11,7 @@ from meshlab.incident.catalogue.interface import FaultDefinition
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.capture import DERIVED_LABELS, StatusCheck
 from meshlab.incident.detect.interface import IncidentFinding
+from meshlab.incident.store.events import format_rfc3339
 from meshlab.model.snapshot import Record
 
 STATUS, EVENT, LOG = "its status", "its own event", "its last log lines"
@@ -137,6 +139,9 @@ class Failure:
         return self.check.kind if self.check.kind in LAYERS else "workload"
 
     def to_dict(self) -> dict[str, Any]:
+        onset = {}
+        if self.check.kind == ERRORS and (at := format_rfc3339(self.check.since or math.nan)):
+            onset["first_error"] = {"at": at, "place": self.check.proof}
         return {
             "object": self.label,
             "kind": self.kind,
@@ -147,6 +152,7 @@ class Failure:
             "fault": self.explanation.fault.id,
             "explanation": self.explanation.lines[0].text,
             "proof": [line.place for line in self.explanation.lines],
+            **onset,
         }
 
 

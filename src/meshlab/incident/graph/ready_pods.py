@@ -88,7 +88,8 @@ def _build_failure(check: StatusCheck, pod: Record, errors: list[Message], clien
     errors = sorted(
         errors, key=lambda message: (is_request(message), not is_fatal(message), -message.lines[-1])
     )
-    since = min(message.times[0] for message in errors)
+    first = min(errors, key=lambda message: message.times[0])
+    since = first.times[0]
     is_cut = any(map(fills_tail, errors))
     prelude = [] if is_cut else find_prelude(clients.logs, pod, since)
     lines = tuple(dict.fromkeys(quote_messages((*errors[: MAX_ERRORS - len(prelude)], *prelude))))
@@ -100,7 +101,13 @@ def _build_failure(check: StatusCheck, pod: Record, errors: list[Message], clien
         doubt = "the Service's earlier cluster IP is not recorded"
         explanation = explain("stale-address", *lines, source=LOG, detail=detail, doubt=doubt)
     check = replace(
-        check, kind=ERRORS, healthy=False, status="logs errors", since=since, proof=lines[0].place
+        check,
+        kind=ERRORS,
+        healthy=False,
+        status="logs errors",
+        since=since,
+        proof=f"{first.template.file}:{first.lines[0]}",
+        other_proofs=(lines[0].place,),
     )
     return Failure("Pod", check, explanation, clients.objects.get_workload(pod))
 

@@ -15,7 +15,7 @@ from typing import Any
 from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.capture import StatusCheck
 from meshlab.incident.detect.formatting import join_names, summarize_names
-from meshlab.incident.graph.clients import ClientError, Clients, Setting
+from meshlab.incident.graph.clients import LOOKUP_ERROR_PATTERN, ClientError, Clients, Setting
 from meshlab.incident.graph.interface import Explanation, Failure, Line, explain
 from meshlab.incident.graph.objects import ObjectIndex, guess_workload_name
 from meshlab.incident.graph.workloads import build_check
@@ -346,9 +346,10 @@ class ServiceFailures:
 
 def _explain_unreachable(errors: list[ClientError], node: str) -> Explanation:
     names = summarize_names(sorted({error.address.name for error in errors}), 3)
-    problem = "cannot be resolved" if all(error.is_unresolved for error in errors) else "unreachable"
+    is_dns = all(LOOKUP_ERROR_PATTERN.search(error.line.text) for error in errors)
+    problem = "cannot be resolved" if is_dns else "unreachable"
     return explain(
-        "service-unreachable",
+        "lookups-fail" if is_dns else "service-unreachable",
         errors[0].line,
         source="its log",
         detail=f"{names} {problem}" + (f" from {node}" if node else ""),

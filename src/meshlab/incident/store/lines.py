@@ -20,6 +20,8 @@ SEVERITY_RANKS = {"warning": 1, "error": 2, "critical": 3}
 _MAX_CONTINUATION_LINES = 3
 _RESULT_LAST_COMMANDS = ("ping", "traceroute", "tracepath", "mtr")
 """Commands that print their result last."""
+_OPEN_END_PATTERN = re.compile(r"(?::|=<?|\]\(\w+\.java:\d+\))$")
+"""The end of a line whose message or error is on the following lines."""
 _CONTROL_CHARACTER_PATTERN = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
 
 
@@ -89,7 +91,7 @@ def _summarize_records(folder: Path, lines: dict[str, str]) -> dict[str, str]:
                 texts[location].setdefault(SEVERITY_RANKS.get(row["level"], 0), []).append(row["text"])
             elif value := _join_multiline_value(_read_continuation(folder, row)):
                 texts[location][0] = [f"{line} {value}"]
-            elif line.endswith((":", "=", "=<")):  # the error is on the following lines
+            elif _OPEN_END_PATTERN.search(line):
                 texts[location][0] = [
                     " ".join((line, *_read_continuation(folder, row)[:_MAX_CONTINUATION_LINES]))
                 ]

@@ -14,6 +14,7 @@ from meshlab.incident.detect.chains.nodes import (
     get_host,
     get_workload_name,
     group_by_node,
+    identify_replica,
 )
 from meshlab.incident.detect.formatting import format_time_suffix
 from meshlab.incident.detect.interface import Evidence, IncidentFinding
@@ -46,6 +47,7 @@ def detect_stalled_heights(evidence: Evidence) -> Iterator[IncidentFinding]:
             )
             head = max(get_int(row, "head") for row in rows)
             text += f"; the network is at {head}" if head > int(rows[0].text.split()[1]) else ""
+            text += f" ({rows[0].keys['series']})" if "series" in rows[0].keys else ""
             yield build_finding(
                 "chain-stands",
                 get_workload_name(evidence, node),
@@ -53,6 +55,7 @@ def detect_stalled_heights(evidence: Evidence) -> Iterator[IncidentFinding]:
                 rows,
                 end=rows.open_end,
                 count=len(rows),
+                details=identify_replica(rows[0], node),
             )
 
 

@@ -7,7 +7,13 @@ from dataclasses import replace
 from statistics import median
 
 from meshlab.incident.detect.bursts import RowBurst, build_finding, group_bursts, group_by
-from meshlab.incident.detect.chains.nodes import describe_node, get_workload_name, group_by_node
+from meshlab.incident.detect.chains.nodes import (
+    describe_node,
+    format_series_suffix,
+    get_workload_name,
+    group_by_node,
+    identify_replica,
+)
 from meshlab.incident.detect.formatting import format_time_suffix
 from meshlab.incident.detect.interface import Evidence, IncidentFinding
 from meshlab.incident.detect.row_fields import get_float, get_int
@@ -52,14 +58,16 @@ def detect_lag(evidence: Evidence) -> Iterator[IncidentFinding]:
                 detail = _describe_lag(late, imports, block_s)
             if "import_ms" in late[0].keys:
                 detail += "; estimated from its block rate"
+            measured_at = "" if late.recovery else format_time_suffix(late[-1])
             yield build_finding(
                 "chain-lags",
                 get_workload_name(evidence, node),
-                f"{describe_node(late[0], node)} fell behind{format_time_suffix(late[0])}, {detail}",
+                f"{describe_node(late[0], node)} fell behind{format_time_suffix(late[0])};"
+                f"{measured_at} it was behind {detail}{format_series_suffix(late[-1])}",
                 late,
                 late[-1],
                 count=len(late),
-                details={"trend": f"behind {detail}"},
+                details={"trend": f"behind {detail}", **identify_replica(late[0], node)},
             )
 
 

@@ -7,9 +7,11 @@ from collections.abc import Iterator, Sequence
 from meshlab.incident.detect.bursts import build_finding, group_bursts
 from meshlab.incident.detect.chains.nodes import (
     describe_node,
+    format_series_suffix,
     get_chain_program,
     get_workload_name,
     group_by_node,
+    identify_replica,
 )
 from meshlab.incident.detect.formatting import format_occurrences, format_time_suffix
 from meshlab.incident.detect.interface import Evidence, IncidentFinding
@@ -67,12 +69,13 @@ def detect_missing_peers(evidence: Evidence) -> Iterator[IncidentFinding]:
             yield build_finding(
                 "chain-no-peers" if dependency == "peers" else "chain-client-missing",
                 get_workload_name(evidence, node),
-                text,
+                text + format_series_suffix(burst[0]),
                 burst,
                 burst[0],
                 exit_row,
                 end=burst.open_end,
                 count=len(burst),
+                details=identify_replica(burst[0], node),
             )
 
 

@@ -143,6 +143,10 @@ _PACKAGES = frozenset(
     )
 )
 """The Go packages of etcd 3.4 to 3.6, which distinguish its lines from those of other zap users."""
+_AMBIGUOUS_CALLER = re.compile(
+    r"(?:api|auth|config|storage)/(?!(?:capability|store|simple_token|range_perm_cache|quota|backend)\.go)"
+)
+"""Package names that many programs have, except for the files from which etcd routinely logs."""
 
 
 class EtcdParser(LogParser):
@@ -251,8 +255,17 @@ class EtcdParser(LogParser):
 
 
 def _is_from_etcd(item: Item) -> bool:
+    """Return whether the caller of a zap line identifies etcd, or else its fields or its message do."""
     caller = str(item.get("caller", ""))
-    return not caller or re.split("[/@.]", caller, maxsplit=1)[0] in _PACKAGES
+    if caller and not _AMBIGUOUS_CALLER.match(caller):
+        return re.split("[/@.]", caller, maxsplit=1)[0] in _PACKAGES
+    if any(key.startswith(("local-member-", "remote-peer-", "etcd-")) for key in item):
+        return True
+    message = str(item["msg"])
+    record = _make_record(message, None, "", str(item.get("error", "")), item)
+    if record.kind == "certificate" or "device" in record.fields:  # errors of any program
+        return message.startswith("rejected connection")
+    return bool(record.kind or _JOURNAL_MESSAGE.match(message))
 
 
 def _parse_other_zap(item: Item) -> LogRecord:

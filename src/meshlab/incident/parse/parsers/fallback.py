@@ -23,6 +23,7 @@ _LOG_LEVEL_PATTERN = re.compile(
     r'|(?:\[|"(?:level|severity)": ?"|\blevel=)(trace|debug|info|notice|warn|err|fatal|crit|emerg|panic)'
     r"(?:rmation(?:al)?|ing|or?|ical|ency)?(?![\w-])"
 )
+_MESSAGE_FIELD_PATTERN = re.compile(r'\b(?:msg|message|err|error)(?:": ?|=)"((?:[^"\\]|\\.)+)"')
 _ERROR_WORD_PATTERN = re.compile(
     r"(?<![\w/.-])(?<!no )(?<!\b0 )(?<!without )(?:error|fail(?:ed|ure)|fatal|panic(?:ked)?|cannot|can't"
     r"|could(?: not|n't)|unable to|denied|refused|timed out|no such|no space left|out of memory|unreachable"
@@ -53,6 +54,20 @@ def guess_level(text: str) -> str:
     if level_match := _LOG_LEVEL_PATTERN.search(text, 0, 120):
         return normalize_level(level_match[1] or level_match[2])
     return "error" if describes_failure(text) else ""
+
+
+def extract_message(text: str) -> str:
+    """Return the message and error fields of a structured line, or else what follows its timestamp and level.
+
+    Examples
+    --------
+    >>> extract_message("10:00:00 [7] FATAL:  disk full"), extract_message('{"msg":"save","error":"disk full"}')
+    ('disk full', 'save: disk full')
+    """
+    if fields := _MESSAGE_FIELD_PATTERN.findall(text):
+        return ": ".join(fields)
+    level = _LOG_LEVEL_PATTERN.search(text, 0, 120)
+    return (text[level.end() :].lstrip(']:", ') if level else "") or strip_timestamp(text)
 
 
 def describes_failure(text: str) -> bool:

@@ -12,7 +12,7 @@ from meshlab.incident.report.actions import Action, arrange_actions, list_advice
 from meshlab.incident.report.counterfactuals import list_preventive_actions
 from meshlab.incident.report.episode.details import list_detail_sections
 from meshlab.incident.report.episode.impact import Impact, assess_episode_impact, limit_to_episode
-from meshlab.incident.report.episode.milestones import find_onset, list_milestones
+from meshlab.incident.report.episode.milestones import find_onset, get_first_errors, list_milestones
 from meshlab.incident.report.episode.replay import (
     CauseSimulation,
     NotSimulated,
@@ -29,6 +29,7 @@ from meshlab.incident.report.from_logs.summary import (
     Times,
     brief,
     covered,
+    format_error_suffix,
     list_confirmed,
     numbered,
     period,
@@ -129,9 +130,8 @@ def _conclude(summary: Summary) -> tuple[str, Statement]:
     cause = summary["ranking"]["causes"][0]
     if cause["role"] == "symptom":
         return UNKNOWN_CAUSE, Statement(f"The cause is unknown. Main symptom: {cause['name']}.")
-    return cause["name"], Statement(
-        f"Most likely cause, not confirmed: {cause['name']} ({cause['confidence']} confidence)."
-    )
+    name = cause["name"] + format_error_suffix(cause)
+    return name, Statement(f"Most likely cause, not confirmed: {name} ({cause['confidence']} confidence).")
 
 
 def _describe_status(summary: Summary, onset: float | None) -> Iterator[Statement]:
@@ -158,7 +158,8 @@ def _describe_status(summary: Summary, onset: float | None) -> Iterator[Statemen
 def _describe_period(summary: Summary, onset: float | None) -> str:
     episode = selected(summary)
     if onset is None:
-        return ""
+        times = [cause["time_of_day"] for cause in episode["causes"][:1] if "time_of_day" in cause]
+        return f"It began at {times[0]} log time; the log has no dates." if times else ""
     duration_s = round(seconds(episode["to"] or episode["from"]) - onset)
     earlier = (
         f", or earlier ({summarize_names(episode['truncated'], 1)} wrapped)" if episode["truncated"] else ""
@@ -176,7 +177,12 @@ def _describe_impact(summary: Summary, impacts: Sequence[Impact]) -> Iterator[St
     failing = [] if selected(summary).get("resolved") else list(_describe_failing_objects(summary))
     yield from failing
     if not any(impact.periods or impact.client_failures for impact in known):
-        if failing:
+        if failing and (errors := get_first_errors(summary)):
+            for pod, error in list(errors.items())[:MAX_CONSEQUENCES]:
+                duration = humanize_duration(round(seconds(summary["capture"]["at"]) - seconds(error["at"])))
+                text = f"{pod} logged errors during the last {duration} before capture."
+                yield Statement(text, (error["place"],))
+        elif failing:
             yield Statement("The logs do not show for how long clients were affected.")
         else:
             yield Statement("No outage or sustained client failure was logged, so the downtime is unknown.")

@@ -15,6 +15,7 @@ from meshlab.incident.report.from_logs.summary import (
     CONTEXT_S,
     Summary,
     brief,
+    format_error_suffix,
     period,
     seconds,
     selected,
@@ -96,6 +97,7 @@ def _list_symptoms(incident: Incident, summary: Summary) -> Iterator[Milestone]:
         passed = (cause for cause in summary["ranking"]["causes"][1:] if cause["resolved"])
         rejected.update(index for cause in passed for index in cause["findings"])
     line_times = {row.evidence: row.time for row in incident.rows if row.dated}
+    line_times |= {error["place"]: seconds(error["at"]) for error in get_first_errors(summary).values()}
     listed: set[str] = set()
     for index in (*cause_indexes, *episode.get("findings", ())):
         finding = incident.findings[index]
@@ -113,9 +115,17 @@ def _list_symptoms(incident: Incident, summary: Summary) -> Iterator[Milestone]:
         time = min(
             sum(finding.start) / 2, *(line_times.get(line, math.inf) for line in finding.proof[:1]), math.inf
         )
-        yield Milestone(
-            time, "Cause" if index in cause_indexes else "Finding", brief(finding.text), finding.proof
-        )
+        onset_lines = [line for line in finding.proof if abs(line_times.get(line, math.inf) - time) < 1]
+        proof = tuple(dict.fromkeys((*onset_lines, *finding.proof)))
+        if index in cause_indexes:
+            yield Milestone(time, "Cause", brief(finding.text) + format_error_suffix(causes[0]), proof)
+        else:
+            yield Milestone(time, "Finding", brief(finding.text), proof)
+
+
+def get_first_errors(summary: Summary) -> dict[str, Summary]:
+    """Return the first error of each Ready pod that logs errors until capture."""
+    return {pod["object"]: pod["first_error"] for pod in summary.get("failing", ()) if "first_error" in pod}
 
 
 def _is_boot_noise(finding: IncidentFinding, summary: Summary) -> bool:

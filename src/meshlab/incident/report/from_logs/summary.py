@@ -16,7 +16,9 @@ from meshlab.incident.detect.formatting import (
     format_duration_range,
     get_first_clause,
     join_names,
+    shorten_text,
 )
+from meshlab.incident.parse.parsers.fallback import extract_message
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW, EvidenceRow
 from meshlab.model.units import humanize_duration
@@ -30,6 +32,7 @@ STATUS = {True: "resolved", False: "ongoing", None: "outcome unknown"}
 """By the value of ``resolved``."""
 CONFIRMED = "confirmed"
 """The ``confidence`` of a cause that the operator confirmed or wrote."""
+_MAX_ERROR_LENGTH = 80
 _MIN_OFFSET_S = 1.5
 _ZONE_STEP_S = 1800.0
 _IMPRECISE_S = 30.0
@@ -39,7 +42,7 @@ class Times:
     """Formats timestamps, omitting the date if all evidence is from one day."""
 
     def __init__(self, summary: Summary) -> None:
-        days = {(summary[end] or "")[:10] for end in ("from", "to")}
+        days = {(stamp or "")[:10] for stamp in (_find_start(summary), summary["to"])}
         self.day = days.pop() if len(days) == 1 else ""
 
     def __call__(self, stamp: str | None) -> str:
@@ -126,15 +129,24 @@ def lasted(finding: Summary) -> str:
     return humanize_duration(round(length, 1)) if length >= 0.05 else ""
 
 
+def _find_start(summary: Summary) -> str:
+    """Return when the evidence begins, leaving out object timestamps long before the logs and the episodes."""
+    start: str = summary["from"]
+    if not start or not summary.get("logs_from"):
+        return start
+    onsets = (episode["from"] for episode in summary["episodes"] if episode["from"])
+    first: str = min([summary["logs_from"], *onsets])
+    return first if seconds(start) + CONTEXT_S < seconds(first) <= seconds(summary["to"]) else start
+
+
 def covered(summary: Summary) -> str:
     """Return the period that the evidence covers."""
     if not summary["from"] or not summary["to"]:
         return "no usable timestamps"
-    length = humanize_duration(seconds(summary["to"]) - seconds(summary["from"]))
+    start = _find_start(summary)
+    length = humanize_duration(seconds(summary["to"]) - seconds(start))
     length += "; limited to the requested period" * bool(summary.get("cut"))
-    return (
-        f"{summary['from'][:10]} {summary['from'][11:19]} to {Times(summary)(summary['to'])} UTC ({length})"
-    )
+    return f"{start[:10]} {start[11:19]} to {Times(summary)(summary['to'])} UTC ({length})"
 
 
 def read(summary: Summary) -> str:
@@ -151,7 +163,9 @@ def clock_lines(clocks: Sequence[Summary], options: str = "--zone and --year") -
     """Describe each clock that was wrong, was stepped or could not be aligned; `options` resolve the last case."""
     for clock in clocks:
         low, high = clock["offset_s"]
-        if low is None or high is None:
+        if None in (low, high) and "unknown date" in clock.get("why", ""):
+            yield f"{clock['clock']}: its lines have no date; save the log with `kubectl logs --timestamps`"
+        elif low is None or high is None:
             yield f"{clock['clock']}: timestamps could not be converted to UTC; try {options}"
         elif low > _MIN_OFFSET_S or high < -_MIN_OFFSET_S:
             yield f"{clock['clock']} is {offset(clock)}"
@@ -182,6 +196,13 @@ def offset(clock: Summary) -> str:
 def brief(text: str) -> str:
     """Return the first clause of a finding's text, without parentheses."""
     return get_first_clause(re.sub(r" \([^()]*\)", "", text))
+
+
+def format_error_suffix(cause: Summary) -> str:
+    """Return the message of a cause whose name says only that an error repeats; else an empty string."""
+    if cause.get("fault") != "errors-repeat" or not cause.get("quote"):
+        return ""
+    return f': "{shorten_text(extract_message(cause["quote"]["text"]), _MAX_ERROR_LENGTH)}"'
 
 
 def cause_line(cause: Summary, *, first: bool = False) -> str:

@@ -29,17 +29,22 @@ def parse_chain_series(template: LogRecord, times: np.ndarray, values: np.ndarra
     is_last_of_minute = np.diff(times // REPORT_INTERVAL_S, append=np.inf) > 0
     times, values = times[is_last_of_minute], values[is_last_of_minute]
 
-    def build_record(index: int, kind: str, **fields: Any) -> LogRecord:
+    def build_record(index: int, kind: str, before: float | None, **fields: Any) -> LogRecord:
+        verb = "is" if before is None else f"went from {before:.12g} to"
         return template._replace(
-            text=f"{series} is {values[index]:.12g}",
+            text=f"{series} {verb} {values[index]:.12g}",
             timestamp=ParsedTimestamp(float(times[index]), 1e-3),
             kind=kind,
             fields={"series": series, "service": role, **fields},
         )
 
+    last_healthy = None
     if metric in chain.peer_metrics:
-        for index in np.flatnonzero(values == 0).tolist():
-            yield build_record(index, "chain-stands", lacks="peers")
+        for index, peers in enumerate(values.tolist()):
+            if peers:
+                last_healthy = peers
+            else:
+                yield build_record(index, "chain-stands", last_healthy, lacks="peers")
         return
     if metric in chain.lag_metrics:
         lags_s = values * chain.block_interval
@@ -51,8 +56,10 @@ def parse_chain_series(template: LogRecord, times: np.ndarray, values: np.ndarra
     for index, lag_s in enumerate(lags_s.tolist()):
         # The first small lag shows the recovery.
         if lag_s >= MIN_DEFICIT_S or was_late:
-            yield build_record(index, "chain-behind", behind_s=max(lag_s, chain.block_interval))
+            yield build_record(index, "chain-behind", last_healthy, behind_s=max(lag_s, chain.block_interval))
         was_late = lag_s >= MIN_DEFICIT_S
+        if not was_late:
+            last_healthy = values[index]
 
 
 def _estimate_lag(times: np.ndarray, heights: np.ndarray, block_s: float) -> np.ndarray:

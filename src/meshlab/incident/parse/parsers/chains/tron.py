@@ -61,7 +61,7 @@ class TronParser(LogParser):
             record = _parse_peer_stats(timestamp, peers, message)
         else:
             record = _make_record(timestamp, normalize_level(level), message.strip())
-        if record.kind in ("state", "chain-behind"):  # A trend needs no date.
+        if record.kind:  # An onset and a trend need no date.
             return record._replace(fields={**record.fields, "time_of_day_s": time_of_day_s})
         return record
 
