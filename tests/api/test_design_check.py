@@ -49,7 +49,21 @@ def test_an_earlier_date_counts_only_within_the_horizon() -> None:
 
 def test_voters_in_one_zone_lose_quorum() -> None:
     cluster = meshlab.starter().update("cp-2", zone="us-east-1a", address="10.21.1.12")
-    assert "us-east-1a" in find_problems(cluster, "starter")["quorum"]
+    result = cluster.check(against="starter", on="2027-01-01")
+    quorum = result.to_frame().loc["quorum"]
+    assert "us-east-1a" in quorum["problems"] and "zone" in quorum["after"] and "zone" not in quorum["before"]
+    limits = tuple(result.to_dict()["notes"])
+    assert result.notes[-len(limits) :] == limits
+
+
+def test_a_small_request_limits_only_a_volume_without_its_own_disk() -> None:
+    cluster = meshlab.load("hardened").update("tron", storage="300GiB")
+    result = cluster.check(on="2027-01-01")
+    assert result.passed and "fills the data disk" in result.to_markdown()
+    disk = {"name": "nvme0n1", "size": "8TB", "medium": "nvme", "system": True}
+    capped = cluster.update("worker-3", disks=[disk])
+    assert "volume" in find_problems(capped)["capacity"]
+    assert "capacity" not in find_problems(capped.update("tron", storage="5.5TiB"))
 
 
 def test_deleting_an_input_is_no_improvement() -> None:

@@ -129,6 +129,7 @@ def test_outage_through_an_inferred_edge_is_uncertain_until_the_edge_is_stated()
         for result in (cluster.fail("postgres"), cluster.simulate(fail="postgres", replicates=2)):
             assert result.uncertain == uncertain
             assert ("api may be down" in result.title) == bool(uncertain)
+    assert inferred.fail("postgres")._display_frame().loc["api", "state"] == "may be down"
 
 
 @pytest.mark.long

@@ -6,10 +6,11 @@ from copy import copy
 from itertools import pairwise
 from typing import Any
 
+from typer import BadParameter
 from typer.core import TyperCommand, TyperGroup
 
 from meshlab.model.call_log import enable_call_log
-from meshlab.model.guesses import suggest_by_meaning
+from meshlab.model.guesses import find_by_meaning, suggest_by_meaning
 
 FORMER_OPTIONS = {
     "--wipe-ephemeral": "--make-room",
@@ -53,7 +54,28 @@ class Command(TyperCommand):
             expanded_args.append(argument)
             if argument in OPTIONAL_VALUES and next_argument.startswith("-"):
                 expanded_args.append("")
-        return super().parse_args(ctx, expanded_args)
+        try:
+            return super().parse_args(ctx, expanded_args)
+        except Exception as error:  # Typer does not export the classes of its usage errors.
+            if hint := self._suggest_usage(error):
+                ctx.fail(hint)
+            raise
+
+    def _suggest_usage(self, error: Exception) -> str:
+        """Return a usage error that names what the user probably meant, or an empty string."""
+        options = [name[2:] for option in self.params for name in option.opts if name.startswith("--")]
+        if hasattr(error, "possibilities"):
+            for answer in find_by_meaning(getattr(error, "option_name", "").lstrip("-"), options):
+                return f"{error}. Did you mean --{answer}?"
+        elif "against" in options and "unexpected extra argument" in str(error):
+            return f"{error}. Give the file to compare with as --against FILE."
+        elif (
+            self.name == "validate"
+            and isinstance(error, BadParameter)
+            and "SYSTEM" in error.format_message().upper()
+        ):
+            return f"{error.format_message()}\nTo validate a spec, use `meshlab review` or `meshlab check`."
+        return ""
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         _hide_types(self.get_params(ctx))

@@ -40,12 +40,13 @@ def fail(
 
     with show_activity("computing the steady state"):
         topology = load_topology(spec)
-        document = SteadyState(topology, resolve_failure_targets(topology, components)).to_dict()
+        result = SteadyState(topology, resolve_failure_targets(topology, components))
+        document = result.to_dict()
     details = {row["workload"]: row["detail"] for row in document["workloads"]}
     rows = [
         [
             row["service"],
-            row["state"],
+            "may be down" if row["service"] in result.uncertain else row["state"],
             str(row["tolerates"]) if row["serving"] else "-",
             details.get(row["service"], ""),
         ]

@@ -51,17 +51,22 @@ GUESSES_BY_ANSWER = {
     "horizon": "months years days period",
     "replicates": "n runs iterations samples",
     "duration": "hours minutes seconds",
-    "against": "base baseline",
+    "against": "base baseline before old compare diff",
 }
 """The first answer that exists where the guess was made applies."""
 
 
 def suggest_by_meaning(name: str, known: Collection[str]) -> list[str]:
     """Return a list with the best suggestion among the `known` names, or an empty list."""
+    return find_by_meaning(name, known) or suggest_names(name, known)
+
+
+def find_by_meaning(name: str, known: Collection[str]) -> list[str]:
+    """Return a list with the `known` name that means the same, or an empty list."""
     guess = re.sub(r"^(get|list)_", "", name.lower().replace("-", "_"))
     if guess in known:
         return [guess]
     for answer, guesses in GUESSES_BY_ANSWER.items():
         if guess in guesses.split() and answer.partition("(")[0] in known:
             return [answer]
-    return suggest_names(name, known)
+    return []

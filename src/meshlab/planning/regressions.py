@@ -114,7 +114,11 @@ def _is_new(finding: Finding, before: DesignResults, after: DesignResults) -> bo
 def _describe_quorum(results: DesignResults) -> str:
     if not results.tolerances:
         return "unknown"
-    return f"survives {format_count(min(results.tolerances.values()), 'node failure')}"
+    fewest = min(results.tolerances.values())
+    text = f"survives {format_count(fewest, 'node failure')}"
+    text += "".join(f" ({group}: {count})" for group, count in results.tolerances.items() if count > fewest)
+    fatal_domains = sorted({loss.domain for loss in results.losses if not loss.quorum} - {"node"})
+    return text + (f", but no {'/'.join(fatal_domains)} failure" if fatal_domains else "")
 
 
 def _check_quorum(before: DesignResults | None, after: DesignResults) -> Iterator[str]:

@@ -13,6 +13,7 @@ from meshlab.api.result import Result, build_frame
 from meshlab.model import Topology
 from meshlab.model.sanitize import join_names, join_truncated
 from meshlab.model.scope import compute_scope
+from meshlab.planning.capacity.volume_limits import describe_small_requests
 from meshlab.planning.cost.price_notes import list_bill_notes
 from meshlab.planning.progress import Progress
 from meshlab.planning.regressions import DesignResults, compare_results
@@ -47,6 +48,7 @@ class DesignCheck(Result):
         progress(1, 2, "the base")
         self._before = None if base is None else DesignResults(base, day, horizon)
         self._answers = compare_results(self._before, self._after, self._budget)
+        self._limits = tuple(self._iter_limits())
 
     @property
     def passed(self) -> bool:
@@ -63,10 +65,15 @@ class DesignCheck(Result):
 
     @property
     def notes(self) -> Sequence[str]:
-        """The first problem of each question, the limits of the answer, and then the other problems."""
-        problems = ([f"{answer.question}: {text}" for text in answer.problems] for answer in self._answers)
+        """The problems, and then the limits of the answer."""
+        return self._select_notes(None)
+
+    def _select_notes(self, count: int | None) -> tuple[str, ...]:
+        """Return `count` notes, preferring the first problem of each question and then the limits."""
+        problems = [[f"{answer.question}: {text}" for text in answer.problems] for answer in self._answers]
         first, *others = list(zip_longest(*problems)) or [()]
-        return tuple(filter(None, chain(first, self._iter_limits(), *others)))
+        selected = set(list(filter(None, chain(first, self._limits, *others)))[:count])
+        return tuple(note for note in chain(first, *others, self._limits) if note in selected)
 
     def _iter_limits(self) -> Iterator[str]:
         before, after = self._before, self._after
@@ -79,6 +86,7 @@ class DesignCheck(Result):
                 yield f"Newly accepted risks: {join_truncated(rules, 4)}."
             if removed := [name for name in before.services if name not in after.services]:
                 yield f"Removed services: {join_truncated(removed, 4)}."
+        yield from describe_small_requests(after.topology, after.day)
         yield from compute_scope(after.topology).notes
         if after.headroom.status == "unknown":
             yield after.headroom.answer
@@ -112,7 +120,7 @@ class DesignCheck(Result):
                 asdict(answer) | {"problems": list(answer.problems), "passed": not answer.problems}
                 for answer in self._answers
             ],
-            "notes": list(self._iter_limits()),
+            "notes": list(self._limits),
         }
 
     def to_markdown(self, verbose: bool = False) -> str:
@@ -121,11 +129,14 @@ class DesignCheck(Result):
         for answer in self._answers:
             result = "**failed**" if answer.problems else "passed"
             head.append(f"|{answer.question} |{answer.before or '-'} |{answer.after} |{result}|")
-        notes = [f"- {_escape(note if verbose else _limit_words(note))}" for note in self.notes]
+        notes = self.notes
 
         def render(count: int) -> str:
             rest = ["", f"`--verbose` shows {len(notes) - count} more."] if count < len(notes) else []
-            return "\n".join([*head, "", *notes[:count], *rest])
+            bullets = (
+                f"- {_escape(note if verbose else _limit_words(note))}" for note in self._select_notes(count)
+            )
+            return "\n".join([*head, "", *bullets, *rest])
 
         if verbose:
             return render(len(notes))

@@ -179,12 +179,14 @@ class SteadyState(Result):
         )
 
     def _display_frame(self) -> pd.DataFrame:
+        frame = self.to_frame()
+        frame.loc[list(self.uncertain), "state"] = "may be down"
         if not self._topology.applications:
-            return self.to_frame()
+            return frame
         workloads = {workload.name: workload for workload in self._workloads}
         impact = {name: workloads[name].harm if name in workloads else () for name in self.states}
         names = most_affected(self._topology, impact, None)
-        return self.to_frame().loc[names].assign(pods=[str(workloads.get(name, "")) for name in names])
+        return frame.loc[names].assign(pods=[str(workloads.get(name, "")) for name in names])
 
     def to_frame(self) -> pd.DataFrame:
         """Return ``state``, ``serving`` and ``tolerates`` (further machine failures survived; 0 if down)."""

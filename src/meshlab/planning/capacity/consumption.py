@@ -19,6 +19,7 @@ from meshlab.model.internet import get_internet_routes
 from meshlab.model.profiles import is_managed_role
 from meshlab.planning.capacity.fits import find_data_disk, get_data_disk_bytes
 from meshlab.planning.capacity.requirements import ETCD_ROW_SELECTOR, RequirementCalculator
+from meshlab.planning.capacity.volume_limits import fills_disk
 from meshlab.planning.clients import RowSelector, build_row_selector
 from meshlab.planning.sampling import GrowthSampler
 from meshlab.planning.tables import load_traffic_table
@@ -472,8 +473,8 @@ def _sample_databases_and_volumes(
                 group.name, "database quota", group.quota or ETCD_QUOTA_BYTES, _NOSPACE_CONSEQUENCE
             )
     for workload in topology.all_workloads:
-        # A blockchain node's local volume can fill its whole disk, which `_sample_disk_space` covers.
-        is_limited_by_claim = workload.group or not workload.is_managed or workload.volume != "local"
+        # `_sample_disk_space` covers a volume that fills its disk.
+        is_limited_by_claim = not fills_disk(topology, workload)
         limit = workload.claims[0].size if workload.claims else 0.0
         if (
             is_limited_by_claim
