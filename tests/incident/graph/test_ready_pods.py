@@ -69,6 +69,50 @@ def test_client_library_leads_to_a_server_that_logs_no_error(shop, tmp_path):
     assert cause["object"] == "Service shop/stock" and "REPLICAOF" in cause["for"][1]["text"]
 
 
+@pytest.mark.parametrize(("count", "blamed"), [(3, "stock"), (60, "web")], ids=["new", "usual"])
+def test_rare_complaint_of_a_server_counts_if_it_began_with_the_outage(shop, count, blamed, tmp_path):
+    shop.log("web", *["ERROR the order was not stored"] * 9)
+    shop.log("stock", *["LOG: process 51 still waiting for ShareLock"] * count, interval_s=15)
+    assert get_cause(shop, tmp_path)["object"].startswith(f"Pod shop/{blamed}")
+
+
+def test_fatal_error_counts_although_it_is_relayed_as_a_notice(shop, tmp_path):
+    shop.log("cart", *["NOTICE: PHP message: PHP Fatal error:  Uncaught TypeError: no total"] * 9)
+    assert get_cause(shop, tmp_path)["fault"] == "errors-repeat"
+
+
+def test_client_that_was_deployed_with_its_server_did_not_provoke_it(shop, tmp_path):
+    for name, age_s in (("cart", 60), ("stock", 66)):
+        shop.log(name, *["ERROR cannot write the order"] * 9)
+        restart(shop, name, age_s)
+    assert get_cause(shop, tmp_path)["object"].startswith("Pod shop/stock")
+
+
+def test_service_that_selects_another_workload_is_named(shop, tmp_path):
+    shop.add_application("mailer", "worker-1")
+    del shop.objects["Service", "mailer"], shop.pod("mailer")["spec"]["containers"][0]["ports"]
+    shop.pod("mailer")["metadata"]["labels"] = {"app": "cart"}
+    shop.log("web", *["ERROR dial tcp cart:8080: connection refused"] * 9)
+    assert "also matches Deployment mailer" in get_cause(shop, tmp_path)["name"]
+
+
+def test_line_at_the_moment_of_an_exit_is_its_likely_reason(shop, tmp_path):
+    shop.crash("stock")
+    shop.log("stock", "# Bad file format", end_s=60)
+    cause = get_cause(shop, tmp_path)
+    assert (cause["fault"], cause["confidence"]) == ("container-exits", "medium")
+
+
+@pytest.mark.parametrize(("end_s", "ongoing"), [(2, True), (480, False)])
+def test_queries_in_the_errors_of_the_cluster_dns_are_not_its_destinations(shop, end_s, ongoing, tmp_path):
+    shop.add_application("coredns", "cp-1", namespace="kube-system")
+    error = "[ERROR] plugin/errors: 2 cart.shop.svc.cluster.local. A: read udp 10.244.1.3:5->10.0.0.1:53: i/o timeout"
+    shop.log("coredns", *[error] * 9, end_s=end_s)
+    shop.logs = {name.replace("/shop/", "/kube-system/"): text for name, text in shop.logs.items()}
+    summary = triage(shop, tmp_path)
+    assert (summary["ongoing"], summary["failing"]) == (ongoing, [])
+
+
 def test_port_that_the_service_does_not_offer_is_named(shop, tmp_path):
     shop.log("cart", *["ERROR dial tcp stock:9090: i/o timeout"] * 9)
     assert "stock has no port 9090, only 8080" in get_cause(shop, tmp_path)["name"]

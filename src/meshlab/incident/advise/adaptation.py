@@ -33,6 +33,9 @@ _ACTIONS = {
     "probes-fail": _PROBE_ACTIONS,
     "liveness-fails": _PROBE_ACTIONS,
     **dict.fromkeys(("container-exits", "errors-repeat", "dependency-fails"), _ERROR_ACTIONS),
+    "service-port": {
+        r"selector also matches": "narrow the Service's selector, or relabel the other workload"
+    },
     "no-endpoints": {
         r"no workload is named after it": "restore the workload behind the Service; if it exists, correct the selector"
     },

@@ -416,7 +416,9 @@ class _History:
         persistent = signal.fault is not None and signal.fault.persistent
         # A message that repeated every few seconds is over sooner than one that came every few minutes.
         interval = (signal.last - signal.start) / (signal.count - 1) if signal.count > 1 else 0.0
-        timeout = GAP_S if signal.serious and not signal.sustained else min(max(4 * interval, RETRY_S), GAP_S)
+        is_refuted_burst = signal.refuted and signal.count >= SUSTAINED_LINES and signal.role != "cause"
+        is_regular = signal.sustained or is_refuted_burst
+        timeout = GAP_S if signal.serious and not is_regular else min(max(4 * interval, RETRY_S), GAP_S)
         if not vouched:  # a short pause does not end hours of errors
             timeout = max(timeout, (signal.last - signal.start) / 20)
         if silence > timeout:

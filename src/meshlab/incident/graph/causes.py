@@ -66,8 +66,7 @@ def diagnose_objects(
     services = ServiceFailures(objects, clients, failing, named)
     services.find()
     failures += services.failures
-    explained = {failure.workload for failure in failures if not failure.is_dormant}
-    failures += _quote_original_lines(list(find_erring_pods(clients, explained, catalogue)), logs)
+    failures += _quote_original_lines(find_erring_pods(clients, failures, catalogue), logs)
 
     dependencies = Dependencies(failures, objects, clients)
     servers = ServerChecks(clients, dependencies)

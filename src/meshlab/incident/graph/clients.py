@@ -64,10 +64,12 @@ REMOTE_ERROR_PATTERN = lazy_regex(
     re.IGNORECASE,
 )
 """Words which suggest that an error comes from another program, or from the network path to it."""
+_CONNECTED_PATTERN = lazy_regex(r"while reading|[Rr]ead timed out|sent in stderr")
+"""Words which show that the client had reached its server."""
 _UNRESOLVED_PATTERN = lazy_regex(
     r"lookup ([\w.-]+)(?: on \S+)?: no such host"
     r"|(?:UnknownHostException:|ENOTFOUND|resolve host:?|translate host name|resolution failed for"
-    r"|host not found in upstream|bad address|EAI_AGAIN) \W{0,3}([\w.-]+)",
+    r"|host not found in upstream|bad address|EAI_AGAIN|getaddrinfo for) \W{0,3}([\w.-]+)",
     re.IGNORECASE,
 )
 _HOST_PATTERN = lazy_regex(
@@ -201,6 +203,7 @@ class Clients:
 
     def list_described(self, text: str, client: Record) -> list[ServiceAddress]:
         """Return the configured Services whose program an error names, as the exception of a client library does."""
+        text += " ".join(["", *re.findall(r"\b([A-Z][a-z]+)\w*(?:Exception|Error)\b", text)])
         words = {_LIBRARY_SERVERS.get(word, word) for word in re.findall(r"[a-z]{2,}", text.lower())}
         words -= {*client.name.split("-"), client.namespace, *GENERIC_NAMES}
         return [
@@ -251,7 +254,9 @@ class Clients:
                 message
             )
             line = Line(place, texts.get(place, ""))
-            is_unanswered = bool(CONNECTION_ERROR_PATTERN.search(line.text))
+            is_unanswered = bool(
+                CONNECTION_ERROR_PATTERN.search(line.text)
+            ) and not _CONNECTED_PATTERN.search(line.text)
             for address, is_unresolved in self.find_addresses(line.text, log.owner):
                 error = ClientError(
                     log.owner, address, line, is_unresolved, is_ongoing, is_unanswered, message.times[-1]
@@ -283,8 +288,9 @@ class Clients:
     def _iter_recent_messages(self) -> Iterator[tuple[ProgramLog, Message]]:
         if not self.objects.snapshot.get_records("Service"):
             return
+        resolvers = self.list_servers(self.dns)  # The names in their errors are queries, not destinations.
         for log in self.logs.logs:
-            if log.owner is not None and log.owner.kind != "TalosService":
+            if log.owner is not None and log.owner not in resolvers and log.owner.kind != "TalosService":
                 for message in self.logs.get_messages(log):
                     if not self.objects.capture.at - message.times[-1] > RECENT_S:
                         yield log, message

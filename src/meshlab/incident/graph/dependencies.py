@@ -21,7 +21,7 @@ from meshlab.incident.graph.clients import (
 )
 from meshlab.incident.graph.finished import OWN_LIMIT_PATTERN
 from meshlab.incident.graph.interface import ERRORS, Failure
-from meshlab.incident.graph.objects import ONSET_S, ObjectIndex
+from meshlab.incident.graph.objects import ONSET_S, SETTLE_S, ObjectIndex
 from meshlab.incident.graph.workloads import is_ignored_by_scheduler, list_claims
 from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.model.dependencies.services import ServiceAddress
@@ -345,8 +345,16 @@ class Dependencies:
             return False
         onset = server.check.since
         created = unix_time(client.record.get("metadata", "creationTimestamp"))
-        is_new = client.kind == "Pod" and onset and created and 0 <= onset - created <= ONSET_S
-        return bool(is_new) and not self._objects.changed_at_onset(server.record, onset)
+        if client.kind != "Pod" or not (onset and created) or server.explanation.role == "cause":
+            return False
+        # A client that had been Ready for a while had worked with this server.
+        health = client.record.health
+        if health.state == "up" and health.since and created <= health.since < onset - SETTLE_S / 3:
+            return False
+        return (
+            0 <= onset - created <= ONSET_S
+            and created > self._objects.get_last_change(server.record) + SETTLE_S
+        )
 
     def _find_named_programs(self, client: Failure, text: str) -> Iterator[Failure]:
         """Yield the failing StatefulSet pods whose program an error names, as that of a Redis client does."""

@@ -25,6 +25,8 @@ CONTROL_PLANE_PODS = ("kube-apiserver", "kube-controller-manager", "kube-schedul
 CONTROL_PLANE_LABELS = tuple(
     f"node-role.kubernetes.io/{role}" for role in ("control-plane", "controlplane", "master")
 )
+SETTLE_S = 15.0
+"""Pods that start within this time were deployed together. This is an estimate."""
 ONSET_S = 30.0
 """A pod that started less than this before a failure is suspected of it. This is an estimate."""
 DEPLOYMENT_POD_PATTERN = re.compile(r"(.+)-[b-df-hj-np-tv-z\d]{5,10}-\w{5}")
@@ -232,9 +234,10 @@ class ObjectIndex:
         )
         return max((self.get_start(pod), *filter(None, edits)))
 
-    def changed_at_onset(self, pod: Record, onset: float | None) -> bool:
-        """Return whether a pod began to run, or was reconfigured, just before a failure."""
-        return onset is not None and -5 <= onset - self.get_last_change(pod) <= ONSET_S
+    def changed_at_onset(self, pod: Record, onset: float | None, after: float) -> bool:
+        """Return whether a pod began to run, or was reconfigured, just before a failure and clearly `after` a time."""
+        changed = self.get_last_change(pod)
+        return onset is not None and -5 <= onset - changed <= ONSET_S and changed > after + SETTLE_S
 
     def is_static(self, pod: Record) -> bool:
         """Return whether the kubelet runs a pod independently of the API."""

@@ -12,13 +12,15 @@ from typing import Any
 from meshlab.incident.catalogue.table import Catalogue
 from meshlab.incident.detect.formatting import summarize_names
 from meshlab.incident.graph.interface import EVENT, LOG, STATUS, Explanation, Line, explain
-from meshlab.incident.graph.logs import LogIndex, ProgramLog, quote_messages
+from meshlab.incident.graph.logs import LogIndex, Message, ProgramLog, is_stack_frame, quote_messages
 from meshlab.incident.graph.naming import refine
 from meshlab.incident.graph.objects import ObjectIndex, iter_container_statuses, quote_event
 from meshlab.incident.graph.progress import is_refuted, was_ready
+from meshlab.incident.parse.parsers.fallback import guess_level
 from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number, as_string, dig
 from meshlab.model.snapshot import Record
+from meshlab.model.snapshot.health import unix_time
 
 RESTART_WINDOW_S = 300.0
 """The kubelet's longest back-off. A container that has run for longer is not in a crash loop."""
@@ -318,8 +320,21 @@ class PodExplainer:
                 explain(fault, start_error, source=EVENT, role="cause"), self.catalogue, subject="pod"
             )
         last_messages = next(filter(None, map(self.logs.get_messages, self._own_logs)), [])
+        if last_messages and self._is_parting_message(last_messages[-1]):
+            return explain(fault, *quote_messages(last_messages[-1:]), self._termination_line, source=LOG)
         return explain(
             "ends-again", self._termination_line, *quote_messages(last_messages[-1:]), source=STATUS
+        )
+
+    def _is_parting_message(self, message: Message) -> bool:
+        """Return whether a line without a level came at the moment when the program chose to exit with an error."""
+        terminated = self._termination[1]
+        delay_s = (unix_time(terminated.get("finishedAt")) or math.nan) - message.times[-1]
+        is_own_exit = 0 < as_number(terminated.get("exitCode")) < 128
+        return (
+            is_own_exit
+            and abs(delay_s) <= 2
+            and not (guess_level(message.template.example) or is_stack_frame(message))
         )
 
     def _explain_readiness(self) -> Explanation | None:

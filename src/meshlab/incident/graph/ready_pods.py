@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from meshlab.incident.catalogue.table import Catalogue
@@ -19,6 +19,7 @@ from meshlab.incident.graph.logs import (
     is_stack_frame,
     quote_messages,
 )
+from meshlab.incident.graph.objects import ObjectIndex
 from meshlab.incident.graph.repeats import (
     MAX_PAUSE_S,
     fills_tail,
@@ -29,6 +30,7 @@ from meshlab.incident.graph.repeats import (
     select_last_period,
 )
 from meshlab.incident.parse.parsers.fallback import describes_failure
+from meshlab.incident.parse.patterns import lazy_regex
 from meshlab.model.parsing.coercion import as_mappings
 from meshlab.model.snapshot import Record
 from meshlab.model.snapshot.health import unix_time
@@ -36,28 +38,76 @@ from meshlab.model.snapshot.health import unix_time
 MAX_DURATION_S = 7200.0
 """An error that a Ready pod has logged for longer is a normal part of its log."""
 PRELUDE_S = 15.0
+_WAIT_PATTERN = lazy_regex(r"\b(?:still waiting|blocked|deadlock|lock wait|stalled)\b")
 
 
-def find_erring_pods(
-    clients: Clients, explained: Container[Record | None], catalogue: Catalogue
-) -> Iterator[Failure]:
-    """Yield the Ready pods that repeat an error or fail requests until capture, except in `explained` workloads."""
-    objects = clients.objects
+def find_erring_pods(clients: Clients, failures: Sequence[Failure], catalogue: Catalogue) -> list[Failure]:
+    """Return the Ready pods that repeat an error or fail requests until capture, in workloads without `failures`.
+
+    Less is enough for a server that such a pod needs: a complaint that began with the client's errors.
+    """
+    objects, logs = clients.objects, clients.logs
+    checks = dict(_iter_ready_applications(objects, failures))
+
+    def select_harmful(messages: Iterable[Message]) -> list[Message]:
+        return [
+            one for one in messages if not catalogue.is_harmless(one.template.example, one.template.program)
+        ]
+
+    errors = {
+        pod: select_harmful(
+            message
+            for log in logs.get_logs(pod)
+            for message in _find_ongoing_errors(logs, log, objects.capture.at)
+        )
+        for pod in checks
+    }
+    onsets: dict[Record, float] = {}
+    for pod in filter(errors.get, checks):
+        onset = min(message.times[0] for message in errors[pod])
+        for address in clients.list_needed(pod):
+            for server in clients.list_servers(address):
+                onsets[server] = min(onset, onsets.get(server, onset))
+    for server, onset in onsets.items():
+        if server in errors and all(map(_is_request, errors[server])):
+            errors[server] += select_harmful(_find_new_complaints(logs, server, onset, objects.capture.at))
+    return [_build_failure(check, pod, errors[pod], clients) for pod, check in checks.items() if errors[pod]]
+
+
+def _iter_ready_applications(
+    objects: ObjectIndex, failures: Sequence[Failure]
+) -> Iterator[tuple[Record, StatusCheck]]:
+    explained = {failure.workload for failure in failures if not failure.is_dormant}
     for check in objects.capture.checks:
         pod = check.record
         if check.kind != "pod" or not check.healthy or pod is None or pod.health.state != "up":
             continue
         # System components log errors about other objects, which have checks of their own.
-        if pod.namespace == "kube-system" or objects.is_static(pod) or objects.get_workload(pod) in explained:
-            continue
-        errors = [
-            message
-            for log in clients.logs.get_logs(pod)
-            for message in _find_ongoing_errors(clients.logs, log, objects.capture.at)
-            if not catalogue.is_harmless(message.template.example, message.template.program)
-        ]
-        if errors:
-            yield _build_failure(check, pod, errors, clients)
+        if not (
+            pod.namespace == "kube-system" or objects.is_static(pod) or objects.get_workload(pod) in explained
+        ):
+            yield pod, check
+
+
+def _find_new_complaints(logs: LogIndex, pod: Record, onset: float, captured_at: float) -> Iterator[Message]:
+    """Yield the errors and waits, at any level, that began around an onset and still recur."""
+    for log in logs.get_logs(pod):
+        for message in logs.get_messages(log):
+            is_new = message.times[0] >= onset - PRELUDE_S
+            recurs = captured_at - message.times[-1] < min(MAX_PAUSE_S, 2 * message.duration_s)
+            if not (is_new and recurs) or is_stack_frame(message) or _is_request(message):
+                continue
+            text = message.template.example
+            if (
+                message.template.level in ERROR_LEVELS
+                or describes_failure(text)
+                or _WAIT_PATTERN.search(text)
+            ):
+                yield message
+
+
+def _is_request(message: Message) -> bool:
+    return bool(find_status(message.template.example))
 
 
 def _find_ongoing_errors(logs: LogIndex, log: ProgramLog, captured_at: float) -> Iterator[Message]:
@@ -82,18 +132,15 @@ def _is_error(message: Message, log_start: float) -> bool:
 
 
 def _build_failure(check: StatusCheck, pod: Record, errors: list[Message], clients: Clients) -> Failure:
-    def is_request(message: Message) -> bool:
-        return bool(find_status(message.template.example))
-
     errors = sorted(
-        errors, key=lambda message: (is_request(message), not is_fatal(message), -message.lines[-1])
+        errors, key=lambda message: (_is_request(message), not is_fatal(message), -message.lines[-1])
     )
     first = min(errors, key=lambda message: message.times[0])
     since = first.times[0]
     is_cut = any(map(fills_tail, errors))
     prelude = [] if is_cut else find_prelude(clients.logs, pod, since)
     lines = tuple(dict.fromkeys(quote_messages((*errors[: MAX_ERRORS - len(prelude)], *prelude))))
-    explanation = explain("requests-fail" if is_request(errors[0]) else "errors-repeat", *lines, source=LOG)
+    explanation = explain("requests-fail" if _is_request(errors[0]) else "errors-repeat", *lines, source=LOG)
     if service := _find_recreated_service(pod, explanation.text, clients):
         detail = (
             f"Service {service.name} was recreated with the cluster IP {service.get('spec', 'clusterIP')}"

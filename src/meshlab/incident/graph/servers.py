@@ -18,8 +18,9 @@ from meshlab.incident.graph.clients import (
 from meshlab.incident.graph.dependencies import Dependencies, is_application_failure, list_own_errors
 from meshlab.incident.graph.interface import ERRORS, Failure, Line, explain
 from meshlab.incident.graph.logs import ERROR_LEVELS, quote_messages
-from meshlab.incident.graph.objects import ONSET_S, guess_workload_name
+from meshlab.incident.graph.objects import ONSET_S, SETTLE_S, guess_workload_name
 from meshlab.incident.graph.ready_pods import find_prelude
+from meshlab.incident.graph.repeats import find_status
 from meshlab.model.dependencies.services import ServiceAddress
 
 MIN_SHARED_WORDS = 3
@@ -75,7 +76,9 @@ class ServerChecks:
     def _had_worked(self, client: Failure) -> bool:
         if client.record is None or client.check.since is None or client.check.kind not in (ERRORS, "pod"):
             return False
-        return client.check.since - self.clients.objects.get_last_change(client.record) > 3 * ONSET_S
+        # A probe takes several periods to fail, but an error is logged at once.
+        needed_s = SETTLE_S if client.check.kind == ERRORS else 3 * ONSET_S
+        return client.check.since - self.clients.objects.get_last_change(client.record) > needed_s
 
     def _list_implicated(self, client: Failure) -> list[ServiceAddress]:
         """Return the Services that a client's error names. If it had worked, prefer those that changed at its onset."""
@@ -87,11 +90,15 @@ class ServerChecks:
         ]
         if not self._had_worked(client):
             return named
+        if client.check.kind == ERRORS:  # Its further lines may only be context.
+            in_error = dict(self.clients.find_addresses(client.explanation.lines[0].text, client.record))
+            named = [address for address in named if address in in_error]
+        own_change = self.clients.objects.get_last_change(client.record)
         changed = [
             address
             for address in self.clients.list_needed(client.record)
             for server in self.clients.list_servers(address)
-            if self.clients.objects.changed_at_onset(server, client.check.since)
+            if self.clients.objects.changed_at_onset(server, client.check.since, own_change)
         ]
         return (
             changed or named or self.clients.list_described(" ".join(list_own_errors(client)), client.record)
@@ -164,7 +171,10 @@ class ServerChecks:
     ) -> Failure:
         service = self.clients.find_service(address)
         errors = list_own_errors(clients[0])
-        line = min(clients[0].explanation.lines, key=lambda line: line.text not in errors)
+        line = min(
+            clients[0].explanation.lines,
+            key=lambda line: (line.text not in errors, bool(find_status(line.text))),
+        )
         names = sorted({guess_workload_name(client.check.name) for client in clients})
         since = min(filter(None, (client.check.since for client in clients)), default=None)
         preludes = quote_messages(

@@ -87,6 +87,34 @@ class ServiceFailures:
             self._explain_missing_endpoints(service, self.objects.find_targets(service))
         if has_endpoints is not False or pods:
             self._check_ports(service, pods or selected)
+            self._check_foreign_pods(service, pods)
+
+    def _check_foreign_pods(self, service: Record, pods: list[Record]) -> None:
+        """Report a Service that refuses connections and also selects a workload without any of its ports."""
+        errors = self._errors.get((service.namespace, service.name), ())
+        refusals = [
+            error.line for error in errors if error.is_ongoing and "refused" in error.line.text.lower()
+        ]
+        # A pod that lacks a named target port gets no endpoint.
+        ports = [
+            port
+            for port in as_mappings(service.get("spec", "ports"))
+            if isinstance(port.get("targetPort"), int)
+        ]
+        serves = {}
+        for pod in pods if refusals else ():
+            declared = [
+                port for one in self.objects.get_containers(pod) for port in as_mappings(one.get("ports"))
+            ]
+            serves[self.objects.get_workload(pod)] = any(_is_declared(port, declared, True) for port in ports)
+        foreign = [f"{workload.kind} {workload.name}" for workload in serves if not serves[workload]]
+        if foreign and any(serves.values()):
+            text = f"its selector also matches {summarize_names(foreign, 2)}"
+            explanation = explain("service-port", Line(service.source, text), source=SPEC, detail=text)
+            failure = Failure(
+                "Service", build_check("endpoints", service, "wrong pods"), explanation, service
+            )
+            self._add(failure, (refusals[0],), is_certain=True)
 
     def _has_endpoints(self, service: Record, pods: list[Record]) -> bool | None:
         """Return whether a Service has a ready endpoint; None if that is unknown or it needs none."""
@@ -288,7 +316,9 @@ class ServiceFailures:
     def _check_unresolved_names(self) -> None:
         """Report the names that clients cannot resolve, although no known variable holds them."""
         for (namespace, name), errors in self._errors.items():
-            error = next((error for error in errors if error.is_unresolved), None)
+            unresolved = [error for error in errors if error.is_unresolved]
+            # A proxy that has reached its server only relays that server's error.
+            error = min(unresolved, key=lambda error: not error.is_connection_error, default=None)
             if (
                 error is None
                 or (namespace, name) in self._configured
@@ -299,7 +329,7 @@ class ServiceFailures:
                 continue
             if self.objects.find_namesake(namespace, name):
                 self._add_missing_service(error.address, (error.line,))
-            elif error.is_ongoing:
+            elif unresolved[0].is_ongoing:
                 self._add_wrong_address(error, f"no Service is named {name}")
 
     def _add_missing_service(self, address: ServiceAddress, lines: tuple[Line, ...]) -> None:

@@ -178,8 +178,11 @@ def rank_current(episode: Episode, diagnosis: ObjectDiagnosis, evidence: Evidenc
             continue
         from_logs = [one for one in from_logs if deeper.lead not in one.signals]
         explained = replace(deeper, root=cause, is_dependency=bool(stall) and not scope.owns(deeper.lead))
-        if scope.owns(deeper.lead) and cause.explanation.doubt and deeper.confidence == "high":
-            reasons = (*deeper.confidence_evidence, cause.explanation.doubt)
+        doubt = cause.explanation.doubt
+        if cause.lead.check.kind == ERRORS:
+            doubt = doubt or "the pod is Ready, and may only pass on the error of a server"
+        if scope.owns(deeper.lead) and doubt and deeper.confidence == "high":
+            reasons = (*deeper.confidence_evidence, doubt)
             explained = replace(explained, confidence="medium", confidence_evidence=reasons)
         candidates.append([explained] if scope.owns(deeper.lead) else [explained, own])
     ranked = _move_unexplained_last(candidates)

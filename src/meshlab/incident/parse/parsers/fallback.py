@@ -16,6 +16,8 @@ EXCEPTION_PATTERN = re.compile(
     r"Caused by:|[\w$.]+(?:Exception|Error|\.(?:errors|exceptions)\.[A-Z]\w+)(?::|$)"
 )
 """The line of a stack trace that names an exception."""
+_RELAYED_ERROR_PATTERN = re.compile(r" (?:(?:Fatal|Parse) error: |Uncaught \w*(?:Exception|Error)\b)")
+"""The error of a worker, which a process manager logs at a level of its own."""
 _TIMESTAMP_PREFIX_PATTERN = re.compile(r'(?:\[?|\{.{0,2000}?"@?(?:time|timestamp|ts)": ?")(?=2\d{3}-)')
 _RUNTIME_PREFIX_PATTERN = re.compile(r"\d{4}-\S+ (?:std(?:out|err) [FP] )?")
 _LOG_LEVEL_PATTERN = re.compile(
@@ -49,7 +51,7 @@ def guess_level(text: str) -> str:
     message = strip_timestamp(text)
     if PANIC_PATTERN.match(message):
         return "critical"
-    if EXCEPTION_PATTERN.match(message):
+    if EXCEPTION_PATTERN.match(message) or _RELAYED_ERROR_PATTERN.search(message, 0, 120):
         return "error"
     if level_match := _LOG_LEVEL_PATTERN.search(text, 0, 120):
         return normalize_level(level_match[1] or level_match[2])
