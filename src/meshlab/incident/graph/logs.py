@@ -43,7 +43,8 @@ _NO_LOG_PATTERN = lazy_regex(
 """What kubectl prints instead of a log that it cannot read."""
 _STACK_FRAME_PATTERN = lazy_regex(
     r'\s*(?:at |File "|\.\.\. |--- |/\S+:\d|raise |'
-    r"#\d+ |During handling |The above exception |goroutine \d|created by |\S+\(.*\)$)"
+    r"#\d+ |During handling |The above exception |goroutine \d|created by |\S+\(.*\)$|"
+    r"(?:\d{4}-\S+)?$)"  # An empty line can share its template with a frame.
 )
 
 
