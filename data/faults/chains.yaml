@@ -388,7 +388,7 @@ chain-database-format:
     - kubectl -n {namespace} logs {pod} --previous
     - kubectl get pods -A -o wide
   advice:
-    do: 'use a client version, database engine, state scheme and paths that can read the data; after a rollback, use a fixed newer release or a backup from before the upgrade'
+    do: 'use a client version, database engine, state scheme and paths that can read the data; if the version that wrote it failed, use a newer release with the fix'
     why: 'the error is about the format or location of the data, and does not show damage'
     never: 'do not resync before you have checked these settings, and do not return to a version that was rolled back because it failed'
   injection:
