@@ -229,6 +229,7 @@ PLAN_ONLY = {
     "firewalls.egress.ports",
     "orchestrator.backup-every",
     "orchestrator.workers-at-once",
+    "raft-groups.backup-every",
     "workloads.snapshot-every",
 }
 """Only provisioning reads these; ``tests/provision/plan/test_spec_coverage.py`` covers plans."""

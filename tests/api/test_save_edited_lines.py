@@ -43,5 +43,5 @@ def test_the_editor_keeps_comments_and_line_endings(newline: str, tmp_path: Path
     original = f"# Zürich 🏔\n{STARTER}".replace("\n", newline).encode()
     (tmp_path / "cluster.yaml").write_bytes(original)
     editor = DesignEditor(meshlab.load(tmp_path / "cluster.yaml"))
-    editor.edit(editor.cluster.update("networks", pod_mtu=1300), "lowered the MTU")
-    assert editor.save().read_bytes() == original.replace(b"1370", b"1300")
+    editor.edit(editor.cluster.update("versions", talos="v1.13.8"), "changed the version")
+    assert editor.save().read_bytes() == original.replace(b"v1.13.9", b"v1.13.8")

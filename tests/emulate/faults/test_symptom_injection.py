@@ -228,10 +228,10 @@ def test_every_cli_etcd_fault_has_a_handler() -> None:
     assert {harm.value for harm in EtcdMemberFault} <= COMPONENT_FAULTS.keys()
 
 
-def test_inject_sends_symptoms_before_effect(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_inject_sends_symptoms_before_effect(monkeypatch: pytest.MonkeyPatch, tmp_path) -> None:
     control = SimpleNamespace(call=lambda path, body: {"text": "", "sent": body})
-    monkeypatch.setattr("meshlab.emulate.running.select", lambda name: name)
-    monkeypatch.setattr(SupervisorClient, "load", {"lab": control}.__getitem__)
+    monkeypatch.setattr("meshlab.emulate.running.select", lambda name: tmp_path / name)
+    monkeypatch.setattr(SupervisorClient, "load", {tmp_path / "lab": control}.__getitem__)
     result = CliRunner().invoke(cli.app, "emulate --name lab inject kubelet-config w-7 --json")
     assert [step["sent"] for step in json.loads(result.stdout)["steps"]] == [
         {"fault": "say", "component": "w-7", "word": "kubelet-config"},
