@@ -216,6 +216,9 @@ def _decide_action(
             return Action.UNREACHABLE, f"not checked (depends on {probe.missing}, whose state is unknown)"
         return (Action.WAIT if is_wait_step(step) else Action.CREATE), ""
     if step.irreversible and step.id in completed_steps:
+        if step.reads and all(ancestor_actions.get(name) is Action.CREATE for name in step.reads):
+            # A restore needs the new machines. The runner still refuses to repeat the step.
+            return Action.UNREACHABLE, "not repeated: restore a snapshot once the machines are replaced"
         raise StepFailed(
             f"{step.title}: the journal records this step as done, but its result is"
             f" missing{f' ({probe.reason})' if probe.reason else ''}. The step cannot be repeated: restore from a"
