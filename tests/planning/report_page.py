@@ -62,8 +62,8 @@ class ReportPageParser(HTMLParser):
 
 
 def find_numbers(text: str) -> list[str]:
-    """Return the first digit of each number, ignoring names, addresses (10.0.0.0/8) and settings (min = 1)."""
-    text = re.sub(r"[Nn]\+1|\d+(\.\d+){3}(/\d+)?(:\d+)?|=\s?[\w.,]+", "", text)
+    """Return the first digit of each number, ignoring names, addresses (10.0.0.0/8) and settings (a = 1, b.c: 1)."""
+    text = re.sub(r"[Nn]\+1|\d+(\.\d+){3}(/\d+)?(:\d+)?|=\s?[\w.,]+|[a-z]\.[a-z-]+: \w+", "", text)
     return re.findall(r"(?<![\w.\-/])\d", text)
 
 
