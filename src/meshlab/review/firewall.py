@@ -118,7 +118,7 @@ def check_worker_firewall(topology: Topology) -> Iterator[Finding]:
             "the whole data centre network.",
             "no `firewalls` entry lists these machines",
             f"List them in `firewalls`, with rules for {join_names(ports)}. A bring-up generates the Talos ingress "
-            "firewall from it, and adds the rules for `networks.operators` and the peers of chain nodes.",
+            "firewall from it, and adds the rules for `networks.operators` and the workloads' peers.",
             lacks_input=True,
         )
 

@@ -82,8 +82,16 @@ def test_incident_collection_takes_only_one_cluster(shared_server_url, tmp_path)
     assert '"prod", "test"' in refused.missing[0]
     selected = collect_last_hour(Prometheus(shared_server_url, selector="cluster=test"), tmp_path / "test")
     series = [entry for file in selected.files for entry in json.loads(file.read_text())["data"]["result"]]
-    assert {entry["metric"]["cluster"] for entry in series} == {"test"}
+    assert {entry["metric"]["cluster"] for entry in series if "cluster" in entry["metric"]} == {"test"}
     assert not selected.missing
+    # Aggregated series have no cluster label. The other cluster's values are three times as large.
+    prod = collect_last_hour(Prometheus(shared_server_url, selector="cluster=prod"), tmp_path / "prod")
+    assert find_largest_aggregate(selected) == pytest.approx(3 * find_largest_aggregate(prod))
+
+
+def find_largest_aggregate(collection):
+    series = [entry for file in collection.files for entry in json.loads(file.read_text())["data"]["result"]]
+    return max(float(entry["values"][-1][1]) for entry in series if "cluster" not in entry["metric"])
 
 
 @pytest.mark.long
