@@ -73,6 +73,7 @@ nav:
       - reference/clients.md
       - reference/provisioning.md
       - reference/diagnosis.md
+      - reference/series.md
       - reference/emulator.md
       - reference/auto-unseal.md
       - faults.md

@@ -9,7 +9,7 @@ from meshlab.model.units import parse_go_duration
 
 _FIELD_PATTERN = lazy_regex(
     r"""(?<![\w./-])(?P<name>[A-Za-z_][\w.-]*+)["']?(?:[=:]\ *+|\ ++)["'(]?
-    (?P<number>(?:\d{1,4}h)?(?:\d{1,2}m(?=\d))?\d{1,15}+(?:,\d{3})*+(?:\.\d++)?+)
+    (?P<number>(?:\d{1,4}h)?(?:\d{1,2}m(?=\d))?\d{1,15}+(?>,\d{3})*+(?>\.\d++)?+)
     (?:\ ?(?P<unit>[nuµm]?s|(?:milli)?seconds|[kKMGT]i?B)|i)?(?![\w/-]|[:.]\d)""",
     re.VERBOSE,
 )
