@@ -147,6 +147,7 @@ _AMBIGUOUS_CALLER = re.compile(
     r"(?:api|auth|config|storage)/(?!(?:capability|store|simple_token|range_perm_cache|quota|backend)\.go)"
 )
 """Package names that many programs have, except for the files from which etcd routinely logs."""
+_OWN_WORDING = re.compile(r"^(?:rejected connection|prober detected)|\b(?:Raft|WAL)\b")
 
 
 class EtcdParser(LogParser):
@@ -264,7 +265,7 @@ def _is_from_etcd(item: Item) -> bool:
     message = str(item["msg"])
     record = _make_record(message, None, "", str(item.get("error", "")), item)
     if record.kind == "certificate" or "device" in record.fields:  # errors of any program
-        return message.startswith("rejected connection")
+        return bool(_OWN_WORDING.search(message))
     return bool(record.kind or _JOURNAL_MESSAGE.match(message))
 
 
