@@ -50,7 +50,7 @@ class BackupStatus:
         return bool(self.interval_s and (is_overdue or self.error))
 
     def describe(self, format_request: Callable[[PlanRequest], str]) -> str:
-        """Describe etcd's last backup, and what to do if it is missing or overdue."""
+        """Describe etcd's last backup, with advice if it is missing or overdue."""
         text = (
             f"last etcd backup: {self.etcd or ('none in Omni' if self.through_omni else 'none by meshlab')}"
         )

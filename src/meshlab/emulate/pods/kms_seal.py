@@ -50,7 +50,7 @@ plugin "kms" "awskms" {{
 
 
 def describe_seal() -> str:
-    """Return what provides the seal, for the emulator's status."""
+    """Describe the seal's implementation, for the emulator's status."""
     return PLUGIN if _find_plugin() else f"a static seal in place of awskms ({PLUGIN} is not on PATH)"
 
 

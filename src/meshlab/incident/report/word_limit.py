@@ -1,4 +1,4 @@
-"""Keep the first page of a report under its word limit. What is shortened there follows in full on later pages."""
+"""Keep the first page of a report under its word limit. Shortened sections follow in full on later pages."""
 
 from __future__ import annotations
 
