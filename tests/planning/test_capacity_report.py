@@ -191,7 +191,8 @@ def test_summary_explains_capacity_shortfall() -> None:
     plan = capacity_plan(compute_answers(cluster.with_component(tron), samples=200))
     answer = {row[0]: row for row in plan.summary.list_rows()}
     assert answer["Is it big enough?"][1] == "✖ no"
-    assert extract_values(answer["Is it big enough?"][2]) == ["20.15", "worker-2", "16"]
+    # The one further shortfall is Tron's volume: on a shared disk, it is limited to its request.
+    assert extract_values(answer["Is it big enough?"][2]) == ["20.15", "worker-2", "16", "1"]
 
 
 def test_summary_names_saturated_stage() -> None:
