@@ -77,6 +77,31 @@ LONGEST_FIRST = (
     "incident/rank/test_combined_ranking.py",
     "project/test_scripts.py",
 )
+BACKGROUND = (
+    "availability/",
+    "importers/",
+    "incident/",
+    "model/",
+    "planning/",
+    "review/",
+    "simulate/",
+    "traces/",
+)
+"""Folders whose tests only compute, so that they pass with a small share of the CPU."""
+NOT_BACKGROUND = (
+    "availability/test_counting.py",
+    "availability/test_open_psa.py",
+    "incident/collect/",
+    "incident/report/test_log_report.py",
+    "incident/report/test_report_layout.py",
+    "model/scheduling/test_kube_scheduler_agreement.py",
+    "model/test_file_parsing.py",
+    "planning/test_real_tcp.py",
+    "planning/test_rightsizing_control_plane.py",
+    "planning/usage/",
+    "simulate/test_kube_controller_agreement.py",
+)
+"""The tests in these folders that use a server, a browser or a time limit."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -88,11 +113,14 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark the tests that slow.txt lists, by file or by function, as long."""
+    """Mark the background tests, and mark those that slow.txt lists, by file or by function, as long."""
     file = item.path.relative_to(ROOT).as_posix()
     function = item.name.partition("[")[0]
     if file in SLOW or f"{file}::{function}" in SLOW:
         item.add_marker(pytest.mark.long)
+    needs_cpu_at_once = file.startswith(NOT_BACKGROUND) or item.get_closest_marker("embedded")
+    if file.startswith(BACKGROUND) and not needs_cpu_at_once:
+        item.add_marker(pytest.mark.background)
 
 
 @pytest.hookimpl(trylast=True)  # after `-m` has deselected tests

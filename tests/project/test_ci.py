@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+import sys
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -13,6 +15,13 @@ RUN = Path(__file__).parents[2] / ".ci" / "run"
 BROWSER = "chromium fonts-dejavu-core"
 NFTABLES = "nftables iproute2"
 SSH_HOST = "openssh-server"
+MARKERS = ("long", "embedded", "background", "nightly", "vendor")
+
+
+def link_programs(folder: Path) -> None:
+    for program in ("bash", "dirname", "nice", "timeout"):
+        (folder / program).symlink_to(str(shutil.which(program)))
+    (folder / "python3").symlink_to(sys.executable)
 
 
 @pytest.mark.parametrize(
@@ -39,8 +48,7 @@ def test_missing_programs_install_independently(
     )
     for path in tmp_path.iterdir():
         path.chmod(0o755)
-    for program in ("bash", "dirname", "nice"):
-        (tmp_path / program).symlink_to(str(shutil.which(program)))
+    link_programs(tmp_path)
     result = subprocess.run(
         [str(tmp_path / "bash"), str(RUN)],
         env={"PATH": str(tmp_path)},
@@ -52,13 +60,24 @@ def test_missing_programs_install_independently(
     assert apt_log.read_text().splitlines() == expected
 
 
-@pytest.mark.parametrize("failing", ["lint", "test", "test-cluster", "wheel-check", "compiled", "create"])
+@pytest.mark.parametrize(
+    "failing",
+    [
+        "lint*",
+        "*'not background'*",
+        "*'and background'*",
+        "*'and embedded'*",
+        "test-cluster",
+        "wheel-check*",
+        "compiled",
+        "create*",
+    ],
+)
 def test_any_failed_stage_fails_the_run(failing: str, tmp_path: Path) -> None:
     for program in ("make", "micromamba"):
-        (tmp_path / program).write_text(f'#!/bin/sh\n[ "$1" != {failing} ] || exit 7\n')
+        (tmp_path / program).write_text(f'#!/bin/sh\ncase "$*" in {failing}) exit 7;; esac\n')
         (tmp_path / program).chmod(0o755)
-    for program in ("bash", "dirname", "nice", "timeout"):
-        (tmp_path / program).symlink_to(str(shutil.which(program)))
+    link_programs(tmp_path)
     result = subprocess.run([tmp_path / "bash", RUN], env={"PATH": str(tmp_path)}, check=False)
     assert result.returncode == 7
 
@@ -68,8 +87,7 @@ def list_targets(tmp_path: Path):
     """Return a function that runs parts, and lists what they make and which dependencies they require."""
     (tmp_path / "make").write_text("#!/bin/sh\necho make $1 $2 $MESHLAB_TEST_REQUIRES\n")
     (tmp_path / "make").chmod(0o755)
-    for program in ("bash", "dirname", "nice"):
-        (tmp_path / program).symlink_to(str(shutil.which(program)))
+    link_programs(tmp_path)
 
     def run(*parts: str) -> set[str]:
         output = subprocess.check_output(
@@ -86,14 +104,20 @@ def read_parts(workflow: str) -> list[str]:
     return jobs["test"]["strategy"]["matrix"]["part"]
 
 
-def test_separate_jobs_cover_the_whole_run(list_targets) -> None:
-    common = {"lint docs", "test-cluster a test cluster", "wheel-check CHECK=--lowest jobs"}
-    assert list_targets() == {*common, "test WHICH=not nightly and not vendor"}
-    assert set().union(*map(list_targets, read_parts("ci.yml"))) == {
-        *common,
-        "test WHICH=long and not nightly and not vendor",
-        "test WHICH=not long and not nightly and not vendor",
-    }
+@pytest.mark.parametrize("jobs", [[()], [(part,) for part in read_parts("ci.yml")]], ids=["whole", "parts"])
+def test_each_test_runs_exactly_once(list_targets, jobs) -> None:
+    targets = [target for parts in jobs for target in list_targets(*parts)]
+    selections = [target.removeprefix("test WHICH=") for target in targets if target.startswith("test ")]
+    assert sorted(target for target in targets if not target.startswith("test ")) == [
+        "lint docs",
+        "test-cluster a test cluster",
+        "wheel-check CHECK=--lowest jobs",
+    ]
+    for values in product((False, True), repeat=len(MARKERS)):
+        marks = dict(zip(MARKERS, values, strict=True))
+        if not (marks["embedded"] and marks["background"]):  # tests/conftest.py rules this out
+            run_count = sum(eval(selection, {}, marks) for selection in selections)
+            assert run_count == (not marks["nightly"] and not marks["vendor"]), marks
 
 
 def test_nightly_jobs_cover_the_other_markers(list_targets) -> None:

@@ -31,6 +31,7 @@ SMALL_RUN = {
     "growth": ("--small",),
     "incidents": ("--check",),
     "instances": ("--output", "/dev/null"),
+    "low_priority": (sys.executable, "-c", ""),
     "manual": (),
     "mutants": ("check",),
     "notebooks": ("check",),
