@@ -1,12 +1,15 @@
 """Small fault trees are solved without compiling, and give the same bits as the compiled kernels."""
 
+from itertools import count
+from types import SimpleNamespace
+
 import numpy as np
 import pytest
 
 import meshlab
 from meshlab.availability.diagrams import bdd_kernels, zdd_kernels
 from meshlab.simulate import deferred_kernels
-from meshlab.simulate.deferred_kernels import DeferredKernel, PythonBudget
+from meshlab.simulate.deferred_kernels import DeferredKernel, PythonBudget, SharedPythonBudget
 
 pytestmark = pytest.mark.long
 
@@ -42,3 +45,19 @@ def test_cached_kernel_is_used_at_once():
     sweep = DeferredKernel(zdd_kernels.sweep_max_product.__wrapped__)
     sweep(*arguments)
     assert sweep.kernel.signatures
+
+
+@pytest.mark.parametrize("is_writable", [True, False])
+def test_shared_budget_counts_earlier_processes(is_writable, monkeypatch, tmp_path):
+    (tmp_path / "file").touch()
+    cache = tmp_path / ("folder" if is_writable else "file") / "kernels"
+    monkeypatch.setattr(deferred_kernels, "get_cache_dir", lambda _: cache)
+    monkeypatch.setattr(deferred_kernels, "time", SimpleNamespace(thread_time=count(step=12).__next__))
+
+    def run_process():
+        budget = SharedPythonBudget(tmp_path / "source.py", "kernel", seconds=30)
+        prefers_kernel = budget.prefers_kernel()
+        with budget.spend():
+            return prefers_kernel
+
+    assert [run_process() for _ in range(4)] == [False, False, False, is_writable]

@@ -21,7 +21,7 @@ from meshlab.planning.capacity.kernels.arrays import KernelTrials
 from meshlab.planning.capacity.projection import n_plus_one_date
 from meshlab.planning.capacity.shortfalls import FailureDomains
 from meshlab.planning.capacity.trials import PlainTrials, WorkloadSizes
-from meshlab.simulate.deferred_kernels import PythonBudget
+from meshlab.simulate.deferred_kernels import SharedPythonBudget
 
 pytestmark = pytest.mark.timeout(600)  # the kernel compiles on first use
 ZONE = "topology.kubernetes.io/zone"
@@ -137,7 +137,7 @@ def test_a_medium_cluster_gets_the_same_date_without_compiling(monkeypatch, tmp_
 
     def find_date(prefers_kernel, unused_trials):
         with monkeypatch.context() as patch:
-            patch.setattr(PythonBudget, "prefers_kernel", lambda _: prefers_kernel)
+            patch.setattr(SharedPythonBudget, "prefers_kernel", lambda _: prefers_kernel)
             patch.delattr(unused_trials, "iter_outcomes")
             return n_plus_one_date(cluster, horizon=1e8, day=date(2027, 1, 1))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cached_property, update_wrapper
 from pathlib import Path
 from types import FunctionType
@@ -49,7 +49,38 @@ class PythonBudget:
         try:
             yield
         finally:
-            self._remaining_s -= time.thread_time() - start
+            self._deduct(time.thread_time() - start)
+
+    def _deduct(self, seconds: float) -> None:
+        self._remaining_s -= seconds
+
+
+class SharedPythonBudget(PythonBudget):
+    """A budget that earlier processes have also spent, so that a repeated command compiles its kernel in the end.
+
+    The record in the cache grows by one byte per millisecond, which is safe for concurrent processes.
+    """
+
+    @cached_property
+    def _record(self) -> Path:
+        return get_cache_dir(self._source.parent) / f"{self._name}.python-ms"
+
+    @cached_property
+    def _earlier_s(self) -> float:
+        with suppress(OSError):
+            return self._record.stat().st_size / 1000
+        return 0.0
+
+    def prefers_kernel(self) -> bool:
+        """Return whether all processes together have used up the time, or the machine code is in the cache."""
+        return self._earlier_s >= self._remaining_s or super().prefers_kernel()
+
+    def _deduct(self, seconds: float) -> None:
+        super()._deduct(seconds)
+        with suppress(OSError):  # the cache is not writable
+            self._record.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            with self._record.open("ab") as record:
+                record.write(bytes(round(seconds * 1000)))
 
 
 class DeferredKernel(Generic[P, R]):

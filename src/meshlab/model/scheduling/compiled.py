@@ -228,10 +228,13 @@ class CompiledCluster:
         """Return a copy whose pods request these cores and bytes, by workload. Its `workloads` are unchanged."""
         other = copy.copy(self)
         other.templates = [copy.copy(template) for template in self.templates]
-        for template, pod_cores, pod_bytes in zip(
-            other.templates, cores.tolist(), memory.tolist(), strict=True
-        ):
-            template.set_request(np.ceil([round(pod_cores * 1000, 6), pod_bytes, *template.request[2:]]))
+        requests = np.array([template.request for template in self.templates]).reshape(
+            -1, len(self.resources)
+        )
+        requests[:, 0] = [round(pod_cores * 1000, 6) for pod_cores in cores.tolist()]
+        requests[:, 1] = memory
+        for template, request in zip(other.templates, np.ceil(requests), strict=True):
+            template.set_request(request)
         return other
 
     def _build_resource_matrix(self, rows: list[dict[str, float]]) -> Array:

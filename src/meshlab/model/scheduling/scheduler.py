@@ -94,7 +94,8 @@ class Scheduler:
         node = self.homes[pod] = self.where[pod[0]][pod[1]]
         self._update_usage(pod[0], node, -1)
         self.where[pod[0]][pod[1]] = UNBOUND
-        self.pods[node] = tuple(other for other in self.pods[node] if other != pod)
+        position = self.pods[node].index(pod)
+        self.pods[node] = self.pods[node][:position] + self.pods[node][position + 1 :]
 
     def _unshare(self, workload_index: int) -> None:
         """Copy a workload's data before its first change, so that copies of this scheduler are unaffected."""
@@ -109,11 +110,15 @@ class Scheduler:
         self._changed_nodes.add(node)
         self.running[workload_index] += sign
         template = self.cluster.templates[workload_index]
+        # One element changes much faster through a memoryview than through its array.
+        used, free, tiers = self.used.data, self.free.data, self._tiers.data
+        is_preemptible = template.tier < len(tiers)
         for resource_index, amount in template.amounts:
-            self.used[resource_index, node] += sign * amount
-            self.free[resource_index, node] -= sign * amount
-            if template.tier < len(self._tiers):
-                self._tiers[template.tier, resource_index, node] += sign * amount
+            change = sign * amount
+            used[resource_index, node] += change
+            free[resource_index, node] -= change
+            if is_preemptible:
+                tiers[template.tier, resource_index, node] += change
         if template.local_storage:
             self._disk_space[node] -= sign * template.local_storage
         for group in template.groups:
@@ -121,10 +126,10 @@ class Scheduler:
 
     def has_resources_for(self, workload_index: int, node: int) -> bool:
         """Return whether a node has the resources for one more pod of a workload."""
-        return all(
-            self.free[resource_index, node] >= amount
-            for resource_index, amount in self.cluster.templates[workload_index].amounts
-        )
+        for resource_index, amount in self.cluster.templates[workload_index].amounts:
+            if self.free.item(resource_index, node) < amount:
+                return False
+        return True
 
     def filters(self, pod: Pod, preempting: bool = False) -> Iterator[tuple[str, Array]]:
         """Yield each filter's cause id and the nodes that pass it, resources last.
@@ -317,8 +322,8 @@ class Scheduler:
             template.workload.controller != "daemonset",
             -template.tier,
             template.eligible_node_count,
-            -template.request[1],
-            -template.request[0],
+            -template.request.item(1),
+            -template.request.item(0),
         )
 
     def get_equivalence_key(self, pod: Pod) -> tuple[int, int]:

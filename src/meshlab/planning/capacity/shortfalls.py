@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import compress
@@ -22,7 +23,7 @@ from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.node_use import Destination, Load, NodeUse, get_system_use
 from meshlab.planning.capacity.trials import BEFORE_ANY_LOSS, LossOutcome, PlainTrials, WorkloadSizes
 from meshlab.planning.usage.limits import get_effective_limit
-from meshlab.simulate.deferred_kernels import PythonBudget
+from meshlab.simulate.deferred_kernels import SharedPythonBudget
 
 if TYPE_CHECKING:
     from meshlab.planning.capacity.kernels.arrays import KernelTrials
@@ -31,7 +32,7 @@ MIN_PODS_FOR_KERNEL = 300
 """With fewer pods, a search ends sooner than the kernel loads."""
 MIN_PODS_TO_COMPILE = 2_000
 """With fewer pods, a search ends sooner than the kernel compiles."""
-_PYTHON_BUDGET = PythonBudget(
+_PYTHON_BUDGET = SharedPythonBudget(
     Path(__file__).parent / "kernels" / "scheduling.py", "find_step_with_unscheduled_pods", seconds=30.0
 )
 _UNLIMITED = 2.0**50
@@ -133,12 +134,11 @@ class PodCheck:
 
     def _iter_outcomes(self, sizes: WorkloadSizes, losses: Sequence[int]) -> Iterator[LossOutcome]:
         """Run the trials with the kernel if that pays, and otherwise in Python."""
-        if self._pod_count >= MIN_PODS_TO_COMPILE or (
-            self._pod_count >= MIN_PODS_FOR_KERNEL and _PYTHON_BUDGET.prefers_kernel()
-        ):
+        may_compile = self._pod_count >= MIN_PODS_FOR_KERNEL
+        if self._pod_count >= MIN_PODS_TO_COMPILE or (may_compile and _PYTHON_BUDGET.prefers_kernel()):
             yield from self._kernel_trials.iter_outcomes(sizes, losses)
         else:
-            with _PYTHON_BUDGET.spend():
+            with _PYTHON_BUDGET.spend() if may_compile else nullcontext():
                 yield from self._plain_trials.iter_outcomes(sizes, losses)
 
     @cached_property
