@@ -43,7 +43,7 @@ $(READY): pyproject.toml $(LOCK_FILES)
 demo: $(READY)
 	@$(BIN)/meshlab demo
 
-# CI also runs the long tests: make test WHICH="not nightly and not vendor".
+# With the long tests, which CI also runs: make test WHICH="not nightly and not vendor".
 QUICK := not long and not vendor
 WHICH ?= $(QUICK)
 
