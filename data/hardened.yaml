@@ -146,7 +146,7 @@ workloads:
     snapshot-every: 6h
   - name: solana
     role: solana
-    mode: rpc  # two replicas of a voting validator would sign twice
+    mode: rpc  # meshlab deploys non-voting nodes, each with its own identity
     replicas: 2
     machines: [worker-1, worker-4]
     image: "registry.hardened.internal/agave:v4.4.0"  # a placeholder: Anza publishes no images after 3.1

@@ -24,6 +24,11 @@ vault-audit-device-alone:
   sound:
     raft-groups: *group
     workloads: {vault-server: {<<: *pods, audit-devices: [file, socket]}}
+vault-without-snapshots:
+  warning: *unsealed
+  sound:
+    raft-groups: *group
+    workloads: {vault-server: {<<: *pods, snapshot-every: 6h, snapshot-storage: 4GiB}}
 autopilot-removes-too-soon:
   warning: {raft-groups: {vault: {engine: hashicorp, voters: [master-1, master-2, master-3], dead-server-after: 1m}}}
   sound: {raft-groups: {vault: {engine: hashicorp, voters: [master-1, master-2, master-3], dead-server-after: 24h}}}

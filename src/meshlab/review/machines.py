@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from meshlab.model.components import Machine
-from meshlab.model.instances import get_instance_size, instance_type
+from meshlab.model.instances import InstanceType, get_instance_size, instance_type
 from meshlab.model.profiles import CHAINS
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
@@ -83,6 +83,35 @@ def _format_resources(memory_bytes: float, cores: int) -> str:
         f"{cores} core{'s' * (cores > 1)}" if cores else "",
     ]
     return " and ".join(filter(None, parts))
+
+
+@review_rule(
+    "instance-smaller-than-stated",
+    sources=["https://docs.aws.amazon.com/ec2/latest/instancetypes/ec2-instance-type-specifications.html"],
+)
+def check_instance_size(topology: Topology) -> Iterator[Finding]:
+    """Flag machines that state more CPU or memory than their instance type has."""
+    machines_by_type: dict[InstanceType, list[str]] = defaultdict(list)
+    for machine in topology.machines:
+        instance = instance_type(machine.instance_type)
+        if instance and is_specified(machine, "instance-type"):
+            lacks_cores = is_specified(machine, "cores") and instance.cores < machine.cores
+            lacks_memory = (
+                is_specified(machine, "memory") and instance.memory < MEMORY_TOLERANCE * machine.memory
+            )
+            if lacks_cores or lacks_memory:
+                machines_by_type[instance].append(machine.name)
+    for instance, names in machines_by_type.items():
+        size = _format_resources(instance.memory, instance.cores)
+        yield Finding(
+            "instance-smaller-than-stated",
+            "warning",
+            tuple(names),
+            f"{join_truncated(names, 5)}: {instance.name} has {size}, less than the spec states",
+            "Capacity is computed from `cores` and `memory`, so pods that seem to fit can stay Pending.",
+            f"machines {join_truncated(names, 5)}: instance-type, cores, memory",
+            f"Set `memory` and `cores` to {size}, or choose a larger instance type.",
+        )
 
 
 @review_rule("hardly-ever-up", sources=["https://sre.google/sre-book/availability-table/"])

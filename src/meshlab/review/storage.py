@@ -67,7 +67,7 @@ def check_disk_too_small(topology: Topology) -> Iterator[Finding]:
                 "error" if required_bytes > capacity_bytes else "warning",
                 (machine.name, *(w.name for w in workloads)),
                 f"the volumes of {join_names([w.name for w in workloads])} need {humanize_bytes(required_bytes)} "
-                f"on {machine.name}, which has only "
+                f"on {machine.name}, {required_bytes / capacity_bytes:.0%} of its "
                 f"{humanize_bytes(capacity_bytes)} for data",
                 "A full disk stops the pods that write to it, and some databases do not recover.",
                 f"machines {machine.name}: disks; workloads: storage",

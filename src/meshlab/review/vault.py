@@ -153,6 +153,25 @@ def check_single_audit_device(topology: Topology) -> Iterator[Finding]:
         )
 
 
+@review_rule(
+    "vault-without-snapshots", sources=["https://developer.hashicorp.com/vault/docs/commands/operator/raft"]
+)
+def check_snapshots(topology: Topology) -> Iterator[Finding]:
+    """Flag a Vault with integrated storage that takes no snapshots."""
+    for workload in (w for w in topology.workloads if w.role == "vault" and w.group and not w.snapshot_every):
+        yield Finding(
+            "vault-without-snapshots",
+            "warning",
+            (workload.name,),
+            f"the design states no snapshots of {workload.name}",
+            "Raft replicates a deletion or a corrupt write to every server. Only a snapshot can undo it.",
+            f"workloads {workload.name}: snapshot-every is not set",
+            "Set `snapshot-every: 6h` and `snapshot-storage: 4GiB`. If another job takes snapshots, list this rule"
+            " in `accepted-risks`.",
+            lacks_input=True,
+        )
+
+
 @review_rule("vault-pods-unprotected", sources=["https://github.com/hashicorp/vault-helm/issues/430"])
 def check_vault_pods_unprotected(topology: Topology) -> Iterator[Finding]:
     """List the Vault pod settings that the spec cannot express and that common defaults get wrong."""

@@ -36,6 +36,9 @@ kms-seal-outside-ec2: [{workloads: {vault-server: {seal: shamir}}}]
 vault-pods-unprotected: Probes and the update strategy are not in the spec; bring-up sets them.
 vault-voters-elsewhere: [{raft-groups: {vault: {voters: *masters}}}]
 vault-audit-device-alone: [{workloads: {vault-server: {audit-devices: [file, file], audit-storage: 2GiB}}}]
+vault-without-snapshots:
+  - {workloads: {vault-server: {snapshot-every: 6h, snapshot-storage: 4GiB}}}
+  - {accepted-risks: [{rule: vault-without-snapshots, reason: A CronJob takes them.}]}
 autopilot-removes-too-soon: [{raft-groups: {vault: {dead-server-after: 24h}}}]
 etcd-without-backups: [{raft-groups: {etcd: {backup-every: 6h}}}, {orchestrator: {backup-every: 1h}}]
 omni-kms-reboot: [{orchestrator: {disk-encryption: false}}]

@@ -6,6 +6,9 @@ solana-sysctls:
 time-server-alone:
   - {networks: {time-servers: [0.pool.ntp.org, 1.pool.ntp.org, 2.pool.ntp.org, 3.pool.ntp.org]}}
   - {networks: {time-servers: null}}
+instance-smaller-than-stated:
+  - {machines: {master-1: {cores: 2, memory: 8GiB}}}
+  - {machines: {master-1: {instance-type: m6i.xlarge}}}
 ec2-outside-aws: [{machines: {worker-1: {instance-type: null}}}]
 node-not-ready: [{machines: {master-1: {not-ready: null}}}]
 import-incomplete: [{machines: {master-1: {gaps: []}}}]
