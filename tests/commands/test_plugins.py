@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable, Iterator
+from importlib.metadata import entry_points
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from command_line import CliResult
 from hatchling.builders.wheel import WheelBuilder
 
 from meshlab import load, load_incident, starter
+from meshlab.extend import Disk, Machine, PartialComponent, PartialSpec
 from meshlab.model.plugins import load_plugins
 
 pytestmark = pytest.mark.long
@@ -61,6 +63,30 @@ def test_importers(meshlab: Run, tmp_path: Path, caplog: pytest.LogCaptureFixtur
     result = meshlab("import", str(tmp_path / "rack.hosts"))
     assert result.returncode == 2
     assert "hosts of example-plugin" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("fields", "exit_code"),
+    [
+        ({"memory": 2**36, "cores": 8, "disks": (Disk("sda", 1e12),)}, 0),
+        ({"memory": "64GiB"}, 2),
+        ({"cores": "8"}, 2),
+        ({"disks": (Disk("sda", "1TB"),)}, 2),
+        ({"ram": 2**36}, 2),
+    ],
+    ids=str,
+)
+def test_an_importer_must_return_the_models_types(
+    meshlab: Run, tmp_path, monkeypatch, fields, exit_code
+) -> None:
+    [hosts] = [entry for entry in entry_points(group="meshlab.importers") if entry.name == "hosts"]
+    machine = PartialComponent(Machine, "worker-9", {"address": "10.40.0.99"} | fields)
+    monkeypatch.setattr(hosts.load(), "read", lambda *_: PartialSpec((machine,)))
+    (tmp_path / "rack.hosts").write_text("worker-9\n")
+    result = meshlab("import", str(tmp_path / "rack.hosts"))
+    assert result.returncode == exit_code
+    if exit_code:
+        assert all(word in result.stderr for word in ("hosts of example-plugin", "worker-9", *fields))
 
 
 def test_log_parsers_and_diagnoses(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

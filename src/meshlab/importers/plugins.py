@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from functools import cache
+from types import GenericAlias
+from typing import Any, get_type_hints
+
+from pydantic import ConfigDict, TypeAdapter, ValidationError
 
 from meshlab.importers.interface import Importer
-from meshlab.importers.partial_spec import PartialSpec
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.errors import InputError, MeshlabError
 from meshlab.model.plugins import PLUGIN_ERRORS, Plugin, load_plugins, require_type
+from meshlab.model.settings import ControlPlane, Networks, Versions
 
 
 def find_plugin_importer(file: str, text: str) -> Importer | None:
@@ -23,6 +28,35 @@ def _to_importer(value: Any) -> Importer:
         raise MeshlabError("an importer needs `name`, `recognises` and `read`")
     importer: Importer = value
     return importer
+
+
+def _check_fields(partial: PartialSpec) -> None:
+    """Raise `MeshlabError` for a field that the model lacks, or whose value has another type."""
+    for part in (require_type(part, PartialComponent) for part in partial.components):
+        _check_values(part.name, part.kind, part.fields)
+    _check_values("versions", Versions, partial.versions)
+    _check_values("networks", Networks, partial.networks)
+    _check_values("settings", ControlPlane, partial.settings)
+
+
+def _check_values(owner: str, kind: type, values: Mapping[str, Any]) -> None:
+    for name, value in values.items():
+        try:
+            _build_validator(kind, name).validate_python((value,))
+        except KeyError:
+            raise MeshlabError(f"{owner}: {kind.__name__} has no field {name!r}") from None
+        except ValidationError as error:
+            reason = error.errors()[0]["msg"].lower()
+            raise MeshlabError(
+                f"{owner}: {name}: {reason}; quantities are numbers of bytes or seconds"
+            ) from None
+
+
+@cache
+def _build_validator(kind: type, name: str) -> TypeAdapter[Any]:
+    """The value is wrapped in a tuple, because a dataclass cannot be given a configuration."""
+    config = ConfigDict(strict=True, revalidate_instances="always", arbitrary_types_allowed=True)
+    return TypeAdapter(GenericAlias(tuple, get_type_hints(kind)[name]), config=config)
 
 
 class _PluginImporter:
@@ -42,7 +76,9 @@ class _PluginImporter:
 
     def read(self, text: str, file: str, element_kinds: Mapping[str, str]) -> PartialSpec:
         try:
-            return require_type(self._importer.read(text, file, element_kinds), PartialSpec)
+            partial = require_type(self._importer.read(text, file, element_kinds), PartialSpec)
+            _check_fields(partial)
+            return partial
         except InputError:
             raise
         except PLUGIN_ERRORS as error:
