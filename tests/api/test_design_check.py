@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 import meshlab
+from meshlab.model.spec import data_file
 
 pytestmark = [pytest.mark.long, pytest.mark.filterwarnings("ignore::UserWarning")]
 
@@ -64,6 +65,38 @@ def test_a_small_request_limits_only_a_volume_without_its_own_disk() -> None:
     capped = cluster.update("worker-3", disks=[disk])
     assert "volume" in find_problems(capped)["capacity"]
     assert "capacity" not in find_problems(capped.update("tron", storage="5.5TiB"))
+
+
+@pytest.mark.parametrize(
+    ("design", "old", "new", "rule"),
+    [
+        ("hardened", "m6i.2xlarge", "t3.micro", "instance-smaller-than-stated"),
+        ("starter", "    snapshot-storage: 4GiB\n    snapshot-every: 6h\n", "", "vault-without-snapshots"),
+    ],
+)
+def test_an_edit_that_changes_no_number_can_fail(
+    design: str, old: str, new: str, rule: str, tmp_path
+) -> None:
+    (tmp_path / "cluster.yaml").write_text(data_file(f"{design}.yaml").read_text().replace(old, new))
+    assert rule in find_problems(meshlab.load(tmp_path / "cluster.yaml"), design)["review"]
+
+
+def test_fewer_replicas_do_not_hide_behind_the_listed_machines() -> None:
+    spec = meshlab.starter().to_dict()
+    [db] = [application for application in spec["applications"] if application["name"] == "db"]
+    db["replicas"] = 1
+    assert "`machines`" in find_problems(meshlab.load(spec), "starter")["downtime"]
+    db["machines"] = ["worker-1"]
+    problems = find_problems(meshlab.load(spec), "starter")
+    assert "min/year" in problems["downtime"] and "`machines`" not in problems["downtime"]
+
+
+def test_prices_beside_the_spec_let_a_budget_pass(tmp_path) -> None:
+    meshlab.starter().update("omni", monthly_cost=10).save(tmp_path / "cluster.yaml")
+    result = meshlab.load(tmp_path / "cluster.yaml").check(budget=5000)
+    assert not result.passed and "prices.csv" in result.to_markdown()
+    (tmp_path / "prices.csv").write_text("item,price,unit\nuplink-1g,100,USD/month\n")
+    assert meshlab.load(tmp_path / "cluster.yaml").check(budget=5000).passed
 
 
 def test_deleting_an_input_is_no_improvement() -> None:

@@ -30,6 +30,7 @@ from meshlab.provision.plan.field_diff import FieldDiff
         (lambda c: c.capacity(horizon=24), "24mo"),
         (lambda c: c.capacity(months=24), "'horizon'"),
         (lambda c: c.review().df, "'to_frame'"),
+        (lambda c: c.cost().total, "'total_usd_per_month'"),
         (lambda c: c.review().xyz, "findings"),
         (lambda c: package.diff(c, c), "check(against="),
         (lambda c: package.forecast, "cluster.capacity()"),
@@ -48,6 +49,8 @@ def test_python_guesses(guess: Callable, answer: str) -> None:
         ("deploy", "'apply'"),
         ("post-mortem", "'incident'"),
         ("diff data/starter.yaml reference", "meshlab check"),
+        ("check data/starter.yaml --against origin/main", "git show origin/main:./data/starter.yaml"),
+        ("cost starter --output json", "--json"),
         ("capacity starter --horizon 36", "36mo"),
     ],
 )
@@ -58,9 +61,9 @@ def test_command_guesses(meshlab: Callable[..., CliResult], guess: str, answer: 
 
 
 def test_every_suggestion_exists() -> None:
-    owners = (package, package.reference(), package.Incident, DesignCheck)
+    owners = (package, package.reference(), package.Incident, DesignCheck, package.reference().cost())
     arguments = (signature(method).parameters for method in (package.Cluster.simulate, package.Cluster.check))
-    known = set().union(*map(dir, owners), *arguments, *cli.COMMANDS.values(), *cli.GROUPS.values())
+    known = set().union(*map(dir, owners), *arguments, *cli.COMMANDS.values(), *cli.GROUPS.values(), ["json"])
     assert {answer.partition("(")[0] for answer in GUESSES_BY_ANSWER} <= known
 
 

@@ -355,7 +355,8 @@ class Design(Topology):
     def save(self, file: str | Path) -> Path:
         """Write the spec as YAML and return its path. `meshlab.load` reads it back as an equal cluster.
 
-        A cluster that was loaded from a spec keeps that file's comments and layout. Only the edited lines differ.
+        A cluster that was loaded from a spec keeps that file's comments and layout. Only the edited lines differ,
+        except that entries which merge a removed YAML anchor are written in full.
 
         Parameters
         ----------

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
+import shlex
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -18,7 +20,10 @@ from meshlab.commands.output import (
     print_unwrapped,
     progress_bar,
 )
-from meshlab.model.errors import CheckFailed
+from meshlab.model.errors import CheckFailed, InputError
+
+if TYPE_CHECKING:
+    from meshlab.model import Topology
 
 
 def check(
@@ -42,7 +47,7 @@ def check(
     day = parse_date_option("--on", on) or today()
     with errors_as_options(), progress_bar("checking") as progress:
         topology = load_topology(spec)
-        base = None if against is None else load_topology(against)
+        base = None if against is None else _load_base(against, spec)
         result = DesignCheck(topology, base, budget, horizon_s, day, progress)
     if as_json:
         print_result(result.to_dict(), True, "")
@@ -50,3 +55,16 @@ def check(
         print_unwrapped(result.to_markdown(verbose))
     if not result.passed:
         raise typer.Exit(CheckFailed.exit_code)
+
+
+def _load_base(base: Path, spec: Path) -> Topology:
+    """Load the base. A missing one without a suffix was probably meant as a Git revision."""
+    try:
+        return load_topology(base)
+    except InputError:
+        if base.suffix or base.exists():
+            raise
+        source, copy = f"{base}:./{os.path.relpath(spec)}", str(spec.with_name("base.yaml"))
+        command = f"git show {shlex.quote(source)} > {shlex.quote(copy)}"
+        hint = f"for a Git revision, save its spec with `{command}`, and pass that file"
+        raise InputError.single(base, "no such file or bundled spec", hint) from None

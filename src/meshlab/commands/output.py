@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from meshlab.model.errors import InputError, MeshlabError
+from meshlab.model.extras import MissingExtra
 from meshlab.model.sanitize import sanitize_text
 from meshlab.views.terminal import format_for_terminal, get_terminal_width
 from meshlab.views.text_table import text_table
@@ -225,6 +226,10 @@ def resolve_target(name: str, topology: Topology, *, download: bool = True) -> T
             if problem := try_download_state(target, topology.name):
                 print_notice(f"warning: {problem}")
         return target
-    from meshlab.emulate import running  # needs the emulate extra, which real targets do not
-
+    try:
+        from meshlab.emulate import running
+    except MissingExtra as error:
+        raise MissingExtra(
+            f"the default target is the emulator; pass --target FILE for a real cluster. For the emulator, {error}"
+        ) from None
     return running.target_for(topology)

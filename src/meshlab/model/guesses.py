@@ -47,6 +47,8 @@ GUESSES_BY_ANSWER = {
     "causes": "root_cause root_causes diagnosis why",
     "report": "postmortem post_mortem to_html to_markdown",
     "lab": "notebook jupyter ui edit",
+    "total_usd_per_month": "total sum monthly per_month usd",
+    "json": "output format",
     "passed": "ok success",
     "horizon": "months years days period",
     "replicates": "n runs iterations samples",

@@ -195,6 +195,13 @@ def _describe_downtime(results: DesignResults) -> str:
 def _check_downtime(before: DesignResults | None, after: DesignResults) -> Iterator[str]:
     if before is None:
         return
+    replicas = {workload.name: workload.replicas for workload in before.topology.all_workloads}
+    for workload in after.topology.all_workloads:
+        if workload.replicas < min(replicas.get(workload.name, 0), len(workload.bound)):
+            yield (
+                f"{workload.name} has fewer replicas, but each of its `machines` still counts as a pod:"
+                f" list only {workload.replicas}"
+            )
     for name, service in sorted(after.services.items(), key=lambda item: -item[1].unavailability):
         old = before.services.get(name)
         if old is None or old.unknown:

@@ -14,6 +14,7 @@ from meshlab.model import Topology
 from meshlab.model.sanitize import join_names, join_truncated
 from meshlab.model.scope import compute_scope
 from meshlab.planning.capacity.volume_limits import describe_small_requests
+from meshlab.planning.cost.line import USER_PRICES_LABEL
 from meshlab.planning.cost.price_notes import list_bill_notes
 from meshlab.planning.progress import Progress
 from meshlab.planning.regressions import DesignResults, compare_results
@@ -91,6 +92,8 @@ class DesignCheck(Result):
         if after.headroom.status == "unknown":
             yield after.headroom.answer
         if self._budget is not None:
+            if any(USER_PRICES_LABEL in text for text in after.cost.missing):
+                yield "Put your prices in prices.csv beside the spec, with the columns item, price and unit."
             yield from (f"Prices: {note}." for note in list_bill_notes(after.topology))
         elif after.cost.missing:
             items = (text.partition(": ")[0] for text in after.cost.missing)
