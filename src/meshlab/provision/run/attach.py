@@ -46,6 +46,8 @@ from meshlab.provision.systems.talos.patches.references import store_patches
 
 RUNNER_COMMAND = (sys.executable, "-P", "-m", "meshlab.provision.run.runner")
 POLL_S = 0.1
+QUIET_POLL_S = 0.5
+"""The interval to which `follow` slows down while nothing happens. Each poll opens the journal several times."""
 DOWNLOAD_INTERVAL_S = 3.0
 START_TIMEOUT_S = 300.0
 """Generous, because a busy machine starts processes slowly. A runner that exits is noticed immediately."""
@@ -424,6 +426,7 @@ class RunHandle:
         """
         runner_replaced = False
         started_at = time.monotonic()
+        pause_s = POLL_S
         while True:
             # Check for the end before reading records, so that none is missed. A lease that expires after this
             # check is noticed in the next iteration.
@@ -446,8 +449,9 @@ class RunHandle:
                 return
             if not finished and timeout_s is not None and time.monotonic() - started_at >= timeout_s:
                 raise TimeoutError(f"run {self.plan.run} is still running after {timeout_s:g} s")
-            if not records:
-                time.sleep(POLL_S)
+            pause_s = POLL_S if records else min(pause_s + POLL_S, QUIET_POLL_S)
+            if not finished:
+                time.sleep(pause_s)
 
     def _is_idle(self, stop_on_hold: bool) -> bool:
         """Return whether nothing more will happen in this run although the cluster has a runner."""
