@@ -112,14 +112,28 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(ClusterLock())
 
 
+def is_background(path: Path) -> bool:
+    file = path.relative_to(ROOT).as_posix()
+    return file.startswith(BACKGROUND) and not file.startswith(NOT_BACKGROUND)
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Do not import the files that `-m` deselects as a whole. Each worker would spend ten seconds on them."""
+    expression = config.option.markexpr
+    if " or " in expression or not collection_path.match("test_*.py"):
+        return None
+    terms = set(expression.split(" and "))
+    excluding_terms = {"not background", "not embedded"} if is_background(collection_path) else {"background"}
+    return excluding_terms <= terms or None
+
+
 def pytest_itemcollected(item: pytest.Item) -> None:
     """Mark the background tests, and mark those that slow.txt lists, by file or by function, as long."""
     file = item.path.relative_to(ROOT).as_posix()
     function = item.name.partition("[")[0]
     if file in SLOW or f"{file}::{function}" in SLOW:
         item.add_marker(pytest.mark.long)
-    needs_cpu_at_once = file.startswith(NOT_BACKGROUND) or item.get_closest_marker("embedded")
-    if file.startswith(BACKGROUND) and not needs_cpu_at_once:
+    if is_background(item.path) and not item.get_closest_marker("embedded"):
         item.add_marker(pytest.mark.background)
 
 

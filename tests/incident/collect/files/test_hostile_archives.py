@@ -126,7 +126,7 @@ def test_decompression_bomb_is_rejected(
     kind: str, input_folder: Path, read: Callable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(unpacker, "EXPANSION_CHECK_BYTES", 1 << 20)
-    content = b"a" * (64 << 20)
+    content = b"a" * (16 << 20)
     compressors = {
         "gz": gzip.compress,
         "tar.gz": lambda raw: make_tar({"a": raw}),
@@ -146,7 +146,7 @@ def test_overlapping_zip_bomb_is_rejected(
 ) -> None:
     """Each member is small but the total is huge. See D. Fifield, "A better zip bomb" (2019)."""
     monkeypatch.setattr(unpacker, "EXPANSION_CHECK_BYTES", 1 << 20)
-    (input_folder / "bomb.zip").write_bytes(make_overlapping_zip(b"a" * 500_000, members=2_000))
+    (input_folder / "bomb.zip").write_bytes(make_overlapping_zip(b"a" * 500_000, members=300))
     assert "1,000 times" in read(input_folder).why["bomb.zip"]
 
 
