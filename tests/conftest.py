@@ -91,6 +91,7 @@ BACKGROUND = (
 NOT_BACKGROUND = (
     "availability/test_counting.py",
     "availability/test_open_psa.py",
+    "importers/test_existing_faults.py",
     "incident/collect/",
     "incident/report/test_log_report.py",
     "incident/report/test_report_layout.py",
