@@ -18,7 +18,7 @@ time-server-alone:
   warning: {networks: {time-servers: [ntp.small.example]}}
   sound: {networks: {time-servers: [0.pool.ntp.org, 1.pool.ntp.org, 2.pool.ntp.org, 3.pool.ntp.org]}}
 instance-smaller-than-stated:
-  warning: {machines: {master-1: {instance-type: m6i.large}}}
+  warning: {machines: {master-1: {instance-type: m6i.xlarge, cores: 8, memory: 32GiB}}}
   sound: {machines: {master-1: {instance-type: m6i.2xlarge}}}
 ec2-outside-aws:
   warning: {machines: {worker-1: {instance-type: m6i.4xlarge}}}

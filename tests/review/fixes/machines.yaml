@@ -7,8 +7,8 @@ time-server-alone:
   - {networks: {time-servers: [0.pool.ntp.org, 1.pool.ntp.org, 2.pool.ntp.org, 3.pool.ntp.org]}}
   - {networks: {time-servers: null}}
 instance-smaller-than-stated:
-  - {machines: {master-1: {cores: 2, memory: 8GiB}}}
-  - {machines: {master-1: {instance-type: m6i.xlarge}}}
+  - {machines: {master-1: {cores: 4, memory: 16GiB}}}
+  - {machines: {master-1: &larger {instance-type: m6i.2xlarge}, master-2: *larger, master-3: *larger}}
 ec2-outside-aws: [{machines: {worker-1: {instance-type: null}}}]
 node-not-ready: [{machines: {master-1: {not-ready: null}}}]
 import-incomplete: [{machines: {master-1: {gaps: []}}}]
