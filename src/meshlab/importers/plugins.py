@@ -56,7 +56,8 @@ def _check_values(owner: str, kind: type, values: Mapping[str, Any]) -> None:
 def _build_validator(kind: type, name: str) -> TypeAdapter[Any]:
     """The value is wrapped in a tuple, because a dataclass cannot be given a configuration."""
     config = ConfigDict(strict=True, revalidate_instances="always", arbitrary_types_allowed=True)
-    return TypeAdapter(GenericAlias(tuple, get_type_hints(kind)[name]), config=config)
+    wrapped_type: Any = GenericAlias(tuple, get_type_hints(kind)[name])
+    return TypeAdapter(wrapped_type, config=config)
 
 
 class _PluginImporter:
