@@ -202,6 +202,42 @@ def start_vault_site(folder: Path, server: str) -> Iterator[VaultSite]:
         site.stop()
 
 
+@contextmanager
+def provide_auto_seal(server: str, folder: Path) -> Iterator[tuple[str, str]]:
+    """Yield the type and the HCL settings of an auto-unseal mechanism."""
+    if server == "bao":
+        (folder / "seal.key").write_bytes(b"k" * 32)
+        yield "static", f'current_key_id = "one"\ncurrent_key = "file://{folder}/seal.key"'
+        return
+    address = f"127.0.0.1:{free_port()}"
+    argv = [
+        str(require_server_binary(server)),
+        "server",
+        "-dev",
+        "-dev-no-store-token",
+        "-dev-root-token-id=keeper",
+    ]
+    (folder / "keeper.hcl").write_text("disable_clustering = true")  # or it also binds the next port
+    argv += [f"-dev-listen-address={address}", f"-config={folder}/keeper.hcl"]
+    with (folder / "keeper.log").open("wb") as log, subprocess.Popen(argv, stdout=log, stderr=log) as process:
+        try:
+            with VaultClient(f"http://{address}", token=Secret("keeper")) as client:
+                until(lambda: b"secret/" in _read_mounts(client))
+                client.enable_engine("transit", "transit")
+            connection = f'address = "http://{address}"\ntoken = "keeper"\ndisable_renewal = "true"'
+            yield "transit", f'{connection}\nmount_path = "transit/"\nkey_name = "pods"'
+        finally:
+            process.kill()
+
+
+def _read_mounts(client: VaultClient) -> bytes:
+    """Return the mounts, or nothing yet: a dev server responds before its token is valid."""
+    try:
+        return client.request_secret("GET", "sys/mounts").reveal()
+    except VaultError:
+        return b""
+
+
 def _try_unseal(client: VaultClient, keys: InitKeys) -> bool:
     try:
         return client.unseal(keys.unseal_keys) or not client.health().sealed

@@ -5,9 +5,7 @@ Instead of AWS KMS, OpenBao uses its static seal, and HashiCorp Vault the transi
 
 from __future__ import annotations
 
-import subprocess
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -16,10 +14,8 @@ from typing import Any
 import pytest
 
 from fakes.fake_operations import make_fast_target
-from meshlab.emulate.network.ports import free_port
-from meshlab.live.secret import Secret
 from meshlab.live.target import TargetTimeouts
-from meshlab.live.vault import VaultClient, VaultError
+from meshlab.live.vault import VaultClient
 from meshlab.provision.manifests.vault import MIGRATION_ANNOTATION
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
@@ -28,7 +24,12 @@ from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import connect_to_active
 from meshlab.provision.systems.vault.seal_migration import fetch_seal
 from support.provision.operation_context import make_context
-from support.vault_servers import SERVERS, VaultSite, require_server_binary, start_vault_site, until
+from support.vault_servers import (
+    SERVERS,
+    VaultSite,
+    provide_auto_seal,
+    start_vault_site,
+)
 
 PODS = ["vault-0", "vault-1", "vault-2"]
 
@@ -61,42 +62,6 @@ class FakeKubelet:
         self.site.restart(number)
         self.running[pod] = self.migrates
         self.deleted.append(pod)
-
-
-@contextmanager
-def provide_auto_seal(server: str, folder: Path) -> Iterator[tuple[str, str]]:
-    """Yield the type and the HCL settings of an auto-unseal mechanism."""
-    if server == "bao":
-        (folder / "seal.key").write_bytes(b"k" * 32)
-        yield "static", f'current_key_id = "one"\ncurrent_key = "file://{folder}/seal.key"'
-        return
-    address = f"127.0.0.1:{free_port()}"
-    argv = [
-        str(require_server_binary(server)),
-        "server",
-        "-dev",
-        "-dev-no-store-token",
-        "-dev-root-token-id=keeper",
-    ]
-    (folder / "keeper.hcl").write_text("disable_clustering = true")  # or it also binds the next port
-    argv += [f"-dev-listen-address={address}", f"-config={folder}/keeper.hcl"]
-    with (folder / "keeper.log").open("wb") as log, subprocess.Popen(argv, stdout=log, stderr=log) as process:
-        try:
-            with VaultClient(f"http://{address}", token=Secret("keeper")) as client:
-                until(lambda: b"secret/" in _read_mounts(client))
-                client.enable_engine("transit", "transit")
-            connection = f'address = "http://{address}"\ntoken = "keeper"\ndisable_renewal = "true"'
-            yield "transit", f'{connection}\nmount_path = "transit/"\nkey_name = "pods"'
-        finally:
-            process.kill()
-
-
-def _read_mounts(client: VaultClient) -> bytes:
-    """Return the mounts, or nothing yet: a dev server responds before its token is valid."""
-    try:
-        return client.request_secret("GET", "sys/mounts").reveal()
-    except VaultError:
-        return b""
 
 
 def perform(ctx: OperationContext, operation: str, **settings: Any) -> None:

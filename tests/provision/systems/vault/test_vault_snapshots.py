@@ -5,19 +5,28 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from fakes.fake_operations import make_fast_target
 from meshlab.commands.bringup.request import PlanRequest
-from meshlab.live.target import Target
+from meshlab.live.target import Target, TargetTimeouts
+from meshlab.live.vault import VaultClient
 from meshlab.live.vault.archive import NotASnapshot, verify_snapshot
 from meshlab.model import InputError
 from meshlab.model.spec import reference
 from meshlab.provision import observed_state
-from meshlab.provision.maintenance.recovery.vault_restore import plan_restore
-from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.maintenance.recovery.vault_restore import (
+    RestoreSource,
+    _add_restore_steps,
+    plan_restore,
+)
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.session import open_context
@@ -25,6 +34,7 @@ from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snaps
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import connect_to_active
 from meshlab.provision.systems.vault.snapshots import TEMPORARY_KEYS
+from support.provision.operation_context import make_context
 from support.provision.vault_data import (
     PODS,
     perform_operation,
@@ -33,7 +43,7 @@ from support.provision.vault_data import (
     unseal_all,
     write_secret,
 )
-from support.vault_servers import VaultSite, until
+from support.vault_servers import SERVERS, VaultSite, provide_auto_seal, start_vault_site, until
 
 
 def test_legacy_marker_is_read_from_cubbyhole(on_vault: OperationContext) -> None:
@@ -141,6 +151,49 @@ def test_restore_to_empty_disks_survives_crash(
 
     assert TEMPORARY_KEYS not in on_vault.secret_store
     assert read_secret(on_vault) == "all that is left"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("server", SERVERS)
+def test_pods_that_joined_the_temporary_vault_become_voters(
+    server: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """With auto-unseal, empty pods join as soon as the first one is initialised for the restore."""
+    with provide_auto_seal(server, tmp_path) as (kind, settings), start_vault_site(tmp_path, server) as site:
+
+        def wipe() -> None:
+            site.wipe()
+            until(lambda: all(site.client(n).health().code == 501 for n in range(3)))
+
+        for number in range(3):
+            config = tmp_path / f"{number}.hcl"
+            config.write_text(f'{config.read_text()}seal "{kind}" {{\n{settings}\n}}\n')
+        wipe()
+        target = replace(make_fast_target(tmp_path / "state"), timeouts=TargetTimeouts.short())
+        context = make_context(target).with_changes(connections=site.connections)
+        keep = partial(context.secret_store.put, keys.INIT_REPLY)
+        token = site.client(0).initialize(keep, shares=1, threshold=1, auto_unseal=True).root_token
+        write_secret(context, "all that is left")
+        snapshot = perform_operation(context, "vault.save")["copy"]
+        wipe()
+        restore = VaultClient.restore
+
+        def restore_once_all_have_joined(*arguments: Any, **options: Any) -> None:
+            until(lambda: not any(site.client(n).health().sealed for n in range(3)))
+            restore(*arguments, **options)
+
+        monkeypatch.setattr(VaultClient, "restore", restore_once_all_have_joined)
+        builder = PlanBuilder(reference(), target)
+        source = RestoreSource({"copy": snapshot}, datetime.now(UTC))
+        _add_restore_steps(builder, PODS, source, initialised=False)
+        for step in builder.steps:
+            if step.operation == "vault.restore":
+                perform_operation(context, step.operation, **step.settings)
+            elif step.operation == "vault.restart":
+                site.restart(PODS.index(*step.settings["pods"]))
+
+        site.wait_for_voters(token)
+        assert read_secret(context) == "all that is left"
 
 
 @pytest.mark.nightly

@@ -156,15 +156,16 @@ def _add_restore_steps(
         *([add_vault_snapshot(builder, pods)] if initialised else []),
         settings={"pods": pods, **source.settings},
     )
-    if not initialised:
+    # With auto-unseal, the other pods join the temporary Vault by themselves. They then keep its keys in memory.
+    for pod in () if initialised else pods:
         last_step = builder.add(
-            f"vault/restart-{pods[0]}",
+            f"vault/restart-{pod}",
             "vault.restart",
-            f"Restart {pods[0]}",
-            "Vault loads the snapshot's seal configuration only after a restart.",
+            f"Restart {pod}",
+            "Vault loads the snapshot's seal configuration and cluster certificate only after a restart.",
             POD_START_DURATION,
             last_step,
-            settings={"pods": [pods[0]]},
+            settings={"pods": [pod]},
         )
     unseal_steps = add_unseal_steps(
         builder, pods, "An older snapshot may need its original unseal keys.", last_step

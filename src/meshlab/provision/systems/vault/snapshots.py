@@ -152,7 +152,30 @@ class RestoreVaultSnapshot(VaultOperation):
             except VaultError as error:
                 if error.kind not in ("denied", "sealed"):
                     raise
+        self._wait_until_rejected(context, temporary_keys.root_token)
         context.secret_store.update({TEMPORARY_KEYS: None})
+
+    def _wait_until_rejected(self, context: OperationContext, temporary_token: Secret[str]) -> None:
+        """Vault applies a snapshot after it has responded. A restart before that would leave the temporary data."""
+        from meshlab.live.vault import VaultError
+
+        pod = self.pods[0]
+
+        def check() -> Probe:
+            with (
+                translate_vault_errors(self.step.title),
+                context.connections.vault(pod, temporary_token) as client,
+            ):
+                try:
+                    client.read("auth/token/lookup-self")
+                except VaultError as error:
+                    if error.kind in ("denied", "sealed"):
+                        return Found()
+                    raise
+            return Absent(f"{pod} has not applied the snapshot yet")
+
+        timeout_s = context.target.timeouts.vault_voters
+        context.wait_until(lambda: tolerate_transient_errors(check), timeout_s, self.step.title)
 
     def _read_snapshot_chunks(self, context: OperationContext) -> Iterable[bytes]:
         if "copy" in self.settings:
