@@ -6,6 +6,7 @@ import os
 import signal
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from unittest import mock
 
 from fakes.fake_operations import get_crash_marker
 from meshlab.live.target import Target
@@ -13,6 +14,7 @@ from meshlab.model import Topology
 from meshlab.model.spec import data_file, load
 from meshlab.provision.compare import is_wait_step
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.run import attach
 from meshlab.provision.run.attach import RunHandle, start_or_attach
 from meshlab.provision.state.approval import approve, format_approval_phrase
 from meshlab.provision.state.journal import Journal
@@ -96,11 +98,12 @@ def run_through_crashes(
 
 def kill_runner_at(run: RunHandle, step: str) -> None:
     """Send SIGKILL to the runner as soon as it starts `step`."""
-    for progress in run.follow():
-        if (progress.step, progress.kind) == (step, RecordKind.INTENT):
-            assert run.runner_pid is not None
-            os.kill(run.runner_pid, signal.SIGKILL)
-            break
+    with mock.patch.object(attach, "QUIET_POLL_S", attach.POLL_S):
+        for progress in run.follow():
+            if (progress.step, progress.kind) == (step, RecordKind.INTENT):
+                assert run.runner_pid is not None
+                os.kill(run.runner_pid, signal.SIGKILL)
+                break
     for _ in run.follow():
         pass
 
