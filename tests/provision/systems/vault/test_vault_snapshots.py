@@ -178,11 +178,11 @@ def test_pods_that_joined_the_temporary_vault_become_voters(
         wipe()
         restore = VaultClient.restore
 
-        def restore_once_all_have_joined(*arguments: Any, **options: Any) -> None:
-            until(lambda: not any(site.client(n).health().sealed for n in range(3)))
+        def restore_if_all_have_joined(*arguments: Any, **options: Any) -> None:
+            assert not any(site.client(n).health().sealed for n in range(3))
             restore(*arguments, **options)
 
-        monkeypatch.setattr(VaultClient, "restore", restore_once_all_have_joined)
+        monkeypatch.setattr(VaultClient, "restore", restore_if_all_have_joined)
         builder = PlanBuilder(reference(), target)
         source = RestoreSource({"copy": snapshot}, datetime.now(UTC))
         _add_restore_steps(builder, PODS, source, initialised=False)

@@ -143,6 +143,8 @@ class RestoreVaultSnapshot(VaultOperation):
             context.target.timeouts.vault_voters,
             self.step.title,
         )
+        if not temporary_keys.unseal_keys:
+            self._wait_until_joined(context)
         with (
             translate_vault_errors(self.step.title),
             context.connections.vault(pod, temporary_keys.root_token) as client,
@@ -154,6 +156,16 @@ class RestoreVaultSnapshot(VaultOperation):
                     raise
         self._wait_until_rejected(context, temporary_keys.root_token)
         context.secret_store.update({TEMPORARY_KEYS: None})
+
+    def _wait_until_joined(self, context: OperationContext) -> None:
+        """With auto-unseal, pods join by themselves. One that does so during the restore never gets any data."""
+
+        def check() -> Probe:
+            sealed = [pod for pod in self.pods if fetch_health(context, pod).sealed]
+            return Absent(f"waiting for {', '.join(sealed)} to join") if sealed else Found()
+
+        timeout_s = context.target.timeouts.vault_voters
+        context.wait_until(lambda: tolerate_transient_errors(check), timeout_s, self.step.title)
 
     def _wait_until_rejected(self, context: OperationContext, temporary_token: Secret[str]) -> None:
         """Vault applies a snapshot after it has responded. A restart before that would leave the temporary data."""
