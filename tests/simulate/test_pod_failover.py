@@ -13,6 +13,7 @@ from meshlab.availability import availability, tolerance
 from meshlab.model import InputError, State, Topology
 from meshlab.model.components import LoadBalancer, RaftGroup, Workload
 from meshlab.model.failover import failover_assumptions
+from meshlab.model.spec import reference
 from meshlab.planning.advise.workloads import advise_workloads
 from meshlab.simulate import Fault, Scenario, compute_steady_state, simulate
 from meshlab.simulate.run.steady_state import compute_workload_states
@@ -66,6 +67,14 @@ def test_a_pod_that_cannot_move_waits_for_its_node(fields: dict, expected: str) 
         (expected, ("db",))
     ]
     assert "w0" in availability(topology)["db"].single_points_of_failure
+
+
+@pytest.mark.parametrize(("failed", "waits"), [("controller-manager", True), ("scheduler", False)])
+def test_only_the_controller_manager_marks_a_node_unreachable(failed: str, waits: bool) -> None:
+    faults = (Fault.fail(failed, 10, 990), Fault.fail("worker-1", 20))
+    (timeline,) = simulate(reference(), Scenario("test", 1800, faults), replicates=1).timelines
+    marked_at = min(e.time for e in timeline.events if (e.kind, e.component) == ("node", "worker-1"))
+    assert (marked_at >= 1000) == waits
 
 
 @pytest.mark.parametrize(("volume", "handover_s"), [("network", (0, 0)), ("zonal", (364, 420))])

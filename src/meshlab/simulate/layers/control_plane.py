@@ -43,7 +43,7 @@ class ControlPlaneHistory:
     - ``contact``: whether a node reaches the control plane.
     - ``servers``, ``running``, ``listed``: whether each API server serves, has a live process, and is in KubePrism.
     - ``no_pods``, ``no_node``: whether pod creation is rejected, and whether a machine lacks its Node object.
-    - ``controller``: whether a controller-manager is leader.
+    - ``controller``: whether a controller-manager, the first service with the role `controller`, works and is leader.
     - ``node_outages``: the periods in which nodes are unreachable.
     - ``orphaned``: when the pods of a deleted Node are garbage-collected.
     """
@@ -124,7 +124,9 @@ def run_control_plane(
     _record_api_states(api, history, servers, listed, parameters, faults, etcd, horizon)
     over_quota = faults.get_over_quota(etcd_name)
     accepts_writes = {member: subtract_track(server, over_quota) for member, server in servers.items()}
-    history.controller = _simulate_controller(topology, parameters, accepts_writes, history, streams, horizon)
+    if manager := next((s for s in topology.services if s.role == "controller"), None):
+        has_leader = _simulate_controller(manager, parameters, accepts_writes, history, streams, horizon)
+        history.controller = subtract_track(has_leader, faults.get_broken(manager.name))
     _watch_nodes(history, api.members, topology, parameters, faults, overlay, streams, horizon)
     return history
 
@@ -190,7 +192,7 @@ def simulate_secondary_api(
 
 
 def _simulate_controller(
-    topology: Topology,
+    service: Service,
     parameters: Parameters,
     servers: dict[str, Track[bool]],
     history: ControlPlaneHistory,
@@ -202,10 +204,9 @@ def _simulate_controller(
     ``servers`` tracks whether each API server accepts writes, which lease renewal needs. The first leader is
     random. A leader whose local API server stays unresponsive is replaced after 15-20 s.
     """
-    service = next((s for s in topology.services if s.role == "controller"), None)
-    members = [member for member in service.members if member in servers] if service else []
+    members = [member for member in service.members if member in servers]
     has_leader: Track[bool] = Track(True)
-    if service is None or not members:
+    if not members:
         return has_leader
     rng = streams.get(f"{service.name}/leader")
     leader = members[int(rng.integers(len(members)))]
