@@ -74,6 +74,15 @@ def omni_target(topology: Topology, tmp_path_factory: pytest.TempPathFactory) ->
     lifecycle.down(state)
 
 
+@pytest.fixture(scope="module")
+def running_cluster(topology: Topology, omni_target: Target) -> None:
+    """Bring the cluster up if the first test has not, because the nightly run does not select it."""
+    plan = plan_bringup(topology, omni_target)
+    if not plan.empty:
+        run = start(plan, topology, omni_target)
+        assert run.wait() is Outcome.DONE, run.text
+
+
 def test_bring_up_survives_runner_kills_and_omni_outage(topology: Topology, omni_target: Target) -> None:
     plan = plan_bringup(topology, omni_target)
     assert plan.mode == "omni" and not any(step.system == "strongbox" for step in plan)
@@ -157,6 +166,7 @@ def test_monitoring_and_kubeconfig_work_through_omni(
 
 
 @pytest.mark.nightly
+@pytest.mark.usefixtures("running_cluster")
 def test_broken_omni_link_is_not_diagnosed_as_node_loss(
     topology: Topology, omni_target: Target, tmp_path: Path
 ) -> None:
@@ -187,6 +197,7 @@ def test_broken_omni_link_is_not_diagnosed_as_node_loss(
 
 
 @pytest.mark.nightly
+@pytest.mark.usefixtures("running_cluster")
 def test_change_in_omni_is_drift(topology: Topology, omni_target: Target) -> None:
     assert plan_bringup(topology, omni_target).empty
     with open_context(omni_target, topology.name) as context, context.connections.omni() as omni:
@@ -206,6 +217,7 @@ def test_change_in_omni_is_drift(topology: Topology, omni_target: Target) -> Non
 
 
 @pytest.mark.nightly
+@pytest.mark.usefixtures("running_cluster")
 def test_terminated_control_plane_instance_is_replaced(topology: Topology, omni_target: Target) -> None:
     address = topology.machine("master-3").address
     with open_context(omni_target, topology.name) as context:
@@ -232,6 +244,7 @@ def test_terminated_control_plane_instance_is_replaced(topology: Topology, omni_
 
 
 @pytest.mark.nightly
+@pytest.mark.usefixtures("running_cluster")
 def test_control_plane_reboot(topology: Topology, omni_target: Target) -> None:
     plan = plan_reboot(topology, omni_target, ["master-2"])
     assert plan.mode == "omni"
@@ -255,6 +268,7 @@ def record_sealed_counts(
 
 
 @pytest.mark.nightly
+@pytest.mark.usefixtures("running_cluster")
 def test_talos_upgrade_seals_one_vault_pod_at_a_time(topology: Topology, omni_target: Target) -> None:
     """Vault's disruption budget blocks the next drain, even while the runner is dead."""
     newer = replace(topology, versions=replace(topology.versions, talos="v1.13.10"))
@@ -286,6 +300,7 @@ def test_talos_upgrade_seals_one_vault_pod_at_a_time(topology: Topology, omni_ta
 
 
 @pytest.mark.nightly
+@pytest.mark.usefixtures("running_cluster")
 def test_kubernetes_upgrade(topology: Topology, omni_target: Target) -> None:
     newer = replace(topology, versions=replace(topology.versions, talos="v1.13.10", kubernetes="v1.36.4"))
     run = start(plan_upgrade(newer, omni_target, "kubernetes"), newer, omni_target)
