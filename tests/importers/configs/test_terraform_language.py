@@ -15,8 +15,10 @@ from meshlab.importers.configs.hcl.syntax import parse
 from meshlab.importers.configs.hcl.values import OPERATORS, ErrorValue, first_unknown, walk_values
 from meshlab.importers.configs.terraform_source import TerraformSource
 from support.needs import find_program, format_skip_reason
-from support.opentofu import Tofu, needs_tofu
+from support.opentofu import Tofu
 
+needs_tofu = pytest.mark.skipif(find_program("tofu") is None, reason=format_skip_reason("OpenTofu"))
+"""Terraform cannot stand in here: its language differs from OpenTofu's."""
 FAILS = "fails"
 NOT_KNOWN = "not known"
 _TABLE = Path(__file__).parents[2] / "data/terraform-expressions.txt"
@@ -225,7 +227,7 @@ def test_configuration_matches_expected_inputs(folder: Path) -> None:
 
 
 @pytest.mark.vendor
-@pytest.mark.skipif(find_program("tofu") is None, reason=format_skip_reason("OpenTofu"))
+@needs_tofu
 def test_expected_inputs_match_opentofu(folder: Path) -> None:
     """Terraform knows neither ``.tofu`` nor `enabled`."""
     tofu = Tofu(folder)
