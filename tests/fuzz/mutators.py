@@ -118,7 +118,9 @@ def _parse_tree(text: str, syntax: str) -> Any:
         return json.loads(text)
     from ruamel.yaml import YAML
 
-    return YAML(typ="safe", pure=True).load(text)
+    yaml = YAML(typ="safe", pure=True)
+    yaml.composer.warn_double_anchors = False  # a mutation can repeat an anchor
+    return yaml.load(text)
 
 
 def iter_slots(tree: Any) -> Any:

@@ -6,6 +6,8 @@ import json
 from typing import Any
 
 from fakes.amber import CANARY, make_resource, make_terraform_resources, render_terraform_state
+from meshlab.importers.configs.aws.machines import import_aws_resources
+from meshlab.importers.configs.aws.resources import Resource, Resources
 from meshlab.importers.configs.terraform import Terraform
 from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model import components as c
@@ -248,3 +250,21 @@ def test_a_value_marked_sensitive_is_not_read() -> None:
 
     machine = read(render_terraform_state([named])).find_first(c.Machine)
     assert machine and "address" not in machine.fields
+
+
+def count_scans_of_all_resources(instance_count: int) -> int:
+    scans = []
+
+    class ScannedTuple(tuple):
+        def __iter__(self):
+            scans.append(1)
+            return super().__iter__()
+
+    instances = (Resource("aws_instance", f"aws_instance.worker[{i}]", {}) for i in range(instance_count))
+    spec = import_aws_resources(Resources(ScannedTuple(instances), "eu-north-1"), "main.tf")
+    assert len(spec.find_all(c.Machine)) == instance_count
+    return len(scans)
+
+
+def test_resources_are_not_scanned_once_per_instance() -> None:
+    assert count_scans_of_all_resources(50) == count_scans_of_all_resources(5)

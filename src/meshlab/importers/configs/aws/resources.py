@@ -99,10 +99,13 @@ class Resources:
     A plan's configuration does not hold `locals` (developer.hashicorp.com/terraform/internals/json-format).
     """
     _referrers: dict[tuple[str, tuple[str, ...]], dict[str, list[Resource]]] = field(default_factory=dict)
+    _by_types: dict[tuple[str, ...], list[Resource]] = field(default_factory=dict)
 
     def find_by_type(self, *types: str) -> Iterator[Resource]:
         """Return the resources of the given types."""
-        return (resource for resource in self.all if resource.type in types)
+        if types not in self._by_types:
+            self._by_types[types] = [resource for resource in self.all if resource.type in types]
+        return iter(self._by_types[types])
 
     def find_referenced(self, resource: Resource, attribute: str, *types: str) -> list[Resource]:
         """Return the resources that an attribute refers to, by id or else by configuration reference."""
