@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [nightly, newest]
+        part: [nightly, repairs, vendor, newest]
     steps:
       - uses: actions/checkout@v5
         with:

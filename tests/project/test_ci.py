@@ -85,7 +85,9 @@ def test_any_failed_stage_fails_the_run(failing: str, tmp_path: Path) -> None:
 @pytest.fixture
 def list_targets(tmp_path: Path):
     """Return a function that runs parts, and lists what they make and which dependencies they require."""
-    (tmp_path / "make").write_text("#!/bin/sh\necho make $1 $2 $MESHLAB_TEST_REQUIRES\n")
+    (tmp_path / "make").write_text(
+        "#!/bin/sh\ncase $3 in ONLY=*) only=$3;; esac\necho make $1 $2 $only $MESHLAB_TEST_REQUIRES\n"
+    )
     (tmp_path / "make").chmod(0o755)
     link_programs(tmp_path)
 
@@ -121,8 +123,11 @@ def test_each_test_runs_exactly_once(list_targets, jobs) -> None:
 
 
 def test_nightly_jobs_cover_the_other_markers(list_targets) -> None:
+    repairs = "tests/provision/e2e/test_breakages.py"
+    assert (RUN.parents[1] / repairs).is_file()
     assert list_targets(*read_parts("nightly.yml")) == {
-        "test WHICH=nightly and not vendor",
+        f"test WHICH=nightly and not vendor ONLY=--ignore={repairs}",
+        f"test WHICH=nightly and not vendor ONLY={repairs}",
         "test-vendor",
         "test-cluster CLUSTER_WHICH=nightly a test cluster",
         "wheel-check",
