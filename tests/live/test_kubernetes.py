@@ -364,6 +364,20 @@ def test_concurrent_calls_fail_over_to_the_same_server(servers: ApiServerGroup) 
         assert api.host == "127.0.0.1"
 
 
+def test_socket_is_verified_for_its_own_server_during_a_failover(servers: ApiServerGroup) -> None:
+    def dial(host: str) -> str:
+        api.fail_over()  # as another thread would
+        return host
+
+    kubeconfig = Secret(json.dumps(servers.kubeconfig()))
+    endpoints = (servers.urls()[0], f"https://{OTHER_HOST}")
+    with (
+        connect(kubeconfig, dial=dial, timeouts=LONG_TIMEOUTS, endpoints=endpoints) as api,
+        api.open_socket() as connection,
+    ):
+        assert connection.server_hostname == connection.getpeername()[0]
+
+
 def test_ca_without_key_usage_still_verifies(servers):
     other = servers.urls()[0]
     servers.authority = pki.InMemoryCA(key_usage=False)

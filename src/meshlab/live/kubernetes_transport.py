@@ -154,12 +154,13 @@ class KubernetesTransport:
 
     def open_socket(self) -> socket.socket:
         """Open a dedicated TLS connection to the API server in use, for a protocol upgrade."""
-        server = urlsplit(self.server)
+        index = self._current  # another thread can fail over meanwhile
+        server = urlsplit(self._resolve_url(index))
         tcp_socket = socket.create_connection((server.hostname, server.port or 443), self._timeouts.connect_s)
         tcp_socket.setsockopt(
             socket.IPPROTO_TCP, socket.TCP_NODELAY, 1
         )  # or each small message waits for an ack
-        return self.create_tls_context().wrap_socket(tcp_socket, server_hostname=self.host)
+        return self.create_tls_context().wrap_socket(tcp_socket, server_hostname=self._hosts[index])
 
     @property
     def timeouts(self) -> Timeouts:
