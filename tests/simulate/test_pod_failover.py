@@ -69,10 +69,15 @@ def test_a_pod_that_cannot_move_waits_for_its_node(fields: dict, expected: str) 
     assert "w0" in availability(topology)["db"].single_points_of_failure
 
 
+@pytest.mark.parametrize("listed_last", ["scheduler", "controller-manager"])
 @pytest.mark.parametrize(("failed", "waits"), [("controller-manager", True), ("scheduler", False)])
-def test_only_the_controller_manager_marks_a_node_unreachable(failed: str, waits: bool) -> None:
+def test_only_the_controller_manager_marks_a_node_unreachable(
+    failed: str, waits: bool, listed_last: str
+) -> None:
+    components = sorted(reference(), key=lambda component: component.name == listed_last)
+    topology = replace(reference(), components=tuple(components))
     faults = (Fault.fail(failed, 10, 990), Fault.fail("worker-1", 20))
-    (timeline,) = simulate(reference(), Scenario("test", 1800, faults), replicates=1).timelines
+    (timeline,) = simulate(topology, Scenario("test", 1800, faults), replicates=1).timelines
     marked_at = min(e.time for e in timeline.events if (e.kind, e.component) == ("node", "worker-1"))
     assert (marked_at >= 1000) == waits
 

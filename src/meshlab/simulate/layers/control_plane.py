@@ -43,7 +43,7 @@ class ControlPlaneHistory:
     - ``contact``: whether a node reaches the control plane.
     - ``servers``, ``running``, ``listed``: whether each API server serves, has a live process, and is in KubePrism.
     - ``no_pods``, ``no_node``: whether pod creation is rejected, and whether a machine lacks its Node object.
-    - ``controller``: whether a controller-manager, the first service with the role `controller`, works and is leader.
+    - ``controller``: whether a controller-manager works and is leader.
     - ``node_outages``: the periods in which nodes are unreachable.
     - ``orphaned``: when the pods of a deleted Node are garbage-collected.
     """
@@ -124,7 +124,7 @@ def run_control_plane(
     _record_api_states(api, history, servers, listed, parameters, faults, etcd, horizon)
     over_quota = faults.get_over_quota(etcd_name)
     accepts_writes = {member: subtract_track(server, over_quota) for member, server in servers.items()}
-    if manager := next((s for s in topology.services if s.role == "controller"), None):
+    if manager := _find_controller_manager(topology):
         has_leader = _simulate_controller(manager, parameters, accepts_writes, history, streams, horizon)
         history.controller = subtract_track(has_leader, faults.get_broken(manager.name))
     _watch_nodes(history, api.members, topology, parameters, faults, overlay, streams, horizon)
@@ -189,6 +189,13 @@ def simulate_secondary_api(
     for start, _, serving, cause in union_tracks(*servers, Track(False)).spans(horizon):
         builder.set_state(start, State.UP if serving else State.DOWN, cause)
     return builder.build(horizon)
+
+
+def _find_controller_manager(topology: Topology) -> Service | None:
+    """Return the controller with that name, or else the first one."""
+    controllers = [service for service in topology.services if service.role == "controller"]
+    named = [service for service in controllers if service.name.removeprefix("kube-") == "controller-manager"]
+    return next(iter(named or controllers), None)
 
 
 def _simulate_controller(
