@@ -19,6 +19,7 @@ from meshlab.model.formats import check_format, make_format_marker
 if TYPE_CHECKING:
     import numpy as np
     import pyarrow as pa
+    from pyarrow.parquet import ParquetFile
 
 ENTRIES_FILE = "evidence.parquet"
 RESOLUTIONS_FILE = "concluded.parquet"
@@ -286,19 +287,17 @@ def read_batches(path: Path, names: Sequence[str]) -> Iterator[pa.RecordBatch]:
     """
     import pyarrow.parquet as parquet
 
-    with _check_readable(path):
-        encoded = [name for name in parquet.read_schema(path).names if name not in _FREE_TEXT_COLUMNS]
-        file = parquet.ParquetFile(path, read_dictionary=encoded)
+    with _open_checked(path) as checked:
+        encoded = [name for name in checked.schema_arrow.names if name not in _FREE_TEXT_COLUMNS]
+        file = parquet.ParquetFile(path, metadata=checked.metadata, read_dictionary=encoded)
         for batch in file.iter_batches(_ROW_GROUP_SIZE, columns=list(names), use_threads=False):
             yield _with_defaults(batch, names)
 
 
 def read_columns(path: Path, names: Sequence[str]) -> pa.Table:
     """Read the named columns at once. Raises the same errors as `read_batches`."""
-    import pyarrow.parquet as parquet
-
-    with _check_readable(path):
-        return _with_defaults(parquet.ParquetFile(path).read(columns=list(names)), names)
+    with _open_checked(path) as file:
+        return _with_defaults(file.read(columns=list(names)), names)
 
 
 def _with_defaults(data: Any, names: Sequence[str]) -> Any:
@@ -321,7 +320,8 @@ def read_joined_batches(folder: Path, names: Sequence[str]) -> Iterator[pa.Recor
 
 
 @contextmanager
-def _check_readable(path: Path) -> Iterator[None]:
+def _open_checked(path: Path) -> Iterator[ParquetFile]:
+    """Open a store file of a supported format. Read errors within the block become an `InputError`."""
     import pyarrow as pa
     import pyarrow.parquet as parquet
 
@@ -329,8 +329,9 @@ def _check_readable(path: Path) -> Iterator[None]:
         hint = "create one with meshlab incident ingest PATH…"
         raise InputError.single(path.parent, "is not an incident folder with stored logs", hint)
     try:
-        check_format("evidence", (parquet.read_metadata(path).metadata or {}).get(b"format"), path)
-        yield
+        with parquet.ParquetFile(path) as file:
+            check_format("evidence", (file.metadata.metadata or {}).get(b"format"), path)
+            yield file
     except (OSError, KeyError, pa.ArrowException) as error:
         raise InputError.single(
             path, f"cannot be read: {str(error)[:200]}", "read the evidence again: meshlab incident ingest"
