@@ -106,7 +106,11 @@ def _mutate_structure(text: str, syntax: str, rng: random.Random) -> str:
     try:
         if syntax == "block":  # some importers detect a format by its line prefixes
             return str(yaml.safe_dump(tree, sort_keys=False, allow_unicode=True))
-        serialized = json.dumps(tree, indent=rng.choice((None, 1)), ensure_ascii=False)
+        indent = rng.choice((None, 1))
+        # Without indentation first: the indenting encoder takes quadratic time to reject a tree that is too deep.
+        serialized = json.dumps(tree, ensure_ascii=False)
+        if indent:
+            serialized = json.dumps(tree, indent=indent, ensure_ascii=False)
     except (RecursionError, TypeError, ValueError):
         return _nest(text, rng)
     return serialized + (f"\n{rest}" if syntax == "jsonl" else "")
