@@ -113,8 +113,13 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(ClusterLock())
 
 
+@cache
+def get_relative_name(path: Path) -> str:
+    return path.relative_to(ROOT).as_posix()
+
+
 def is_background(path: Path) -> bool:
-    file = path.relative_to(ROOT).as_posix()
+    file = get_relative_name(path)
     return file.startswith(BACKGROUND) and not file.startswith(NOT_BACKGROUND)
 
 
@@ -130,7 +135,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     """Mark the background tests, and mark those that slow.txt lists, by file or by function, as long."""
-    file = item.path.relative_to(ROOT).as_posix()
+    file = get_relative_name(item.path)
     function = item.name.partition("[")[0]
     if file in SLOW or f"{file}::{function}" in SLOW:
         item.add_marker(pytest.mark.long)
@@ -142,7 +147,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Move the slowest files first and those with an emulated cluster last, preserving the order of the rest."""
     priority = {name: number for number, name in enumerate(LONGEST_FIRST)}
-    items.sort(key=lambda item: priority.get(item.path.relative_to(ROOT).as_posix(), len(priority)))
+    items.sort(key=lambda item: priority.get(get_relative_name(item.path), len(priority)))
     cluster_files = find_cluster_files(items)
     items.sort(key=lambda item: item.path in cluster_files)
 

@@ -18,7 +18,7 @@ from meshlab.provision.systems.vault.keys import INIT_REPLY
 
 
 def run(command, *arguments):
-    cli.app([command, "reference", *map(str, arguments)], standalone_mode=False)
+    cli._build_root_command(command)([command, "reference", *map(str, arguments)], standalone_mode=False)
 
 
 class Planned(Exception):

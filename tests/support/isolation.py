@@ -112,11 +112,11 @@ class Isolation:
 
         # The innermost folder decides: the checkout may be inside the temporary folder, for example.
         rewriting = any("REWRITE" in name for name in os.environ)
-        self._writable = {Path("/"): False, home: False, checkout.resolve(): rewriting}
+        self._writable = {"/": False, str(home): False, os.path.realpath(checkout): rewriting}
         caches = filter(None, map(os.environ.get, ("XDG_CACHE_HOME", "NUMBA_CACHE_DIR")))
         for folder in (temporary, "/tmp", "/var/tmp", "/dev", "/proc", "/run", checkout / "build", *caches):
-            self._writable[Path(folder).resolve()] = True
-        self._writable.update(dict.fromkeys(self._watched, False))
+            self._writable[os.path.realpath(folder)] = True
+        self._writable.update(dict.fromkeys(map(str, self._watched), False))
 
     def _switch_home(self, previous: Path) -> None:
         for name, path in find_shared_settings(previous).items():
@@ -143,22 +143,23 @@ class Isolation:
         """Remember the state of a path outside the writable folders before it is changed."""
         if not isinstance(name, (str, bytes, os.PathLike)):
             return
+        # Strings instead of pathlib, which is several times slower: this runs for every write of every test.
         try:
-            raw_path = Path(os.fsdecode(name))
-            path = raw_path.parent.resolve() / raw_path.name
-        except (OSError, ValueError, RuntimeError):  # the call itself reports an invalid path
+            folder, file = os.path.split(os.fsdecode(name).rstrip("/"))
+            path = f"{os.path.realpath(folder).rstrip('/')}/{file}"
+        except (OSError, ValueError):  # the call itself reports an invalid path
             return
-        if "\0" in path.name or TOOL_FOLDERS.intersection(path.parts):
+        if "\0" in file or TOOL_FOLDERS.intersection(path.split("/")) or f"/{TEST_CLUSTER_PREFIX}" in path:
             return
-        if any(part.startswith(TEST_CLUSTER_PREFIX) for part in path.parts):
-            return
-        innermost = next(folder for folder in (path, *path.parents) if folder in self._writable)
+        innermost = path
+        while innermost not in self._writable:
+            innermost = innermost.rpartition("/")[0] or "/"
         if not self._writable[innermost]:
-            self._traced.setdefault(path, read_signature(path))
+            self._traced.setdefault(Path(path), read_signature(Path(path)))
 
     def pytest_sessionstart(self, session: pytest.Session) -> None:
         if basetemp := session.config.option.basetemp:
-            self._writable[Path(basetemp).resolve()] = True
+            self._writable[os.path.realpath(basetemp)] = True
 
         def audit(event: str, arguments: tuple[Any, ...]) -> None:
             if event not in WRITTEN_ARGUMENTS:
