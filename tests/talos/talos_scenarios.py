@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 
 import pytest
 from talos_lab import Lab
 
+from meshlab.live.talos.client import TalosClient
+from meshlab.model import Machine
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.layout import parse_size
@@ -14,6 +17,7 @@ from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snaps
 
 KEY_BEFORE_SNAPSHOT = "/meshlab-test/before-snapshot"
 KEY_AFTER_SNAPSHOT = "/meshlab-test/after-snapshot"
+WIPE_ATTEMPTS = 3
 EXPECTED_CAUSES = {
     "volume-too-large": {"talos-volume"},
     "encrypted-wrong-key": {"talos-volume"},
@@ -115,19 +119,32 @@ def test_wiped_bootstrap_node_is_replaced(lab: Lab) -> None:
     assert lab.read_volume_ids() == volumes
 
 
+def read_etcd_state(previous_boot: str, client: TalosClient) -> str | None:
+    """Return etcd's state once the machine has rebooted, and etcd either waits without data or runs."""
+    etcd = client.service_list().get("etcd") if client.boot_id() != previous_boot else None
+    return etcd.state if etcd and etcd.state in ("Preparing", "Running") else None
+
+
+def wipe_etcd(lab: Lab, machines: Sequence[Machine]) -> set[str]:
+    """Wipe the EPHEMERAL partitions, and return the states of etcd after all machines have rebooted."""
+    readers = [
+        (machine, partial(read_etcd_state, lab.poll(machine, TalosClient.boot_id, "the boot id")))
+        for machine in machines
+    ]
+    for machine in machines:
+        with lab.talos(machine) as client:
+            client.reset(graceful=False, wipe=("EPHEMERAL",))
+    for machine, read in readers:
+        lab.poll(machine, read, "the reboot")
+    return {lab.poll(machine, read, "the state of etcd") for machine, read in readers}
+
+
 def test_etcd_is_recovered_from_the_snapshot(lab: Lab) -> None:
     lost = lab.control_plane[1:]
     volumes = lab.read_volume_ids()
     collect = lab.begin_fault("quorum-lost", *(machine.name for machine in lost))
-    for machine in lost:
-        with lab.talos(machine) as client:
-            client.reset(graceful=False, wipe=("EPHEMERAL",))
-    for machine in lost:
-        lab.poll(
-            machine,
-            lambda client: (etcd := client.service_list().get("etcd")) and etcd.state == "Preparing",
-            "etcd to wait without data",
-        )
+    # If one node boots before the other has stopped etcd, it rejoins and the quorum survives.
+    assert any(wipe_etcd(lab, lost) == {"Preparing"} for _ in range(WIPE_ATTEMPTS)), "etcd kept its quorum"
     collect()
 
     lab.apply(lab.live.plan(recover="etcd", snapshot=lab.snapshot))
