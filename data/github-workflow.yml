@@ -50,4 +50,6 @@ jobs:
         run: |
           if [ -s "$RUNNER_TEMP/comment.md" ]; then
             gh pr comment "$PULL_REQUEST" --body-file "$RUNNER_TEMP/comment.md"
+          else
+            gh pr comment "$PULL_REQUEST" --body "**meshlab could not check this change.** The job's log has the error."
           fi

@@ -42,6 +42,18 @@ def test_a_full_disk_does_not_hide_another() -> None:
     assert "worker-2" not in problems
 
 
+def test_a_slow_network_card_is_one_problem() -> None:
+    result = meshlab.reference().update("worker-1", network_rate="100Mbps").check(against="reference")
+    [problems] = [row["problems"] for row in result.to_dict()["questions"] if row["question"] == "capacity"]
+    assert len(problems) == 1 and "worker-1" in problems[0]
+
+
+def test_the_notes_name_new_services_and_single_replicas() -> None:
+    cluster = meshlab.reference().add_workload("indexer", replicas=2, cores=0.1, memory="1GiB")
+    notes = " ".join(cluster.check(against="reference").to_dict()["notes"])
+    assert all(name in notes for name in ("indexer", "solana", "ethereum", "tron"))
+
+
 def test_an_earlier_date_counts_only_within_the_horizon() -> None:
     cluster = meshlab.starter().update("web", replicas=5)
     assert list(find_problems(cluster, "starter")) == ["N+1"]

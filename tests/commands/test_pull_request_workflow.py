@@ -116,6 +116,15 @@ def test_a_harmless_change_is_accepted_and_the_base_keeps_its_own_files(project:
     assert check_pull_request(change, BUDGET="9000") == set()
 
 
+def test_an_invalid_spec_still_gets_a_comment(project: None) -> None:
+    """Otherwise the last comment could be that of an earlier commit, which passed."""
+    commit()
+    edit_spec("replicas: 4", "replicas: many")
+    commit()
+    assert run_step("Check the change").returncode == 2
+    assert run_step("Comment").stdout.split()[:3] == ["pr", "comment", "--body"]
+
+
 def test_the_first_pull_request_adds_a_project_in_a_subfolder(meshlab: Callable[..., CliResult]) -> None:
     def change() -> None:
         assert "move .github" in meshlab("init", "our clusters/prod", "--from", "hardened").stdout

@@ -170,17 +170,22 @@ def _describe_capacity(results: DesignResults) -> str:
 
 
 def _check_capacity(before: DesignResults | None, after: DesignResults) -> Iterator[str]:
+    """Yield one problem per resource: a shortage today, or else an earlier end, or else an unknown size."""
+    short, earlier, unknown = {}, {}, {}
     for name, fit in after.fits.items():
         old = before.fits.get(name) if before else None
         if not fit.fits:
             if old is None or old.fits or fit.used - fit.available > old.used - old.available:
-                yield fit.reason
+                short[name] = fit.reason
         elif fit.unknown and old and not old.unknown:
-            yield f"{name} can no longer be checked: {fit.unknown}"
+            unknown[name] = f"{name} can no longer be checked: {fit.unknown}"
     for name, end in after.end_dates.items():
         old_end = before.end_dates.get(name) if before else None
         if end < (old_end or date.max) and (before or end == after.day):
-            yield f"{name} runs out on {end}" + (f", previously {old_end}" if old_end else "")
+            outcome = "is short today" if end == after.day else f"runs out on {end}"
+            earlier[name] = f"{name} {outcome}" + (f", previously {old_end}" if old_end else "")
+    for name in short | earlier | unknown:
+        yield short.get(name) or earlier.get(name) or unknown[name]
 
 
 def _describe_downtime(results: DesignResults) -> str:

@@ -87,6 +87,10 @@ class DesignCheck(Result):
                 yield f"Newly accepted risks: {join_truncated(rules, 4)}."
             if removed := [name for name in before.services if name not in after.services]:
                 yield f"Removed services: {join_truncated(removed, 4)}."
+            if added := [name for name in after.services if name not in before.services]:
+                yield f"New services, whose downtime cannot fail the check: {join_truncated(added, 4)}."
+        if unavailable := after.headroom.unavailable:
+            yield f"Regardless of N+1 capacity, a single loss takes down {join_truncated(unavailable, 4)}."
         yield from describe_small_requests(after.topology, after.day)
         yield from compute_scope(after.topology).notes
         if after.headroom.status == "unknown":
