@@ -15,6 +15,7 @@ from command_line import CliResult
 import meshlab as package
 from meshlab import cli
 from meshlab.api.analysis.check import DesignCheck
+from meshlab.commands.simulate import fail
 from meshlab.emulate import lifecycle, running
 from meshlab.model.guesses import GUESSES_BY_ANSWER
 from meshlab.provision.plan.field_diff import FieldDiff
@@ -25,6 +26,8 @@ from meshlab.provision.plan.field_diff import FieldDiff
     [
         (lambda c: c.nodes, "'machines'"),
         (lambda c: c.get_nodes, "'machines'"),
+        (lambda c: c.monthly_cost, "'cost'"),
+        (lambda c: c.zone, "'zones'"),
         (lambda c: c.diff, "'check'"),
         (lambda c: c.add_disk, "update(name, disks="),
         (lambda c: c.capacity(horizon=24), "24mo"),
@@ -50,6 +53,8 @@ def test_python_guesses(guess: Callable, answer: str) -> None:
         ("post-mortem", "'incident'"),
         ("diff data/starter.yaml reference", "meshlab check"),
         ("check data/starter.yaml --against origin/main", "git show origin/main:./data/starter.yaml"),
+        ("fail reference --zone us-east-1a", "components without an option"),
+        ("review --spec reference", "spec without an option"),
         ("cost starter --output json", "--json"),
         ("capacity starter --horizon 36", "36mo"),
     ],
@@ -60,9 +65,18 @@ def test_command_guesses(meshlab: Callable[..., CliResult], guess: str, answer: 
     assert answer in result.stderr
 
 
+def test_an_ordinary_workload_is_sent_to_applications() -> None:
+    spec = package.reference().to_dict()
+    indexer = {"name": "indexer", "replicas": 2, "cores": 4, "memory": "8GiB"}
+    with pytest.raises(package.InputError, match="`applications`"):
+        package.load(spec | {"workloads": [*spec["workloads"], indexer | {"role": "generic"}]})
+    assert "indexer" in package.load(spec | {"applications": [indexer]}).topology
+
+
 def test_every_suggestion_exists() -> None:
     owners = (package, package.reference(), package.Incident, DesignCheck, package.reference().cost())
-    arguments = (signature(method).parameters for method in (package.Cluster.simulate, package.Cluster.check))
+    functions = (package.Cluster.simulate, package.Cluster.check, fail)
+    arguments = (signature(function).parameters for function in functions)
     known = set().union(*map(dir, owners), *arguments, *cli.COMMANDS.values(), *cli.GROUPS.values(), ["json"])
     assert {answer.partition("(")[0] for answer in GUESSES_BY_ANSWER} <= known
 

@@ -65,8 +65,12 @@ class Command(TyperCommand):
         """Return a usage error that names what the user probably meant, or an empty string."""
         options = [name[2:] for option in self.params for name in option.opts if name.startswith("--")]
         if hasattr(error, "possibilities"):
-            for answer in find_by_meaning(getattr(error, "option_name", "").lstrip("-"), options):
+            guess = getattr(error, "option_name", "").lstrip("-")
+            for answer in find_by_meaning(guess, options):
                 return f"{error}. Did you mean --{answer}?"
+            arguments = [item.name or "" for item in self.params if item.param_type_name == "argument"]
+            for answer in find_by_meaning(guess, arguments):
+                return f"{error}. Give the {answer} without an option."
         elif "against" in options and "unexpected extra argument" in str(error):
             return f"{error}. Give the file to compare with as --against FILE."
         elif (

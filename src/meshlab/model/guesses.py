@@ -13,7 +13,10 @@ GUESSES_BY_ANSWER = {
     "control_plane": "masters control_planes control_plane_nodes",
     "workloads": "pods deployments chains",
     "applications": "apps",
-    "sites": "regions datacenters uplinks",
+    "sites": "site regions datacenters uplinks",
+    "zones": "zone az",
+    "links": "link",
+    "services": "service",
     "machine(name).disks": "disks volumes storage",
     "add_machine": "add add_node add_worker add_master add_server",
     "add_workload": "add_app add_application add_pod add_deployment",
@@ -27,7 +30,7 @@ GUESSES_BY_ANSWER = {
     "simulate": "run chaos failover scenario",
     "availability": "uptime downtime sla slo reliability spof",
     "capacity": "forecast growth n_plus_one usage size sizing buy purchases",
-    "cost": "price prices pricing bill egress tco",
+    "cost": "price prices pricing bill egress tco monthly_cost total_cost",
     "plot": "draw diagram visualize show",
     "show": "nodes machines workers masters pods list ls get describe info draw diagram plot graph topology",
     "to_frame": "df frame table dataframe to_dataframe to_pandas to_df head rows describe summary info",
@@ -54,6 +57,7 @@ GUESSES_BY_ANSWER = {
     "replicates": "n runs iterations samples",
     "duration": "hours minutes seconds",
     "against": "base baseline before old compare diff",
+    "components": "component node nodes machine zone az site link service",
 }
 """The first answer that exists where the guess was made applies."""
 

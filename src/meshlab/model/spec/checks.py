@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 
 from meshlab.model.errors import Problem
 from meshlab.model.profiles import is_managed_role
+from meshlab.model.sanitize import format_count
 from meshlab.model.spec import value_checks, workload_checks
 from meshlab.model.spec.build import default_link_name
 from meshlab.model.spec.placeholders import PlaceholderPaths
@@ -391,7 +392,8 @@ def check_replica_machines(spec: Spec) -> Iterator[SpecViolation]:
         if is_managed_role(workload.role) and len(workload.machines) != workload.replicas:
             yield SpecViolation(
                 ("workloads", i, "replicas" if workload.replicas != 1 else "machines"),
-                f"{workload.name} has {workload.replicas} replicas but {len(workload.machines)} machines",
+                f"{workload.name} has {format_count(workload.replicas, 'replica')}"
+                f" but {format_count(len(workload.machines), 'machine')}",
                 "list one machine per replica",
                 (("workloads", i, "replicas"), ("workloads", i, "machines")),
             )

@@ -200,9 +200,11 @@ def explain_schema_error(detail: Any, path: KeyPath) -> tuple[str, str]:
             expected = str(detail["ctx"]["expected"])
             options = expected.replace("'", "").replace(" or ", ", ").split(", ")
             suggestions = suggest_names(str(value), options)
+            is_workload_role = (*path[:1], *path[-1:]) == ("workloads", "role")
+            hint = "list other workloads under `applications`, without a role" if is_workload_role else ""
             return (
                 f"{label}: {value!r} is not one of {expected}",
-                f"did you mean {suggestions[0]!r}?" if suggestions else "",
+                f"did you mean {suggestions[0]!r}?" if suggestions else hint,
             )
         case "value_error":
             return f"{label}: {detail['ctx']['error']!s}", ""
