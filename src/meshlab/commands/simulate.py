@@ -52,7 +52,7 @@ def fail(
         ]
         for row in sorted(document["services"], key=lambda row: (bool(row["serving"]), row["state"] == "up"))
     ]
-    columns = ["service", "state", "further failures survived", "detail"]
+    columns = ["service", "state", "further node losses survived", "detail"]
     text = format_screen([f"{document['answer']}."], columns, rows, document["notes"], verbose=verbose)
     print_result(document, as_json, text)
 

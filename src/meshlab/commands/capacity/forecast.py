@@ -230,7 +230,7 @@ def _format_answer(forecast: Document, is_partial: bool, verbose: bool) -> str:
         ]
         for order in schedule["orders"]
     ]
-    columns = ["order by", "needed by (fast growth)", "change", "new total (USD/month)"]
+    columns = ["order by", "needed by (p90 growth)", "change", "new total (USD/month)"]
     notes = [to_sentence(text) for text in findings if text and text not in answer]
     if answer[0].startswith("Does not fit") and not step:
         answer.append("Next: use a larger machine, or move or resize the workloads that do not fit")

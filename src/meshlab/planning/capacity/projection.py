@@ -310,7 +310,7 @@ class _HeadroomBuilder:
         if not has_growth:
             summary = f"{self._holds_text} today; there is no CPU or memory growth data to date its end"
             return Headroom("no-growth-data", summary)
-        risk = f" (until {earliest} if growth is at the top of its range)" if earliest else ""
+        risk = f" (until {earliest} at p95 growth)" if earliest else ""
         return Headroom("holds", f"{self._holds_text} through {self._end}{risk}", earliest=earliest)
 
     def _combine(self, pools: Sequence[PoolHeadroom]) -> Headroom:
