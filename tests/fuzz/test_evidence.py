@@ -11,6 +11,7 @@ from evidence import collect_valid_samples, generate_file, ingest
 from meshlab.incident.parse.parsers.table import READERS
 from meshlab.incident.pipeline import analyse_files
 from meshlab.incident.store.events import iter_events
+from meshlab.model.snapshot import Detail
 
 VALID_RECORD = {
     "level": "warn",
@@ -43,3 +44,14 @@ def test_extreme_number_does_not_skew_other_timestamps(line: str, tmp_path: Path
     assert "2026-02" < summary["from"] <= summary["to"] < "2026-04"
     (first,) = (event for event in iter_events(tmp_path / "incident") if event["line"] == 1)
     assert "2026-03-04T10:26:20" < first["from"] <= first["to"] < "2026-03-04T10:26:25"
+
+
+@pytest.mark.parametrize("value", [["a"], {"a": 1}], ids=["list", "mapping"])
+def test_a_collection_in_place_of_a_string_is_ingested(value: object) -> None:
+    owner = {"apiVersion": "batch/v1", "kind": "Job", "name": "backup", "controller": True}
+    metadata = {"name": "backup-x", "namespace": "vault", "ownerReferences": [owner]}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "status": {"phase": value}}
+    member = {"metadata": {"name": "master-1"}, "status": {"listed": True, "id": value}}
+    record = {"kind": "EtcdMember", "file": "", "line": 1, "detail": max(Detail).value, "data": member}
+    assert ingest(json.dumps(pod).encode())
+    assert ingest(json.dumps(record).encode())

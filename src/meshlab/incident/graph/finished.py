@@ -53,7 +53,7 @@ class _Run(NamedTuple):
         """None while it is running."""
         if self.job and self.job.health.state == "finished":
             return str(self.job.condition("Failed").get("status")) == "True"
-        phases = {pod.status.get("phase") for pod in self.pods}
+        phases = {as_string(pod.status.get("phase")) for pod in self.pods}
         if phases == {"Failed"} and self.pods[0].health.reason in ("Failed", "Error", "DeadlineExceeded"):
             return True
         return False if "Succeeded" in phases else None

@@ -8,7 +8,7 @@ from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord
 from meshlab.incident.parse.parsers.kubernetes import events, objects
 from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.timestamps import ParsedTimestamp
-from meshlab.model.parsing.coercion import as_number, as_strings
+from meshlab.model.parsing.coercion import as_number, as_string, as_strings
 from meshlab.model.snapshot import Detail, Record
 from meshlab.model.snapshot.kinds import SYSTEM_KINDS
 from meshlab.model.snapshot.storage import parse_variants
@@ -55,9 +55,9 @@ def _convert_system_record(record: Record) -> Iterator[LogRecord]:
     service = record.name if record.kind == "TalosService" else None
     yield with_state(message, record, service=service, stage=status.get("stage"), sealed=status.get("sealed"))
 
-    if record.kind == "EtcdMember" and status.get("listed") and status.get("id"):
+    if record.kind == "EtcdMember" and status.get("listed") and (member_id := as_string(status.get("id"))):
         learner = bool(status.get("learner"))
         peers = ",".join(as_strings(status.get("peer_urls")))
-        fields = {"member": status["id"], "name": record.name, "peers": peers, "learner": learner}
-        text = f"etcd lists {record.name} ({status['id']}) as a {'learner' if learner else 'voter'}"
+        fields = {"member": member_id, "name": record.name, "peers": peers, "learner": learner}
+        text = f"etcd lists {record.name} ({member_id}) as a {'learner' if learner else 'voter'}"
         yield LogRecord(text, None, "info", "etcd", record.name, "membership", fields | {"status": "started"})
