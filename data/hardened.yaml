@@ -149,6 +149,7 @@ workloads:
     mode: rpc  # meshlab deploys non-voting nodes, each with its own identity
     replicas: 2
     machines: [worker-1, worker-4]
+    replica-names: {worker-1: solana-0, worker-4: solana-1}  # so that an export keeps them when `machines` changes
     image: "registry.hardened.internal/agave:v4.4.0"  # a placeholder: Anza publishes no images after 3.1
     cores: 32
     memory: 512GiB
@@ -158,6 +159,7 @@ workloads:
     mode: full
     replicas: 2
     machines: [worker-2, worker-5]
+    replica-names: {worker-2: ethereum-0, worker-5: ethereum-1}
     image: "ethereum/client-go:v1.17.11"
     consensus-image: "sigp/lighthouse:v8.2.3"
     cores: 8
@@ -168,6 +170,7 @@ workloads:
     mode: full
     replicas: 2
     machines: [worker-3, worker-6]
+    replica-names: {worker-3: tron-0, worker-6: tron-1}
     image: "tronprotocol/java-tron:GreatVoyage-v4.8.2.2"
     cores: 12
     memory: 40GiB

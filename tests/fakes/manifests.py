@@ -5,6 +5,10 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from meshlab.model import Topology, Workload
+from meshlab.model.chain_replicas import list_replicas
+from meshlab.provision.manifests import chains
+
 STORAGE_CLASS = {
     "apiVersion": "storage.k8s.io/v1",
     "kind": "StorageClass",
@@ -92,3 +96,11 @@ def render_list(*items: dict[str, Any]) -> str:
 def make_config_map(name: str, namespace: str = "default", **data: str) -> dict[str, Any]:
     metadata = {"name": name, "namespace": namespace}
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
+
+
+def build_chain_stateful_set(role, *, name, machine, image, storage, cores, memory):
+    """Return the StatefulSet of a chain's only replica. Sizes are in MiB."""
+    sizes = {"storage": storage * 2**20, "cores": cores, "memory": memory * 2**20}
+    workload = Workload(name=name, role=role, machines=(machine,), image=image, **sizes)
+    [replica] = list_replicas(Topology("test", (workload,)), workload)
+    return chains.build_stateful_set(replica)

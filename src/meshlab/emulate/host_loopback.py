@@ -12,8 +12,8 @@ from collections.abc import Iterable
 
 from meshlab.emulate.network.addresses import find_private_range, loopback
 from meshlab.emulate.pods.pod_spec import PodAddresses
-from meshlab.model import MeshlabError, Topology, Workload
-from meshlab.provision.manifests import chains, vault
+from meshlab.model import MeshlabError, Topology, Workload, chain_replicas
+from meshlab.provision.manifests import vault
 
 
 def list_required_addresses(topology: Topology) -> list[str]:
@@ -32,9 +32,11 @@ def _list_pod_names(topology: Topology) -> list[str]:
         if workload.role == "vault":
             names += [f"{vault.NAMESPACE}/{pod}" for pod in vault.list_pod_names(workload.replicas)]
         elif len(workload.machines) == 1:
-            names.append(f"{chains.NAMESPACE}/{workload.name}-0")
+            names.append(f"{chain_replicas.NAMESPACE}/{workload.name}-0")
         else:
-            names += [f"{chains.NAMESPACE}/{workload.name}-{n}-0" for n in range(len(workload.machines))]
+            names += [
+                f"{chain_replicas.NAMESPACE}/{workload.name}-{n}-0" for n in range(len(workload.machines))
+            ]
     return names
 
 

@@ -21,6 +21,7 @@ from meshlab.model.constraints import (
 )
 from meshlab.model.distribution import Distribution
 from meshlab.model.profiles import PROFILES, is_managed_role
+from meshlab.model.profiles.deployment import LOST_NODE_TAINTS, build_chain_budget
 from meshlab.model.settings import ControlPlane, Networks, Tables, Versions
 
 Medium = Literal["nvme", "ssd", "hdd", "gp2", "gp3", "io1", "io2", "st1", "sc1", "standard", "unknown"]
@@ -389,6 +390,8 @@ class Workload(Component):
     request_rules: tuple[RequestRule, ...] = ()
     storage_class: str = ""
     storage_path: str = ""
+    replica_names: Labels = ()
+    """The StatefulSet name of each chain replica, by machine."""
 
     @property
     def is_blockchain(self) -> bool:
@@ -482,9 +485,23 @@ class Workload(Component):
         return self.priority < 0
 
     @property
+    def pod_tolerations(self) -> tuple[str, ...]:
+        """The tolerations of its pods. A chain replica cannot move, so it also tolerates a lost node."""
+        if not self.is_blockchain:
+            return self.tolerations
+        return tuple(dict.fromkeys((*self.tolerations, *LOST_NODE_TAINTS)))
+
+    @property
+    def budget(self) -> DisruptionBudget | None:
+        """The disruption budget of its pods: the stated one, or the one with which meshlab deploys a chain."""
+        if not self.is_blockchain:
+            return self.disruption_budget
+        return build_chain_budget(len(self.machines), self.disruption_budget)
+
+    @property
     def evictable(self) -> bool:
         """Whether pods are evicted from an unreachable node, which happens after `eviction_delay`."""
-        return not tolerates(self.tolerations, "node.kubernetes.io/unreachable:NoExecute")
+        return not tolerates(self.pod_tolerations, "node.kubernetes.io/unreachable:NoExecute")
 
     @property
     def tolerates_lost_node(self) -> bool:
@@ -495,6 +512,8 @@ class Workload(Component):
     def volumes(self) -> dict[str, float]:
         """The size in bytes of each volume of one pod, by volume name."""
         optional_sizes = {"audit": self.audit_storage, "snapshots": self.snapshot_storage}
+        if self.is_blockchain:
+            optional_sizes = {v.name: v.size for v in self.extra_volumes if v.type == "local"}
         return {self.role: self.storage} | {
             f"{self.role}-{name}": size for name, size in optional_sizes.items() if size
         }

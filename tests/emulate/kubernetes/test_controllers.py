@@ -14,6 +14,7 @@ import pytest
 
 from fakes import manifests
 from fakes.kubelab import KubeLab, RealKubeLab, is_ready, wait_for
+from fakes.manifests import build_chain_stateful_set
 from meshlab.emulate.kubernetes.upstream.managers import find_manager_binaries
 from meshlab.emulate.kubernetes.upstream.server import find_api_server_binary
 from meshlab.live.kubernetes import connect
@@ -102,7 +103,7 @@ def test_stateful_set_spreads_and_drain_respects_budget(lab: KubeLab) -> None:
 
 
 def build_tron_manifest(image: str) -> dict[str, Any]:
-    return chains.build_stateful_set(
+    return build_chain_stateful_set(
         "tron", name="tron", machine="n3", image=image, storage=100, cores=0.1, memory=64
     )
 

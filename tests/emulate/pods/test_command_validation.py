@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from fakes.manifests import build_chain_stateful_set
 from meshlab.emulate.pods.command_validation import (
     NoSuchProgram,
     check_arguments,
@@ -19,13 +20,13 @@ from meshlab.emulate.pods.command_validation import (
 )
 from meshlab.emulate.pods.exec_probes import run_exec_probe
 from meshlab.model.spec import reference
-from meshlab.provision.manifests.chains import CHAINS, build_stateful_set
+from meshlab.provision.manifests.chains import CHAINS
 
 IMAGES = {workload.role: workload.image for workload in reference().workloads}
 
 
 def build_containers(role: str) -> list[dict[str, Any]]:
-    manifest = build_stateful_set(
+    manifest = build_chain_stateful_set(
         role, name=role, machine="worker-1", image=IMAGES[role], storage=1, cores=4, memory=8192
     )
     return list(manifest["spec"]["template"]["spec"]["containers"])

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from fakes.manifests import build_chain_stateful_set
 from meshlab.emulate.pods.confinement import check_volume_permissions, list_exposed_ports, require_data_volume
 from meshlab.provision.manifests import chains
 
@@ -20,7 +21,7 @@ def make_geth_container(*args: str) -> dict[str, Any]:
 def test_chain_manifests_use_volume_and_expose_rpc(role: str) -> None:
     chain = chains.CHAINS[role]
     sizes = {"storage": 1, "cores": 1.0, "memory": 1024}
-    manifest = chains.build_stateful_set(role, name=role, machine="worker", image=chain.images[0], **sizes)  # type: ignore[arg-type]
+    manifest = build_chain_stateful_set(role, name=role, machine="worker", image=chain.images[0], **sizes)
     for program, container in zip(
         chain.containers, manifest["spec"]["template"]["spec"]["containers"], strict=True
     ):

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from fakes.manifests import build_chain_stateful_set
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
 from meshlab.emulate.pods.containers import Backoff
@@ -28,7 +29,6 @@ from meshlab.emulate.pods.pods import LocalPodRuntime
 from meshlab.emulate.pods.probes import ProbeTiming, ProbeTracker, fetch_http_status
 from meshlab.emulate.processes.output import ContainerLog, ContainerLogOptions
 from meshlab.emulate.processes.processes import ChildProcess, ProcessTable, find_orphans
-from meshlab.provision.manifests import chains
 from support.addresses import network
 from support.clock import WAIT_TIMEOUT_S, ManualClock
 
@@ -121,7 +121,7 @@ def test_discontinued_image_fails_to_pull(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("as_planned", [True, False], ids=["as planned", "default profile"])
 def test_agave_needs_seccomp_to_allow_io_uring(tmp_path: Path, as_planned: bool) -> None:
-    planned = chains.build_stateful_set(
+    planned = build_chain_stateful_set(
         "solana", name="solana", machine="worker-1", image="agave:v4.2.2", storage=1, cores=1, memory=64
     )
     pod = {

@@ -17,12 +17,13 @@ from typing import Any
 import pytest
 import requests
 
+from fakes.manifests import build_chain_stateful_set
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.processes.binaries import version
 from meshlab.live.registry import ImageReference, RegistryError, fetch_architectures
 from meshlab.live.registry_auth import RegistryLogin
 from meshlab.live.secret import Secret
-from meshlab.provision.manifests import chains, probe
+from meshlab.provision.manifests import probe
 from meshlab.provision.systems.chains.sync_status import measure_sync_status
 from support import needs, vault_servers
 from support.clock import WAIT_TIMEOUT_S, until
@@ -60,7 +61,7 @@ def run_server(argv: Sequence[str], log: Path, http: requests.Session, url: str)
 @pytest.mark.parametrize("fresh", [False, True], ids=["mainnet genesis", "fresh head"])
 def test_geth_accepts_the_generated_flags_and_probes(http: requests.Session, fresh: bool) -> None:
     geth = needs.find_program("geth") or needs.skip("geth")
-    planned = chains.build_stateful_set(
+    planned = build_chain_stateful_set(
         "ethereum", name="e", machine="m", image="geth", storage=1, cores=1, memory=64
     )
     container = planned["spec"]["template"]["spec"]["containers"][0]

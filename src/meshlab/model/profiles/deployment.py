@@ -8,6 +8,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from meshlab.model.constraints import DisruptionBudget
+
+LOST_NODE_TAINTS = ("node.kubernetes.io/not-ready:NoExecute", "node.kubernetes.io/unreachable:NoExecute")
+"""The taints that evict the pods of a node which has lost its link to the control plane."""
 MAX_HEAD_AGE_S = 120
 """A node whose latest block is older than this is out of sync.
 
@@ -37,6 +41,8 @@ class ChainContainer(NamedTuple):
         Whether it needs io_uring, which the runtime's default seccomp profile denies.
     java_heap_fraction
         The fraction of its memory for the Java heap; 0 if it is not a Java program.
+    volume_options
+        By name of an extra volume, the option that moves part of the data to it.
     """
 
     name: str
@@ -51,6 +57,7 @@ class ChainContainer(NamedTuple):
     pre_stop_command: tuple[str, ...] = ()
     io_uring: bool = False
     java_heap_fraction: float = 0.0
+    volume_options: Mapping[str, str] = {}
 
     def select_image(self, image: str, consensus_image: str) -> str:
         """Return this container's image, given those of the workload."""
@@ -126,3 +133,15 @@ class ChainDeployment(NamedTuple):
 def repeat_option(option: str, *values: str) -> tuple[str, ...]:
     """Return command-line arguments that pass an option once for each value."""
     return tuple(word for value in values for word in (option, value))
+
+
+def build_chain_budget(replicas: int, stated: DisruptionBudget | None) -> DisruptionBudget | None:
+    """Return the budget of a chain: one replica at a time unless another limit is stated, and none for one replica.
+
+    The limit is always a minimum number of pods. Each replica is its own StatefulSet, and Kubernetes would
+    resolve any other limit against only those whose pod exists. A syncing pod can always be evicted.
+    """
+    if stated is None and replicas < 2:
+        return None
+    minimum = stated.count_desired_pods(replicas) if stated else replicas - 1
+    return DisruptionBudget(min_available=minimum, evicts_unhealthy=True)

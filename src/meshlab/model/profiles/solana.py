@@ -56,6 +56,7 @@ _AGAVE = ChainContainer(
     command=("agave-validator",),
     pre_stop_command=("agave-validator", "--ledger", "/data", "exit", "--force"),
     io_uring=True,
+    volume_options={"accounts": "--accounts", "snapshots": "--snapshots"},
 )
 _DEPLOYMENT = ChainDeployment(
     images=("agave", "jito-solana"),

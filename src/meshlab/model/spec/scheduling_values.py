@@ -60,6 +60,18 @@ def _parse_sources(value: Any) -> Labels:
     return tuple(sorted((str(name), str(source)) for name, source in value.items()))
 
 
+def _parse_replica_names(value: Any) -> Labels:
+    if not isinstance(value, dict) or not all(isinstance(item, str) for item in value.values()):
+        raise ValueError("expected names by machine, such as {worker-2: ethereum-0}")
+    names = list(value.values())
+    for name in names:
+        if not re.fullmatch(r"[a-z0-9]([-a-z0-9]{0,50}[a-z0-9])?", name):
+            raise ValueError(f"{name[:60]!r} is not a name of at most 52 lowercase letters, digits and '-'")
+        if names.count(name) > 1:
+            raise ValueError(f"{name!r} names two replicas")
+    return tuple(sorted((str(machine), name) for machine, name in value.items()))
+
+
 def _parse_resources(value: Any) -> tuple[tuple[str, float], ...]:
     if not isinstance(value, dict):
         raise ValueError("expected a mapping such as {nvidia.com/gpu: 1}")
@@ -130,6 +142,7 @@ Date = Annotated[str, *_make_annotations(_parse_date, "a date such as 2027-12-31
 LabelKey = Annotated[str, *_make_annotations(_parse_label_key, "a label key", "string")]
 LabelMap = Annotated[Labels, *_make_annotations(_parse_labels, "labels by key", "object")]
 Sources = Annotated[Labels, *_make_annotations(_parse_sources, "sources by dependency", "object")]
+ReplicaNames = Annotated[Labels, *_make_annotations(_parse_replica_names, "names by machine", "object")]
 Resources = Annotated[
     tuple[tuple[str, float], ...], *_make_annotations(_parse_resources, "quantities by name", "object")
 ]

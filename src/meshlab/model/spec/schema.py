@@ -29,6 +29,7 @@ from meshlab.model.spec.scheduling_values import (
     LabelKey,
     LabelMap,
     PodCount,
+    ReplicaNames,
     Resources,
     Selector,
     Sources,
@@ -390,6 +391,9 @@ class WorkloadSpec(ApplicationSpec):
         "",
         pattern=r"^(/[\w-][\w.-]*)*/?$",
         description="Folder on the nodes that holds the local volumes of `--only workloads`; default: /var/mnt.",
+    )
+    replica_names: ReplicaNames = Field(
+        (), description="StatefulSet name of each chain replica by machine, such as {worker-2: ethereum-0}."
     )
     consensus_image: Image = Field("", description="Image of Ethereum's consensus client (Lighthouse).")
     chain_network: Name | Literal[""] = Field(

@@ -305,7 +305,7 @@ def dump_value(name: str, value: Any) -> Any:
     if name == "patches":
         return [patch.text if isinstance(patch, InlinePatch) else patch for patch in value]
     # `versions.images` has pairs, whereas the `images` of a profile are patterns.
-    if name in ("labels", "inferred_from") or (
+    if name in ("labels", "inferred_from", "replica_names") or (
         name == "images" and any(isinstance(item, tuple) for item in value)
     ):
         return dict(value)

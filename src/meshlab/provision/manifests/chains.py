@@ -1,15 +1,17 @@
-"""Kubernetes manifests for a blockchain ("chain") node, built from its profile.
-
-Each node is one replica on a dedicated worker, with its data on a local volume. Its "head" is its latest block.
-"""
+"""Kubernetes manifests for the replicas of a blockchain ("chain"), built from `meshlab.model.chain_replicas`."""
 
 from __future__ import annotations
 
-from meshlab.model import profiles
+from meshlab.model import Workload, profiles
+from meshlab.model.chain_replicas import DATA_VOLUME, NAMESPACE, ChainReplica, ReplicaVolume
+from meshlab.model.constraints import Container, parse_taint
 from meshlab.model.profiles.deployment import ChainContainer
 from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 
-NAMESPACE = "chains"
+ROLE_LABEL = "app.kubernetes.io/name"
+KIND_LABELS = {"meshlab/kind": "chain"}
+_WORKLOAD_LABEL = "meshlab/workload"
+_MIB = 2**20
 _STARTUP_TIMEOUT_S = 7 * 86400
 """A first start may download a snapshot for hours, and restarting it would not help."""
 
@@ -37,97 +39,117 @@ def build_service(role: str) -> Manifest:
     }
 
 
-def build_stateful_set(
-    role: str,
-    *,
-    name: str,
-    machine: str,
-    image: str,
-    storage: int,
-    cores: float,
-    memory: int,
-    grace_s: int = 0,
-    consensus_image: str = "",
-    storage_class: str = "",
-) -> Manifest:
-    """Return a StatefulSet pinned to `machine`, with requests equal to limits.
+def build_disruption_budget(workload: Workload, *, shares_role: bool) -> Manifest | None:
+    """Return a chain's PodDisruptionBudget; None if it has none.
 
-    It has one replica, because two nodes with the same identity could be slashed.
-
-    Parameters
-    ----------
-    storage, memory
-        In MiB.
-    grace_s
-        The termination grace period; 0 selects the vendor's recommendation.
-    consensus_image
-        Replaces the consensus client's default image.
-    storage_class
-        An existing class for the data volume, instead of the local one.
+    Unless another workload has the same role, it selects by role, which also covers the pods of earlier releases.
     """
-    chain = CHAINS[role]
+    if (budget := workload.budget) is None:
+        return None
+    labels = _build_pod_labels(workload) if shares_role else build_labels(workload.role)
+    return {
+        "apiVersion": "policy/v1",
+        "kind": "PodDisruptionBudget",
+        "metadata": _build_metadata(workload.role) | {"name": workload.name},
+        "spec": {
+            "minAvailable": budget.min_available,
+            "selector": {"matchLabels": labels},
+            "unhealthyPodEvictionPolicy": "AlwaysAllow",
+        },
+    }
+
+
+def build_stateful_set(replica: ChainReplica) -> Manifest:
+    """Return a replica's StatefulSet. It has one pod, because each replica has its own machine and identity."""
+    chain = replica.deployment
     mounts: list[Manifest] = [{"name": "data", "mountPath": "/data"}]
     volumes: list[Manifest] = []
     if chain.secret:
-        volume = chain.secret.volume
-        mounts.append({"name": volume, "mountPath": f"/{volume}", "readOnly": True})
-        volumes.append({"name": volume, "secret": {"secretName": chain.secret.name.format(node=name)}})
+        name = chain.secret.volume
+        mounts.append({"name": name, "mountPath": f"/{name}", "readOnly": True})
+        volumes.append({"name": name, "secret": {"secretName": chain.secret.name.format(node=replica.name)}})
     if chain.log_directory:
         mounts.append({"name": "data", "mountPath": chain.log_directory, "subPath": "logs"})
-    node_term = {
-        "matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [machine]}]
-    }
-    anti_affinity = [
-        {"labelSelector": {"matchLabels": {"meshlab/kind": "chain"}}, "topologyKey": "kubernetes.io/hostname"}
-    ]
+    data, *extra_volumes = replica.volumes
+    # Claim templates are immutable, so extra volumes have claims of their own.
+    for volume in extra_volumes:
+        mounts.append({"name": f"extra-{volume.name}", "mountPath": volume.mount_path})
+        claim = {"claimName": replica.get_claim(volume)}
+        volumes.append({"name": f"extra-{volume.name}", "persistentVolumeClaim": claim})
     pod: Manifest = {
-        "terminationGracePeriodSeconds": grace_s or chain.grace_s,
-        "affinity": {
-            "nodeAffinity": {
-                "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [node_term]}
-            },
-            "podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": anti_affinity},
-        },
+        "terminationGracePeriodSeconds": replica.grace_s,
+        "affinity": build_affinity(replica.machine),
+        "tolerations": list(map(build_toleration, replica.tolerations)),
         "containers": [
-            _build_container(
-                container_spec, container_spec.select_image(image, consensus_image), cores, memory
-            )
-            | {"volumeMounts": mounts}
-            for container_spec in chain.containers
+            _build_container(replica, client, container) | {"volumeMounts": mounts}
+            for client, container in zip(chain.containers, replica.containers, strict=True)
         ],
         "volumes": volumes,
     }
     if chain.host_network:
         pod["hostNetwork"] = True
-    claim = {
-        "metadata": {"name": "data"},
-        "spec": {
-            "accessModes": ["ReadWriteOnce"],
-            "storageClassName": storage_class or STORAGE_CLASS,
-            "resources": {"requests": {"storage": f"{storage}Mi"}},
-        },
-    }
     return {
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
-        "metadata": _build_metadata(role) | {"name": name},
+        "metadata": _build_metadata(replica.role) | {"name": replica.name},
         "spec": {
             "replicas": 1,
-            "serviceName": role,
-            "selector": {"matchLabels": build_labels(role)},
-            "template": {"metadata": {"labels": build_labels(role)}, "spec": pod},
-            "volumeClaimTemplates": [claim],
+            "serviceName": replica.role,
+            "selector": {"matchLabels": build_labels(replica.role)},
+            "template": {"metadata": {"labels": _build_pod_labels(replica.workload)}, "spec": pod},
+            "volumeClaimTemplates": [
+                {"metadata": {"name": DATA_VOLUME}, "spec": _build_claim_spec(replica, data)}
+            ],
         },
     }
 
 
-def _build_container(container_spec: ChainContainer, image: str, cores: float, memory: int) -> Manifest:
-    """Return a container that is Ready while its head is recent. It has no liveness probe: a sync can take days."""
-    memory_mib = int(memory * container_spec.resource_fraction)
-    resources = {
-        "cpu": f"{int(cores * container_spec.resource_fraction * 1000)}m",
-        "memory": f"{memory_mib}Mi",
+def build_claim(replica: ChainReplica, volume: ReplicaVolume) -> Manifest:
+    """Return the PersistentVolumeClaim of one of a replica's volumes."""
+    return {
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": _build_metadata(replica.role) | {"name": replica.get_claim(volume)},
+        "spec": _build_claim_spec(replica, volume),
     }
+
+
+def _build_claim_spec(replica: ChainReplica, volume: ReplicaVolume) -> Manifest:
+    return {
+        "accessModes": ["ReadWriteOnce"],
+        "storageClassName": replica.workload.storage_class or STORAGE_CLASS,
+        "resources": {"requests": {"storage": f"{int(volume.size / _MIB)}Mi"}},
+    }
+
+
+def build_affinity(machine: str) -> Manifest:
+    """Pin a pod to a machine that runs no other pod with `KIND_LABELS`."""
+    node_term = {
+        "matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [machine]}]
+    }
+    pod_term = {"labelSelector": {"matchLabels": dict(KIND_LABELS)}, "topologyKey": "kubernetes.io/hostname"}
+    return {
+        "nodeAffinity": {
+            "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [node_term]}
+        },
+        "podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [pod_term]},
+    }
+
+
+def build_toleration(text: str) -> Manifest:
+    """Convert a toleration from the spec's ``key[=value][:effect]``."""
+    key, value, effect = parse_taint(text)
+    toleration = {"operator": "Exists"} if value is None else {"operator": "Equal", "value": value}
+    return ({} if key == "*" else {"key": key}) | toleration | ({"effect": effect} if effect else {})
+
+
+def _build_container(replica: ChainReplica, container_spec: ChainContainer, sizes: Container) -> Manifest:
+    """Return a container that is Ready while its head is recent. It has no liveness probe: a sync can take days."""
+    memory_mib = int(sizes.memory / _MIB)
+    args = list(container_spec.args)
+    for volume in replica.volumes:
+        if option := container_spec.volume_options.get(volume.name):
+            args += [option, volume.mount_path]
     env: list[Manifest] = [{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}]
     if container_spec.java_heap_fraction:
         heap = int(memory_mib * container_spec.java_heap_fraction)
@@ -144,11 +166,14 @@ def _build_container(container_spec: ChainContainer, image: str, cores: float, m
     ]
     container: Manifest = {
         "name": container_spec.name,
-        "image": image,
-        "args": list(container_spec.args),
+        "image": container_spec.select_image(replica.workload.image, replica.workload.consensus_image),
+        "args": args,
         "env": env,
         "ports": [{"name": "rpc", "containerPort": container_spec.port, "protocol": "TCP"}, *peers],
-        "resources": {"requests": resources, "limits": dict(resources)},
+        "resources": {
+            "requests": _format_resources(sizes.cores, sizes.memory),
+            "limits": _format_resources(sizes.cpu_limit, sizes.memory_limit),
+        },
         "startupProbe": {
             "httpGet": {"path": container_spec.startup_path, "port": container_spec.port},
             "periodSeconds": 5,
@@ -172,9 +197,17 @@ def _build_container(container_spec: ChainContainer, image: str, cores: float, m
     return container
 
 
+def _format_resources(cores: float, memory: float) -> dict[str, str]:
+    return {"cpu": f"{round(cores * 1000)}m", "memory": f"{int(memory / _MIB)}Mi"}
+
+
 def build_labels(role: str) -> dict[str, str]:
     """Return the labels that select a chain's pods."""
-    return {"app.kubernetes.io/name": role, "meshlab/kind": "chain"}
+    return {ROLE_LABEL: role, **KIND_LABELS}
+
+
+def _build_pod_labels(workload: Workload) -> dict[str, str]:
+    return build_labels(workload.role) | {_WORKLOAD_LABEL: workload.name}
 
 
 def _build_metadata(role: str) -> Manifest:

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from meshlab.model import chain_replicas
 from meshlab.provision.manifests import chains, vault
 from meshlab.provision.manifests.vault import Manifest
 
@@ -38,7 +39,7 @@ def build_chain_policy(role: str) -> Manifest | None:
         *(peer for program in chain.containers for peer in program.peer_ports),
     ]
     return _build_policy(
-        role, chains.NAMESPACE, chains.build_labels(role), {"ports": _build_ports(open_to_all)}
+        role, chain_replicas.NAMESPACE, chains.build_labels(role), {"ports": _build_ports(open_to_all)}
     )
 
 

@@ -20,14 +20,15 @@ from meshlab.incident.collect.collectors.interface import (
 from meshlab.incident.collect.collectors.kubernetes import list_objects, require_body
 from meshlab.incident.collect.collectors.machines import TalosClientPool, get_machine_folder
 from meshlab.incident.collect.observe.probes import NoResponseError
+from meshlab.model import chain_replicas
 from meshlab.model.components import Machine
-from meshlab.provision.manifests import chains, vault
+from meshlab.provision.manifests import vault
 
 if TYPE_CHECKING:
     from meshlab.incident.collect.observe.api_client import ApiProbeClient
     from meshlab.live.talos.client import TalosClient
 
-NAMESPACES = ("kube-system", vault.NAMESPACE, chains.NAMESPACE)
+NAMESPACES = ("kube-system", vault.NAMESPACE, chain_replicas.NAMESPACE)
 
 
 def find_pod_sources(sources: LiveSources) -> Iterable[ArtifactSource]:

@@ -19,7 +19,7 @@ from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.live.omni.accounts import create_omni_probe
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
-from meshlab.model import CheckFailed, Topology
+from meshlab.model import CheckFailed, Topology, chain_replicas
 from meshlab.provision.manifests import chains as manifests_chains
 from meshlab.provision.manifests import vault as manifests_vault
 from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
@@ -100,9 +100,7 @@ class ObserverConnections:
         for workload in self.topology.workloads:
             chain = manifests_chains.CHAINS.get(workload.role)
             if chain is not None:
-                proxy = PodProxyClient(
-                    api_client, manifests_chains.NAMESPACE, f"{workload.name}-0", chain.port
-                )
+                proxy = PodProxyClient(api_client, chain_replicas.NAMESPACE, f"{workload.name}-0", chain.port)
                 yield live.ChainProbe(workload.name, workload.role, proxy)
                 proxies_by_machine |= dict.fromkeys(workload.machines[:1], proxy)
         yield from (

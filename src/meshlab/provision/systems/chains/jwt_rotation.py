@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 
 from meshlab.live.secret import Secret
-from meshlab.provision.manifests.chains import NAMESPACE
+from meshlab.model.chain_replicas import NAMESPACE
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation

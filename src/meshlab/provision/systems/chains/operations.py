@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshlab.provision.manifests.chains import NAMESPACE
+from meshlab.model.chain_replicas import NAMESPACE
 from meshlab.provision.systems.chains.pods import POD_STATUS_PERMISSIONS, find_pod_problems
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation

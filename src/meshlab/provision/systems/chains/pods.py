@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Workload
-from meshlab.provision.manifests.chains import NAMESPACE
+from meshlab.model.chain_replicas import NAMESPACE, name_replicas
 from meshlab.provision.systems.kubernetes.calls import is_condition_true
 from meshlab.provision.systems.kubernetes.waits import describe_scheduling_failure, get_pod_phase
 from meshlab.provision.systems.permissions import allow_kubernetes
@@ -22,9 +22,7 @@ POD_STATUS_PERMISSIONS = frozenset(
 
 def get_machines_by_stateful_set(chain: Workload) -> dict[str, str]:
     """Return the machine of each of a workload's nodes, by StatefulSet name."""
-    if len(chain.machines) == 1:
-        return {chain.name: chain.machines[0]}
-    return {f"{chain.name}-{number}": machine for number, machine in enumerate(chain.machines)}
+    return {name: machine for machine, name in name_replicas(chain).items()}
 
 
 def list_chain_pods(chain: Workload) -> list[str]:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from meshlab.model import State, Workload
+from meshlab.model import State, Workload, chain_replicas
+from meshlab.model.chain_replicas import list_replicas
 from meshlab.model.profiles import CHAINS
 from meshlab.model.sanitize import join_names
 from meshlab.provision.manifests import chains, policies, storage
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
 from meshlab.provision.systems.kubernetes.steps import (
     API_READY_STEP,
     APPLY_DURATION,
@@ -48,7 +48,6 @@ def add_chain_steps(builder: PlanBuilder) -> None:
     for workload in workloads:
         _require_supported_client(workload)
         role = workload.role
-        sizes = get_workload_settings(workload)
         service = add_apply_step(
             builder,
             f"{workload.name}-service",
@@ -60,7 +59,9 @@ def add_chain_steps(builder: PlanBuilder) -> None:
         policy_steps = add_network_policy_step(
             builder, workload.name, policies.build_chain_policy(role), policy_reason, namespace_step
         )
-        for name, machine in get_machines_by_stateful_set(workload).items():
+        add_budget_step(builder, workload, namespace_step)
+        for replica in list_replicas(builder.topology, workload):
+            name, machine = replica.name, replica.machine
             prerequisites = [
                 service,
                 *policy_steps,
@@ -70,14 +71,7 @@ def add_chain_steps(builder: PlanBuilder) -> None:
             apply_step = add_apply_step(
                 builder,
                 f"{name}-statefulset",
-                chains.build_stateful_set(
-                    role,
-                    name=name,
-                    machine=machine,
-                    consensus_image=workload.consensus_image,
-                    storage_class=workload.storage_class,
-                    **sizes,
-                ),
+                chains.build_stateful_set(replica),
                 "Runs one replica, pinned to its node: two blockchain nodes with the same identity risk"
                 " slashing (loss of stake).",
                 *prerequisites,
@@ -94,6 +88,17 @@ def add_chain_steps(builder: PlanBuilder) -> None:
             )
 
 
+def add_budget_step(builder: PlanBuilder, workload: Workload, *prerequisites: str) -> list[str]:
+    """Add the step that applies a chain's PodDisruptionBudget, if it has one."""
+    shares_role = sum(chain.role == workload.role for chain in builder.list_chain_workloads()) > 1
+    if not (budget := chains.build_disruption_budget(workload, shares_role=shares_role)):
+        return []
+    reason = (
+        "A drain cannot evict a synced replica while another is down. A syncing one can always be evicted."
+    )
+    return [add_apply_step(builder, f"{workload.name}-budget", budget, reason, *prerequisites)]
+
+
 def _add_local_volume(builder: PlanBuilder, workload: Workload, name: str, machine: str) -> list[str]:
     if workload.storage_class:
         return []
@@ -102,7 +107,7 @@ def _add_local_volume(builder: PlanBuilder, workload: Workload, name: str, machi
         machine=machine,
         path=storage.get_local_path(workload, get_volume_name(workload)),
         storage_mib=get_workload_settings(workload)["storage"],
-        claim=(chains.NAMESPACE, f"data-{name}-0"),
+        claim=(chain_replicas.NAMESPACE, f"data-{name}-0"),
     )
     reason = "A volume on the worker's local disk, reserved for one PersistentVolumeClaim."
     prerequisites = (STORAGE_CLASS_STEP, *find_volume_wait_steps(builder, machine))
@@ -117,7 +122,7 @@ def add_chain_secret_steps(builder: PlanBuilder, role: str, name: str, prerequis
     # `kept` lists the secret store entries that hold the Secret's content.
     settings = {
         "name": secret.name.format(node=name),
-        "namespace": chains.NAMESPACE,
+        "namespace": chain_replicas.NAMESPACE,
         "kept": [secret.stored_name.format(node=name)],
     }
     step = builder.add(

@@ -7,10 +7,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from meshlab.model.chain_replicas import NAMESPACE
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import MAX_HEAD_AGE_S
 from meshlab.model.units import humanize_duration
-from meshlab.provision.manifests.chains import NAMESPACE
 
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi

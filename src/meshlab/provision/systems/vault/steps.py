@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.model import RaftGroup, State, Workload
-from meshlab.provision.manifests import chains, kms_plugin, policies, storage, vault
+from meshlab.model import RaftGroup, State, Workload, chain_replicas
+from meshlab.provision.manifests import kms_plugin, policies, storage, vault
 from meshlab.provision.manifests.vault_maintenance import AUDIT_FILE, VaultMaintenance
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
@@ -125,7 +125,7 @@ def build_kubernetes_auth_settings(pods: list[str]) -> dict[str, Any]:
         "pods": pods,
         "role": "chains",
         "policy": "chains",
-        "namespaces": [chains.NAMESPACE],
+        "namespaces": [chain_replicas.NAMESPACE],
         "host": "https://kubernetes.default.svc",
     }
 

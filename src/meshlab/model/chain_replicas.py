@@ -1,0 +1,193 @@
+"""The one description of a chain replica. Analyses read it, and the manifests are built from it.
+
+A replica is one node of a blockchain: a StatefulSet with one pod, pinned to the machine that has its data. Its role
+and machine identify it. Its "head" is its latest block.
+"""
+
+from __future__ import annotations
+
+import csv
+import hashlib
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from functools import cache
+
+from meshlab.model.components import Disk, Workload
+from meshlab.model.constraints import Container, DisruptionBudget
+from meshlab.model.data_files import read_bundled_csv
+from meshlab.model.profiles import CHAINS
+from meshlab.model.profiles.deployment import ChainDeployment
+from meshlab.model.topology import Topology
+from meshlab.model.volume_layout import place_volumes
+
+NAMESPACE = "chains"
+DATA_VOLUME = "data"
+MAX_NAME_LENGTH = 52
+"""A StatefulSet with a longer name cannot create pods, because their revision label would exceed 63 characters."""
+_MIB = 2**20
+_DEFAULT_CORES = 0.1
+_DEFAULT_MEMORY_MIB = 256
+
+
+@dataclass(frozen=True)
+class ReplicaVolume:
+    """A persistent volume of `size` bytes, which is the `DATA_VOLUME` or one of the `extra-volumes`.
+
+    Attributes
+    ----------
+    user_volume
+        The name of its Talos user volume, and of its folder on the node.
+    disk
+        The disk that holds it; None if the machine lists none, or if a StorageClass provides the volume.
+    """
+
+    name: str
+    size: float
+    user_volume: str
+    disk: Disk | None = None
+
+    @property
+    def mount_path(self) -> str:
+        return "/data" if self.name == DATA_VOLUME else f"/volumes/{self.name}"
+
+
+@dataclass(frozen=True)
+class ChainReplica:
+    """One replica of a chain workload. `name` is that of its StatefulSet."""
+
+    workload: Workload
+    name: str
+    machine: str
+    volumes: tuple[ReplicaVolume, ...]
+
+    @property
+    def role(self) -> str:
+        return self.workload.role
+
+    @property
+    def pod(self) -> str:
+        return f"{self.name}-0"
+
+    @property
+    def deployment(self) -> ChainDeployment:
+        """The commands, ports and probes of its clients."""
+        return CHAINS[self.role].deployment
+
+    @property
+    def containers(self) -> tuple[Container, ...]:
+        return list_containers(self.workload)
+
+    @property
+    def tolerations(self) -> tuple[str, ...]:
+        return self.workload.pod_tolerations
+
+    @property
+    def budget(self) -> DisruptionBudget | None:
+        """The disruption budget that it shares with the other replicas."""
+        return self.workload.budget
+
+    @property
+    def max_head_age_s(self) -> int:
+        return get_max_head_age_s(self.role)
+
+    @property
+    def grace_s(self) -> int:
+        """The termination grace period."""
+        return int(self.workload.grace_period) or self.deployment.grace_s
+
+    def get_claim(self, volume: ReplicaVolume) -> str:
+        """Return the name of a volume's PersistentVolumeClaim."""
+        return f"{volume.name}-{self.pod}"
+
+
+def list_replicas(
+    topology: Topology, workload: Workload, names: Mapping[str, str] | None = None
+) -> tuple[ChainReplica, ...]:
+    """Return the replicas of a chain workload. `names` has their names by machine; by default, the spec's.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> cluster = meshlab.load("hardened").topology
+    >>> [(replica.pod, replica.machine) for replica in list_replicas(cluster, cluster.workload("tron"))]
+    [('tron-0-0', 'worker-3'), ('tron-1-0', 'worker-6')]
+    """
+    names = names or name_replicas(workload)
+    return tuple(
+        ChainReplica(workload, names[machine], machine, _list_volumes(topology, workload, machine))
+        for machine in dict.fromkeys(workload.machines)
+    )
+
+
+def _list_volumes(topology: Topology, workload: Workload, machine: str) -> tuple[ReplicaVolume, ...]:
+    is_local = machine in topology and not workload.storage_class
+    placed = place_volumes(topology.machine(machine), topology.workloads) if is_local else {}
+    return tuple(
+        ReplicaVolume(
+            name.removeprefix(workload.role).removeprefix("-") or DATA_VOLUME,
+            size,
+            name,
+            placed[name].disk if name in placed else None,
+        )
+        for name, size in workload.volumes.items()
+    )
+
+
+def list_containers(workload: Workload) -> tuple[Container, ...]:
+    """Return the containers of a replica. Limits equal requests, so a replica cannot use its machine's spare memory."""
+    memory_mib = int(workload.memory / _MIB) or _DEFAULT_MEMORY_MIB
+    containers = []
+    for client in CHAINS[workload.role].deployment.containers:
+        cores = int((workload.cores or _DEFAULT_CORES) * client.resource_fraction * 1000) / 1000
+        memory = int(memory_mib * client.resource_fraction) * _MIB
+        containers.append(Container(client.name, cores, memory, cpu_limit=cores, memory_limit=memory))
+    return tuple(containers)
+
+
+@cache
+def get_max_head_age_s(role: str) -> int:
+    """Return the head age at which a replica stops serving: its parameter ``health-limit``, in seconds.
+
+    A client's own sync status is not used, because an isolated node reports that it is synced.
+    """
+    rows = csv.reader(read_bundled_csv("parameters.csv").splitlines())
+    value = next(row[1] for row in rows if row[:1] == [f"{role}.health-limit"])
+    return round(float(value.removeprefix("constant")) * CHAINS[role].block_interval)
+
+
+def name_replicas(
+    workload: Workload, deployed: Mapping[str, str] | None = None, taken: Collection[str] = ()
+) -> dict[str, str]:
+    """Return the name of each replica by machine.
+
+    Parameters
+    ----------
+    deployed
+        The names of the replicas that exist, by machine. They are kept, whatever the spec says.
+    taken
+        The names of all replicas that exist, of any chain. A new replica gets none of them.
+    """
+    deployed = deployed or {}
+    stated = dict(workload.replica_names)
+    machines = list(dict.fromkeys(workload.machines))
+    if not stated:
+        numbered = {machine: f"{workload.name}-{number}" for number, machine in enumerate(machines)}
+        stated = numbered if len(machines) > 1 else dict.fromkeys(machines, workload.name)
+    used = {*taken, *deployed.values()}
+    names = {}
+    for machine in machines:
+        name = deployed.get(machine) or stated.get(machine)
+        if name is None or (machine not in deployed and name in used):
+            name = _name_after_machine(workload, machine, {*used, *stated.values()})
+        names[machine] = name
+        used.add(name)
+    return names
+
+
+def _name_after_machine(workload: Workload, machine: str, used: Collection[str]) -> str:
+    name = f"{workload.name}-{machine}"
+    if name not in used and len(name) <= MAX_NAME_LENGTH and re.fullmatch(r"[a-z0-9-]+", name):
+        return name
+    digest = hashlib.sha256(name.encode()).hexdigest()[:6]
+    return f"{re.sub(r'[^a-z0-9]+', '-', name.lower())[: MAX_NAME_LENGTH - 7].strip('-')}-{digest}"
