@@ -10,6 +10,9 @@ from typing import NamedTuple
 
 from meshlab.model.constraints import DisruptionBudget
 
+ROLE_LABEL = "app.kubernetes.io/name"
+KIND_LABELS = {"meshlab/kind": "chain"}
+"""With `ROLE_LABEL`, the labels of a chain's pods."""
 LOST_NODE_TAINTS = ("node.kubernetes.io/not-ready:NoExecute", "node.kubernetes.io/unreachable:NoExecute")
 """The taints that evict the pods of a node which has lost its link to the control plane."""
 MAX_HEAD_AGE_S = 120

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import json
 import time
-from collections.abc import Mapping
-from typing import Any
 
 from meshlab.model.profiles.deployment import (
     MAX_HEAD_AGE_S,
@@ -74,26 +71,15 @@ _DEPLOYMENT = ChainDeployment(
 )
 
 
-def _parse_health(reply: Mapping[str, Any]) -> Mapping[str, Any]:
-    if "error" in reply:
-        raise ValueError(json.dumps(reply["error"])[:200])
-    result = reply.get("result")
-    if not isinstance(result, dict):
-        return {"healthy": True, "syncing": False, "lag": 0.0}
-    highest_block = int(str(result.get("highestBlock", "0x0")), 16)
-    current_block = int(str(result.get("currentBlock", "0x0")), 16)
-    return {"healthy": False, "syncing": True, "lag": float(highest_block - current_block)}
+def _fetch_head_field(call: RpcCall, name: str) -> int:
+    return int(call("eth_getBlockByNumber", "latest", False)["result"][name], 16)
 
 
 def _fetch_block_time(call: RpcCall) -> float:
-    syncing = call("eth_syncing")["result"]
-    latest_block_time = float(int(call("eth_getBlockByNumber", "latest", False)["result"]["timestamp"], 16))
-    # geth 1.17.10 reports progress even at the head, until it has indexed all transactions.
-    if isinstance(syncing, dict) and time.time() - latest_block_time >= MAX_HEAD_AGE_S:
-        # The latest block is the genesis block until the state is complete.
-        missing_blocks = int(syncing["highestBlock"], 16) - int(syncing["currentBlock"], 16)
-        return time.time() - max(missing_blocks * _SLOT_S, float(MAX_HEAD_AGE_S))
-    return latest_block_time
+    # During a snap sync, the head is the genesis block. Only then does eth_syncing serve, to show progress.
+    if _fetch_head_field(call, "number") == 0 and isinstance(progress := call("eth_syncing")["result"], dict):
+        return time.time() - (int(progress["highestBlock"], 16) - int(progress["currentBlock"], 16)) * _SLOT_S
+    return _fetch_head_field(call, "timestamp")
 
 
 ETHEREUM = ChainProfile(
@@ -115,10 +101,9 @@ ETHEREUM = ChainProfile(
     server_commands=(r"--datadir\b",),
     tool_commands=(r"(?:^|geth +)attach\b",),
     deployment=_DEPLOYMENT,
-    health_call="eth_syncing",
-    parse_health=_parse_health,
-    height_call="eth_blockNumber",
     fetch_block_time=_fetch_block_time,
+    fetch_height=lambda call: _fetch_head_field(call, "number"),
+    fetch_peers=lambda call: int(call("net_peerCount")["result"], 16),
     programs=("geth", "erigon", "reth", "besu", "nethermind"),
     consensus_programs=("lighthouse", "prysm", "teku", "nimbus", "lodestar"),
     common_format_programs=("reth", "teku"),

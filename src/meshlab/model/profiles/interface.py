@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import InitVar, dataclass
 from typing import Any
 
 from meshlab.model.profiles.deployment import ChainDeployment
@@ -75,13 +75,11 @@ class ChainProfile(Profile):
         The parameter that holds the duration of a sync from an empty disk, and how it syncs.
     rpc_method
         ``POST`` if calls are JSON-RPC methods, or ``GET`` if they are HTTP paths.
-    health_call, parse_health
-        The call that reports health, and a function from its reply to ``healthy``, ``syncing`` and ``lag`` (in
-        blocks). The function returns None if the reply lacks a block, and raises `ValueError` for an error reply.
-    height_call
-        The JSON-RPC method for the block height, unless `parse_health` also returns ``height``.
-    fetch_block_time
-        Returns the Unix time of the node's latest block.
+    fetch_block_time, fetch_height, fetch_peers
+        Return the Unix time and the height of the node's latest block, and its peer count. They may raise on a
+        malformed reply. `meshlab.live.chains` calls them, and sends identical calls only once.
+    health_call, parse_health, height_call
+        Accepted for profiles written for earlier releases, and ignored.
     programs, consensus_programs
         The names of its clients, and of separate consensus clients, in log records and file names.
     common_format_programs
@@ -106,10 +104,12 @@ class ChainProfile(Profile):
     resync_method: str
 
     rpc_method: str = "POST"
-    health_call: str
-    parse_health: Callable[[Mapping[str, Any]], Mapping[str, Any] | None]
-    height_call: str = ""
     fetch_block_time: Callable[[RpcCall], float]
+    fetch_height: Callable[[RpcCall], int] | None = None
+    fetch_peers: Callable[[RpcCall], int] | None = None
+    health_call: InitVar[object] = None
+    parse_health: InitVar[object] = None
+    height_call: InitVar[object] = None
 
     programs: tuple[str, ...]
     consensus_programs: tuple[str, ...] = ()

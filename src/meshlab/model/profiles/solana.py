@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Any
 
 from meshlab.model.profiles.deployment import (
@@ -15,6 +14,8 @@ from meshlab.model.profiles.deployment import (
 from meshlab.model.profiles.interface import ChainProfile, RpcCall
 
 _CLOCK_SYSVAR = "SysvarC1ock11111111111111111111111111111111"
+_CLOCK_OPTIONS = {"encoding": "jsonParsed", "commitment": "processed"}
+"""The default commitment, `finalized`, is about 32 slots behind the head."""
 
 # github.com/anza-xyz/agave docs/src/clusters/available.md and docs/src/operations/setup-an-rpc-node.md
 _AGAVE = ChainContainer(
@@ -83,16 +84,8 @@ _DEPLOYMENT = ChainDeployment(
 )
 
 
-def _parse_health(reply: Mapping[str, Any]) -> Mapping[str, Any]:
-    if reply.get("result") == "ok":
-        return {"healthy": True, "syncing": False, "lag": 0.0}
-    slots_behind = ((reply.get("error") or {}).get("data") or {}).get("numSlotsBehind")
-    return {"healthy": False, "syncing": True, "lag": None if slots_behind is None else float(slots_behind)}
-
-
-def _fetch_block_time(call: RpcCall) -> float:
-    clock = call("getAccountInfo", _CLOCK_SYSVAR, {"encoding": "jsonParsed"})["result"]
-    return float(clock["value"]["data"]["parsed"]["info"]["unixTimestamp"])
+def _fetch_clock(call: RpcCall) -> Any:
+    return call("getAccountInfo", _CLOCK_SYSVAR, _CLOCK_OPTIONS)["result"]["value"]["data"]["parsed"]["info"]
 
 
 SOLANA = ChainProfile(
@@ -113,10 +106,8 @@ SOLANA = ChainProfile(
     server_commands=(r"(?:agave|solana)-validator\b",),
     tool_commands=("watchtower", "test-validator", "^solana "),
     deployment=_DEPLOYMENT,
-    health_call="getHealth",
-    parse_health=_parse_health,
-    height_call="getSlot",
-    fetch_block_time=_fetch_block_time,
+    fetch_block_time=lambda call: _fetch_clock(call)["unixTimestamp"],
+    fetch_height=lambda call: _fetch_clock(call)["slot"],
     programs=("solana", "agave"),
     process_pattern=r"solana|sol(?![a-z])|agave|jito|firedancer|fdctl",
     # The validator has no Prometheus endpoint. These are from asymmetric-research/solana-exporter 3.

@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Mapping
-from typing import Any
-
 from meshlab.model.profiles.deployment import (
     MAX_HEAD_AGE_S,
     ChainContainer,
@@ -15,8 +11,6 @@ from meshlab.model.profiles.deployment import (
 from meshlab.model.profiles.interface import ChainProfile, RpcCall
 
 _BLOCK_S = 3.0
-_MAX_LAG_BLOCKS = 20
-"""A node further behind counts as syncing. This is about the distance to the solidified block."""
 
 # github.com/tronprotocol/tron-docker single_node/README.md; uses the image's entrypoint and mainnet config
 _JAVA_TRON = ChainContainer(
@@ -34,22 +28,9 @@ _DEPLOYMENT = ChainDeployment(
 )
 
 
-def _parse_health(reply: Mapping[str, Any]) -> Mapping[str, Any] | None:
-    header = (reply.get("block_header") or {}).get("raw_data") or {}
-    if "timestamp" not in header:
-        return None
-    lag = max(0.0, (time.time() - float(header["timestamp"]) / 1000) / _BLOCK_S)
-    is_behind = lag > _MAX_LAG_BLOCKS
-    return {
-        "healthy": not is_behind,
-        "syncing": is_behind,
-        "lag": round(lag, 1),
-        "height": header.get("number", 0),
-    }
-
-
-def _fetch_block_time(call: RpcCall) -> float:
-    return float(call("/wallet/getnowblock")["block_header"]["raw_data"]["timestamp"]) / 1000
+def _fetch_head_field(call: RpcCall, name: str) -> int:
+    """java-tron omits fields that are zero, such as the genesis block's number and timestamp."""
+    return int(call("/wallet/getnowblock")["block_header"]["raw_data"].get(name, 0))
 
 
 TRON = ChainProfile(
@@ -66,9 +47,9 @@ TRON = ChainProfile(
     resync_method="from genesis (a database snapshot avoids this)",
     resync_effort="a multi-terabyte snapshot download, or weeks without one",
     deployment=_DEPLOYMENT,
-    health_call="/wallet/getnowblock",
-    parse_health=_parse_health,
-    fetch_block_time=_fetch_block_time,
+    fetch_block_time=lambda call: _fetch_head_field(call, "timestamp") / 1000,
+    fetch_height=lambda call: _fetch_head_field(call, "number"),
+    fetch_peers=lambda call: call("/wallet/getnodeinfo")["currentConnectCount"],
     programs=("tron", "java-tron"),
     process_pattern=r"tron(?![a-z])|fullnode",
     runtime_process="java",

@@ -5,11 +5,9 @@ from __future__ import annotations
 from meshlab.model import Workload, profiles
 from meshlab.model.chain_replicas import DATA_VOLUME, NAMESPACE, ChainReplica, ReplicaVolume
 from meshlab.model.constraints import Container, parse_taint
-from meshlab.model.profiles.deployment import ChainContainer
+from meshlab.model.profiles.deployment import KIND_LABELS, ROLE_LABEL, ChainContainer
 from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 
-ROLE_LABEL = "app.kubernetes.io/name"
-KIND_LABELS = {"meshlab/kind": "chain"}
 _WORKLOAD_LABEL = "meshlab/workload"
 _MIB = 2**20
 _STARTUP_TIMEOUT_S = 7 * 86400

@@ -7,6 +7,7 @@ import ipaddress
 import json
 import ssl
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime, timedelta
@@ -316,21 +317,16 @@ def test_vault_503_is_reported_as_sealed(certificate):
     assert paths == ["/api/v1/namespaces/vault/pods/https:vault-1:8200/proxy/v1/sys/health"]
 
 
-@pytest.mark.parametrize(
-    ("role", "reply", "syncing", "lag"),
-    [
-        ("solana", {"result": "ok"}, False, 0.0),
-        ("solana", {"error": {"code": -32005, "data": {"numSlotsBehind": 140}}}, True, 140.0),
-        ("ethereum", {"result": False}, False, 0.0),
-        ("ethereum", {"result": {"currentBlock": "0x10", "highestBlock": "0x20"}}, True, 16.0),
-        ("tron", {"block_header": {"raw_data": {"timestamp": 0}}}, True, None),
-    ],
-)
-def test_chain_health_responses_are_parsed(certificate, role, reply, syncing, lag):
-    with serve_api(certificate, {GOOD: lambda *_: make_json_response(200, reply)}) as client:
-        answer = ChainProbe(role, role, PodProxyClient(client, "chains", f"{role}-0", 8899)).ask()
-    assert answer["syncing"] is syncing
-    assert lag is None or answer["lag"] == lag
+@pytest.mark.parametrize(("height", "age_s", "syncing"), [(9, 0, False), (9, 180, True), (0, 0, True)])
+def test_chain_is_judged_by_its_head(certificate, height, age_s, syncing):
+    def api(method: str, path: str, body: bytes) -> tuple[int, bytes]:
+        block = {"number": hex(height), "timestamp": hex(int(time.time() - age_s))}
+        return make_json_response(200, {"result": False if b"eth_syncing" in body else block})
+
+    with serve_api(certificate, {GOOD: api}) as client:
+        answer = ChainProbe("eth", "ethereum", PodProxyClient(client, "chains", "eth-0", 8545)).ask()
+    assert (answer["syncing"], answer["height"]) == (syncing, height)
+    assert answer["lag"] == (age_s // 12 if height else None)
 
 
 def test_invalid_kubeconfig_error_hides_content():

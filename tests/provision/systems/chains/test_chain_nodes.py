@@ -60,10 +60,12 @@ class FakeTronApi:
         return {"Pod": [pod], "Node": [node]}.get(kind, [])
 
     def request(self, method: str, path: str, **options: Any) -> dict[str, Any]:
+        if path.endswith("/wallet/getnodeinfo"):
+            return {"currentConnectCount": 8}
         assert (method, path.rpartition("proxy")[2]) == ("GET", "/wallet/getnowblock")
         moment = time.time() - self.behind
         self.behind -= self.gains
-        return {"block_header": {"raw_data": {"timestamp": moment * 1000}}}
+        return {"block_header": {"raw_data": {"number": 7, "timestamp": moment * 1000}}}
 
 
 def with_api(target: Target, api: FakeTronApi) -> Any:
@@ -143,7 +145,7 @@ def test_synced_or_unreachable_node_is_not_resampled() -> None:
 
     api.request = refuse
     assert measure_sync_status(api, {"tron-0": "tron"}, sleep=fail_on_sleep)["tron-0"] == ChainSyncStatus(
-        None
+        None, role="tron"
     )
 
 

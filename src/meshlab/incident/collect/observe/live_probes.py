@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.collect.observe.api_client import ApiProbeClient, ApiProbeResponse
 from meshlab.incident.collect.observe.probes import NoResponseError, ProbePathError, ProbeRefusedError
+from meshlab.live.chains import fetch_head
 from meshlab.live.errors import NoRouteError
 from meshlab.model.profiles import CHAINS
 
@@ -21,8 +22,6 @@ if TYPE_CHECKING:
 TIMEOUTS_BEFORE_RECONNECT = 3
 PROBES_PER_MEMBER_LIST = 5
 """Every Nth etcd probe also fetches the member list."""
-PROBES_PER_HEIGHT_CHECK = 4
-"""Every Nth blockchain probe also fetches the block height."""
 PADDING_HEADER = MappingProxyType({"X-Meshlab-Padding": "." * 2000})
 """Fills a packet at any common MTU. Servers accept at least 8 KB of headers."""
 NO_POD_IP_RESPONSE = (400, "address not allowed")
@@ -334,45 +333,36 @@ def probe_vault(connection: PodProxyClient, pod: str) -> Mapping[str, Any]:
 
 
 class ChainProbe:
-    """Probe a blockchain node through its chain-specific health endpoint."""
+    """Probe a chain replica's head. Its own sync status is not used, because an isolated node reports being synced."""
 
     kind = "chain"
 
     def __init__(self, workload: str, role: str, connection: PodProxyClient) -> None:
         self.component = workload
+        self._role = role
         self._connection = connection
-        self._chain = CHAINS[role]
-        self._probe_count = 0
 
     def ask(self) -> Mapping[str, Any]:
         started_at = time.monotonic()
-        answer = {
-            **self._check_health(),
+        head = fetch_head(self._role, self._send, with_peers=False)
+        if head.age_s is None and head.height != 0:
+            raise ProbeRefusedError("the reply has no block")
+        block_s = CHAINS[self._role].block_interval
+        is_recent = head.is_recent(self._role)
+        return {
+            "healthy": is_recent,
+            "syncing": not is_recent,
+            "lag": None if head.age_s is None else float(head.age_s // block_s),
+            **({} if head.height is None else {"height": head.height}),
             "waited_s": round(time.monotonic() - started_at, 4),
-            "block_s": self._chain.block_interval,
+            "block_s": block_s,
         }
-        self._probe_count += 1
-        if self._chain.height_call and self._probe_count % PROBES_PER_HEIGHT_CHECK == 1:
-            with suppress(NoResponseError, ProbeRefusedError, ProbePathError, KeyError, ValueError):
-                answer["height"] = int(str(self._call(self._chain.height_call).data["result"]), 0)
-        return answer
 
-    def _call(self, name: str) -> ApiProbeResponse:
-        path, body = self._chain.build_request(name)
-        reply = self._connection.request(self._chain.rpc_method, path, body)
-        if body and not reply.data:
-            raise ProbeRefusedError(f"HTTP {reply.status} without a JSON-RPC answer")
-        return reply
-
-    def _check_health(self) -> Mapping[str, Any]:
-        reply = self._call(self._chain.health_call)
-        try:
-            health = self._chain.parse_health(reply.data)
-        except ValueError as error:
-            raise ProbeRefusedError(str(error)) from None
-        if health is None:
-            raise ProbeRefusedError(f"HTTP {reply.status} without a block")
-        return health
+    def _send(self, method: str, path: str, body: object) -> Mapping[str, Any]:
+        reply = self._connection.request(method, path, body)
+        if not reply.data or "error" in reply.data:
+            raise ProbeRefusedError(f"HTTP {reply.status}: {reply.data.get('error', 'no JSON answer')}"[:200])
+        return reply.data
 
 
 def probe_omni(ping: Callable[[], object]) -> Mapping[str, Any]:

@@ -4,19 +4,16 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
 
-from meshlab.model.chain_replicas import NAMESPACE
-from meshlab.model.profiles import CHAINS
-from meshlab.model.profiles.deployment import MAX_HEAD_AGE_S
+from meshlab.live.chains import ChainHead, read_head
 from meshlab.model.units import humanize_duration
 
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi
 
 SAMPLE_INTERVAL_S = 5.0
-_MAX_ATTEMPTS = 3
 
 
 @dataclass(frozen=True)
@@ -29,17 +26,29 @@ class ChainSyncStatus:
         The age of its latest block; None if it does not report one.
     remaining_s
         The time to catch up at the rate between two samples; None if unknown or if the lag is not shrinking.
+    role
+        Its chain, which sets the head age up to which it is in sync. Without one, it never is.
+    height, peers
+        Its head's height and its peer count; None if unknown.
     """
 
     lag_s: float | None
     remaining_s: float | None = None
+    role: str = ""
+    height: int | None = None
+    peers: int | None = None
 
     @property
     def is_synced(self) -> bool:
-        return self.lag_s is not None and self.lag_s < MAX_HEAD_AGE_S
+        return bool(self.role) and ChainHead(self.height, self.lag_s).is_recent(self.role)
 
     def describe(self) -> str:
         """Return the status as text for the user."""
+        return self._describe_lag() + ("; no peers" if self.peers == 0 else "")
+
+    def _describe_lag(self) -> str:
+        if self.height == 0 and self.remaining_s is None:
+            return "at the genesis block"
         if self.lag_s is None:
             return "sync status unknown"
         if self.is_synced:
@@ -66,49 +75,23 @@ def measure_sync_status(
     nodes
         The role of each node (``solana``) by its pod.
     """
-    first_samples = {pod: (_measure_lag_s(kubernetes, pod, role), clock()) for pod, role in nodes.items()}
-    statuses = {pod: ChainSyncStatus(lag_s) for pod, (lag_s, _) in first_samples.items()}
-    lagging_pods = [
-        pod for pod, status in statuses.items() if status.lag_s is not None and not status.is_synced
-    ]
-    if lagging_pods:
+
+    def sample(pod: str) -> ChainSyncStatus:
+        head = read_head(kubernetes, nodes[pod], pod)
+        return ChainSyncStatus(head.age_s, None, nodes[pod], head.height, head.peers)
+
+    first_samples = {pod: (sample(pod), clock()) for pod in nodes}
+    statuses = {pod: status for pod, (status, _) in first_samples.items()}
+    first_lags_s = {
+        pod: status.lag_s
+        for pod, status in statuses.items()
+        if status.lag_s is not None and not status.is_synced
+    }
+    if first_lags_s:
         sleep(SAMPLE_INTERVAL_S)
-    for pod in lagging_pods:
-        lag_s = _measure_lag_s(kubernetes, pod, nodes[pod])
-        first_lag_s, first_sampled_at = first_samples[pod]
-        if lag_s is not None and first_lag_s is not None:
-            rate = (first_lag_s - lag_s) / (clock() - first_sampled_at)
-            statuses[pod] = ChainSyncStatus(lag_s, lag_s / rate if rate > 0 else None)
+    for pod, first_lag_s in first_lags_s.items():
+        status = sample(pod)
+        if status.lag_s is not None:
+            rate = (first_lag_s - status.lag_s) / (clock() - first_samples[pod][1])
+            statuses[pod] = replace(status, remaining_s=status.lag_s / rate if rate > 0 else None)
     return statuses
-
-
-def _measure_lag_s(kubernetes: KubernetesApi, pod: str, role: str) -> float | None:
-    """Return the age of a node's latest block; None if it is unreachable or its reply is malformed."""
-    from meshlab.live.kubernetes import KubernetesError
-
-    for _ in range(_MAX_ATTEMPTS):
-        try:
-            block_time = _fetch_latest_block_time(kubernetes, pod, role)
-            return max(0.0, time.time() - block_time)
-        except KubernetesError:
-            continue
-        except (KeyError, TypeError, ValueError):
-            return None
-    return None
-
-
-def get_proxy_name(pod: str, role: str) -> str:
-    """Return the resource name of a node's RPC port in the pod proxy API, which RBAC rules also use."""
-    return f"http:{pod}:{CHAINS[role].deployment.port}"
-
-
-def _fetch_latest_block_time(kubernetes: KubernetesApi, pod: str, role: str) -> float:
-    """Return the Unix time of a node's latest block, queried through the Kubernetes API proxy."""
-    chain = CHAINS[role]
-    proxy = f"/api/v1/namespaces/{NAMESPACE}/pods/{get_proxy_name(pod, role)}/proxy"
-
-    def call(name: str, *parameters: object) -> Any:
-        path, body = chain.build_request(name, *parameters)
-        return kubernetes.request(chain.rpc_method, proxy + path, body=body)
-
-    return chain.fetch_block_time(call)

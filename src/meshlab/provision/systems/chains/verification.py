@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from meshlab.live.chains import get_proxy_name
 from meshlab.model.chain_replicas import NAMESPACE as CHAINS_NAMESPACE
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.systems.chains.pods import POD_STATUS_PERMISSIONS, find_pod_problems
-from meshlab.provision.systems.chains.sync_status import get_proxy_name, measure_sync_status
+from meshlab.provision.systems.chains.sync_status import measure_sync_status
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import VerificationResult, VerificationSubject
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors

@@ -26,13 +26,8 @@ QUARTZ = ChainProfile(
         required_sysctls={"fs.file-max": 741100},
     ),
     rpc_method="GET",
-    health_call="/status",
-    parse_health=lambda reply: {
-        "healthy": reply["lag"] < 5,
-        "syncing": reply["lag"] >= 5,
-        "lag": reply["lag"],
-    },
     fetch_block_time=lambda call: float(call("/status")["block_time"]),
+    fetch_height=lambda call: int(call("/status")["height"]),
     programs=("quartzd",),
     process_pattern="quartz",
 )
