@@ -1,0 +1,56 @@
+"""The chain objects that 0.4.0 exported keep their names, their data and the fields that Kubernetes cannot update.
+
+To record a release: PYTHONPATH=TREE/src python tests/compat/test_released_chains.py > chains.json
+"""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from meshlab.live.target import Target
+from meshlab.model.spec import load
+from meshlab.provision.export.files import export_files
+
+RELEASE = Path(__file__).parent / "data" / "b5073686"
+DESIGNS = ("hardened", "reference")
+KEPT_FIELDS = {
+    "StatefulSet": ("selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"),
+    "PersistentVolume": ("claimRef", "local", "hostPath", "nodeAffinity", "storageClassName"),
+    "PersistentVolumeClaim": ("accessModes", "storageClassName", "volumeName"),
+    "Service": ("clusterIP",),
+    "UserVolumeConfig": ("volumeType", "provisioning", "filesystem", "encryption"),
+}
+
+
+def summarize_export(design: str) -> dict[str, Any]:
+    """Return the kept fields of each exported object, except Vault's."""
+    files = export_files(load(RELEASE / f"{design}.yaml"), Target.live(), "direct")
+    summary: dict[str, Any] = {}
+    for path, text in files.items():
+        if not path.endswith(".yaml"):
+            continue
+        for item in yaml.safe_load_all(text):
+            if isinstance(item, dict) and (kind := item.get("kind")) in KEPT_FIELDS:
+                # A Talos document has no metadata, and belongs to the machine that its file names.
+                metadata = item.get("metadata", {"namespace": Path(path).stem, "name": item.get("name")})
+                fields = item.get("spec", item)
+                key = f"{kind} {metadata.get('namespace', '')}/{metadata['name']}"
+                summary[key] = {name: fields[name] for name in KEPT_FIELDS[kind] if name in fields}
+    return {key: fields for key, fields in summary.items() if "vault" not in key}
+
+
+@pytest.mark.parametrize("design", DESIGNS)
+def test_a_released_design_keeps_its_chain_objects(design: str) -> None:
+    released = json.loads((RELEASE / "chains.json").read_text())[design]
+    current = summarize_export(design)
+    assert {key: current.get(key) for key in released} == released
+    assert {key for key in current if key.startswith(("StatefulSet", "PersistentVolume"))} <= released.keys()
+
+
+if __name__ == "__main__":
+    print(json.dumps({design: summarize_export(design) for design in DESIGNS}, indent=1))
