@@ -160,7 +160,7 @@ workloads:
     replicas: 2
     machines: [worker-2, worker-5]
     replica-names: {worker-2: ethereum-0, worker-5: ethereum-1}
-    image: "ethereum/client-go:v1.17.11"
+    image: "ethereum/client-go:v1.17.12"
     consensus-image: "sigp/lighthouse:v8.2.3"
     cores: 8
     memory: 48GiB

@@ -93,7 +93,7 @@ INJECTED_PROBLEMS: dict[str, tuple[str, dict[str, Any]]] = {
     "in another cluster": ("talos.reachable", {"then": join_another_cluster}),
     "wrong fingerprint": ("talos.fingerprint", {"then": pin_wrong_fingerprint}),
     "old boot media": ("talos.version", {"talos": "v1.12.11"}),
-    "no such image": ("image.pull", {"edit": ("v1.17.0", "v1.17.99")}),
+    "no such image": ("image.pull", {"edit": ("v1.17.12", "v1.17.99")}),
     "private image": ("image.pull", {"then": lambda lab: setattr(lab.registry, "password", "secret")}),
 }
 

@@ -45,7 +45,7 @@ NEEDS = {
     "stern": "conda install -c conda-forge stern",
     "tmux": "apt install tmux",
     "talosctl": "conda install -c conda-forge talosctl",
-    "geth": "go install github.com/ethereum/go-ethereum/cmd/geth@v1.17.11",
+    "geth": "go install github.com/ethereum/go-ethereum/cmd/geth@v1.17.12",
     "docker-registry": "apt install docker-registry",
     "jq": "apt install jq",
     "BusyBox": "apt install busybox",

@@ -28,23 +28,33 @@ OMNI_DIRECT_ACCESS_VERSION = (1, 7)
     ],
 )
 def check_chain_client_too_old(topology: Topology) -> Iterator[Finding]:
-    """Flag blockchain clients that predate the latest hard fork and so stop syncing at it."""
+    """Flag blockchain clients that predate a past or scheduled hard fork and so stop syncing at it."""
+    table = find_compatibility_range("updated", "table")
+    assert table is not None
     for workload in topology.workloads:
         name, version = parse_image(workload.image)
-        row = find_compatibility_range(workload.role, name)
-        if row is None or not version or row.includes(version) or not is_specified(workload, "image"):
+        missed_forks = [
+            row
+            for row in load_compatibility_ranges()
+            if (row.subject, row.dependency) == (workload.role, name) and not row.includes(version)
+        ]
+        if not missed_forks or not version or not is_specified(workload, "image"):
             continue
+        row = min(missed_forks, key=lambda fork: fork.since)
+        minimum = max(fork.lowest for fork in missed_forks)
+        # A review reads no clock, so the date of the table decides whether the fork is still ahead.
+        is_scheduled = row.since > table.since
+        requirement = "requires {} from {}" if is_scheduled else "has required {} since {}"
         yield Finding(
             "chain-client-too-old",
-            "error",
+            "warning" if is_scheduled else "error",
             (workload.name,),
             f"{workload.name} runs {name} {format_version(version)}, "
-            f"but mainnet has required {format_version(row.lowest)} since "
-            f"{row.since}",
+            f"but mainnet {requirement.format(format_version(row.lowest), row.since)}",
             "An outdated client rejects the first block after a hard fork: it keeps responding but stops syncing, and "
             "may need a full resync.",
             f"workloads {workload.name}: image {workload.image}; source: {row.source}",
-            f"Upgrade to {name} {format_version(row.lowest)} or later, and watch its releases for fork dates.",
+            f"Upgrade to {name} {format_version(minimum)} or later, and watch its releases for fork dates.",
         )
 
 

@@ -1,7 +1,7 @@
 single-replica-local-disk: [{workloads: {ethereum: {replicas: 2, machines: [worker-1, worker-2]}}}]
 volume-size-unstated: [{workloads: {ethereum: {storage: 2TB}}}]
 grace-too-short: [{workloads: {ethereum: {grace-period: 300s}}}]
-chain-client-too-old: [{workloads: {ethereum: {image: "ethereum/client-go:v1.16.7"}}}]
+chain-client-too-old: [{workloads: {ethereum: {image: "ethereum/client-go:v1.17.12"}}}]
 image-not-published: [{workloads: {solana: {image: "registry.example/agave:v4.2.2"}}}]
 pods-unschedulable:
   - &third-worker

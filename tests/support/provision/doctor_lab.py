@@ -107,7 +107,7 @@ class DoctorLab:
             "INSTANCE": "instance-type: m6i.xlarge, cores: 4, public-address: true, elastic-ip: true",
             "ROLE": "control-plane" if aws is None else "worker",
             "VOTER": "rack-1" if aws is None else "cp-1",
-            "IMAGE": self.registry.push("client-go:v1.17.0", "amd64"),
+            "IMAGE": self.registry.push("client-go:v1.17.12", "amd64"),
         }.items():
             text = text.replace(name, value)
         then(self)

@@ -46,7 +46,8 @@ def check_chain_clients(topology: Topology) -> Iterator[CheckResult]:
             if not version:
                 yield CheckResult(check, "unknown", f"the tag of the {name} image has no version", fix)
             elif minimum and not minimum.includes(version):
-                detail = f"{running} is below the mainnet minimum, {format_version(minimum.lowest)}"
+                required = f"{format_version(minimum.lowest)} from {minimum.since}"
+                detail = f"{running} is below the mainnet minimum, {required}"
                 yield CheckResult(check, "unknown", detail, fix)
             elif version[:2] < latest.lowest[: len(version[:2])]:
                 detail = f"{running} is superseded, and may no longer follow mainnet"
