@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
+import subprocess
 import time
 from collections.abc import Sequence
 from typing import Any
@@ -19,8 +21,10 @@ from meshlab.emulate.pods.command_validation import (
     require_program,
 )
 from meshlab.emulate.pods.exec_probes import run_exec_probe
+from meshlab.model.chain_replicas import get_max_head_age_s
 from meshlab.model.spec import reference
 from meshlab.provision.manifests.chains import CHAINS
+from support import needs
 
 IMAGES = {workload.role: workload.image for workload in reference().workloads}
 
@@ -35,18 +39,17 @@ def build_containers(role: str) -> list[dict[str, Any]]:
 class FakeChainNode:
     """Serves each chain's RPC for the time of the latest block."""
 
-    def __init__(self, age_s: float) -> None:
-        self.block_time = time.time() - age_s
+    def __init__(self, age_s: float, height: int = 93) -> None:
+        seconds = int(time.time() - age_s)
+        header = {"number": height, "timestamp": seconds * 1000} if height else {}
+        clock = {"data": {"parsed": {"info": {"slot": height, "unixTimestamp": seconds}}}}
+        result = {"value": clock, "number": hex(height), "timestamp": hex(seconds)}
+        self.reply = json.dumps({"block_header": {"raw_data": header}, "result": result})
         self.requested_ports: list[int] = []
 
     async def __call__(self, port: int, method: str, path: str, body: str) -> tuple[int, str]:
         self.requested_ports.append(port)
-        if path == "/wallet/getnowblock":
-            return 200, json.dumps({"block_header": {"raw_data": {"timestamp": self.block_time * 1000}}})
-        if "getAccountInfo" in body:
-            clock = {"data": {"parsed": {"info": {"unixTimestamp": int(self.block_time)}}}}
-            return 200, json.dumps({"result": {"value": clock}})
-        return 200, json.dumps({"result": {"timestamp": hex(int(self.block_time))}})
+        return 200, self.reply
 
 
 def probe_node(command: Sequence[str], node: FakeChainNode, image: str) -> str:
@@ -67,10 +70,50 @@ def test_manifest_commands_are_valid(role: str) -> None:
 def test_readiness_depends_on_head_age(role: str) -> None:
     container = build_containers(role)[0]
     command = container["readinessProbe"]["exec"]["command"]
-    node = FakeChainNode(age_s=20)
+    node = FakeChainNode(age_s=get_max_head_age_s(role) - 15)
     assert probe_node(command, node, container["image"]) == ""
     assert node.requested_ports == [CHAINS[role].port]
-    assert probe_node(command, FakeChainNode(age_s=600), container["image"]) != ""
+    for unready in (FakeChainNode(age_s=get_max_head_age_s(role)), FakeChainNode(age_s=0, height=0)):
+        assert probe_node(command, unready, container["image"]) != ""
+
+
+RELEASED_PROBES = {
+    "ethereum": """geth attach --exec 'Date.now() / 1000 - eth.getBlock("latest").timestamp < 120' geth.ipc""",
+    "solana": "curl -sf -d '{}' http://$POD_IP:8899 | jq -e '.result.value.data.parsed.info.unixTimestamp > now - 120'",
+    "tron": "curl -sf http://127.0.0.1:8090/ | jq -e '.block_header.raw_data.timestamp / 1000 > now - 120'",
+}
+
+
+@pytest.mark.parametrize("role", RELEASED_PROBES)
+@pytest.mark.parametrize("age_s", [90, 150])
+def test_probes_of_earlier_releases_still_run(role: str, age_s: float) -> None:
+    command = ["sh", "-c", f"{RELEASED_PROBES[role]} | grep -qx true"]
+    assert (probe_node(command, FakeChainNode(age_s), IMAGES[role]) == "") is (age_s < 120)
+
+
+@pytest.mark.parametrize("shell", ["sh", "busybox sh"])
+@pytest.mark.parametrize("role", ["solana", "tron"])
+def test_readiness_probe_agrees_with_a_real_shell(shell: str, role: str) -> None:
+    name, *options = shell.split()
+    if not needs.find_program("jq"):
+        needs.skip("jq")
+    program = needs.find_program(name) or needs.skip("BusyBox")
+    command = build_containers(role)[0]["readinessProbe"]["exec"]["command"]
+    nodes = [FakeChainNode(-30), FakeChainNode(3), FakeChainNode(500), FakeChainNode(0, height=0)]
+    for reply in ("", "{}", "<html>"):
+        nodes.append(FakeChainNode(0))
+        nodes[-1].reply = reply
+    argv = [str(program), *options, "-c", f"curl() {{ cat; }}; {command[-1]}"]
+    runs = [
+        subprocess.run(argv, input=node.reply, text=True, capture_output=True, check=False) for node in nodes
+    ]
+    assert [run.returncode for run in runs] == [0, 0, 1, 1, 1, 1, 1]
+    assert re.search(r"\b5\d\d s", runs[2].stdout)
+    for node, run in zip(nodes, runs, strict=True):
+        emulated = probe_node(command, node, IMAGES[role]).partition("\n")[0]
+        assert re.sub(r"\d+", "", emulated) == re.sub(
+            r"\d+", "", run.stdout.strip() if run.returncode else ""
+        )
 
 
 @pytest.mark.parametrize("role", sorted(CHAINS))

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import json
-import subprocess
-import time
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
@@ -16,7 +13,6 @@ import meshlab
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.manifests.chains import CHAINS
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan, sort_topologically
 from meshlab.provision.request import PlanRequest
@@ -31,7 +27,6 @@ from meshlab.provision.systems.vault.rollout import (
 )
 from meshlab.provision.systems.vault.steps import PODS_STEP, STATEFUL_SET_STEP
 from meshlab.provision.workloads import index_objects, plan_workload_removal, plan_workloads
-from support import needs
 
 # Vault 1.19, `sys/health`: each state's default status, and the parameter that replaces it.
 VAULT_STATES = {
@@ -227,22 +222,6 @@ def test_image_that_never_started_can_be_taken_back(cluster: Topology, target: T
 
     assert added == [f"vault/replace-vault-{number}" for number in range(3)]
     assert plan[added[0]].caution
-
-
-@pytest.mark.parametrize("role", ["solana", "tron"])
-@pytest.mark.parametrize("answer", ["fresh", "stale", "error", "nothing"])
-def test_a_chain_node_is_ready_only_with_a_fresh_block(role: str, answer: str) -> None:
-    if not needs.find_program("jq"):
-        needs.skip("jq")
-    seconds = time.time() + (3600 if answer == "fresh" else -3600)
-    block = {
-        "block_header": {"raw_data": {"timestamp": seconds * 1000}},
-        "result": {"value": {"data": {"parsed": {"info": {"unixTimestamp": seconds}}}}},
-    }
-    response = {"error": "{}", "nothing": ""}.get(answer, json.dumps(block))
-    script = f"curl() {{ cat; }}; {CHAINS[role].containers[0].readiness_command}"
-    result = subprocess.run(["sh", "-c", script], input=response, text=True, capture_output=True, check=False)
-    assert (result.returncode == 0) == (answer == "fresh")
 
 
 @pytest.mark.parametrize("step", ["vault/listening", "vault/unseal-vault-0"])

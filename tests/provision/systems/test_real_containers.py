@@ -58,8 +58,9 @@ def run_server(argv: Sequence[str], log: Path, http: requests.Session, url: str)
             process.kill()
 
 
-@pytest.mark.parametrize("fresh", [False, True], ids=["mainnet genesis", "fresh head"])
-def test_geth_accepts_the_generated_flags_and_probes(http: requests.Session, fresh: bool) -> None:
+@pytest.mark.parametrize("head", ["mainnet genesis", "new genesis", "new block"])
+def test_geth_accepts_the_generated_flags_and_probes(http: requests.Session, head: str) -> None:
+    fresh = head == "new block"
     geth = needs.find_program("geth") or needs.skip("geth")
     planned = build_chain_stateful_set(
         "ethereum", name="e", machine="m", image="geth", storage=1, cores=1, memory=64
@@ -75,13 +76,13 @@ def test_geth_accepts_the_generated_flags_and_probes(http: requests.Session, fre
             moved = (word.replace("/data/", f"{root}/").replace("/jwt/", f"{root}/") for word in words)
             return [word.replace("0.0.0.0", "127.0.0.1") for word in moved]
 
-        def is_ready() -> bool:
+        def run_probe() -> subprocess.CompletedProcess[str]:
             path = f"{Path(geth).parent}{os.pathsep}{os.environ['PATH']}"
             command = localize(container["readinessProbe"]["exec"]["command"])
-            done = subprocess.run(
-                command, env={"PATH": path, "HOME": folder}, timeout=WAIT_TIMEOUT_S, check=False
+            env = {"PATH": path, "HOME": folder}
+            return subprocess.run(
+                command, env=env, capture_output=True, text=True, timeout=WAIT_TIMEOUT_S, check=False
             )
-            return done.returncode == 0
 
         (root / "jwt.hex").write_text("ab" * 32)
         (root / "p2p.toml").write_text('[Node.P2P]\nListenAddr = ""\nNoDial = true\n')
@@ -94,6 +95,8 @@ def test_geth_accepts_the_generated_flags_and_probes(http: requests.Session, fre
             f"--authrpc.port={engine}",
         ]
         if fresh:
+            isolated += ["--dev", "--dev.period=1"]
+        elif head == "new genesis":
             dumped = subprocess.run([geth, "--dev", "dumpgenesis"], capture_output=True, check=True)
             genesis = json.loads(dumped.stdout) | {"timestamp": hex(int(time.time() + WAIT_TIMEOUT_S))}
             (root / "genesis.json").write_text(json.dumps(genesis))
@@ -101,17 +104,20 @@ def test_geth_accepts_the_generated_flags_and_probes(http: requests.Session, fre
                 localize([geth, "--datadir", "/data/geth", "init", "/data/genesis.json"]), check=True
             )
         startup = url + container["startupProbe"]["httpGet"]["path"]
+        assert run_probe().returncode == 1
         with run_server([geth, *localize(container["args"]), *isolated], root / "log", http, startup):
             until((root / "geth/geth.ipc").exists, "the IPC socket")
-            assert is_ready() is fresh
+            until(lambda: ("genesis" in run_probe().stdout) is not fresh, "the expected head")
+            assert (run_probe().returncode == 0) is fresh
             service = {"Host": "ethereum.chains.svc"}
             proxy: Any = SimpleNamespace(
                 request=lambda *_, body: http.post(url, json=body, headers=service).json()
             )
             status = measure_sync_status(proxy, {"e-0": "ethereum"}, sleep=lambda _: None)["e-0"]
-            assert status.lag_s is not None and status.is_synced is fresh
-            assert http.post(f"http://127.0.0.1:{engine}", json={}).status_code == 401
-            assert "Loaded JWT secret" in (root / "log").read_text()
+            assert (status.is_synced, status.height != 0, status.peers) == (fresh, fresh, 0)
+            if not fresh:  # A development chain has no Engine API.
+                assert http.post(f"http://127.0.0.1:{engine}", json={}).status_code == 401
+                assert "Loaded JWT secret" in (root / "log").read_text()
 
 
 def test_busybox_serves_and_downloads_as_a_probe_pod(http: requests.Session, tmp_path: Path) -> None:

@@ -2,13 +2,14 @@
 the pod.
 
 The interpreter supports ``sh -c`` scripts of pipelines joined by ``&&``, using ``curl``, ``geth attach
---exec``, ``grep`` and ``jq -e`` with a comparison. Anything else fails with an explanation, so the emulator
-never passes a probe that a real shell would fail.
+--exec``, ``grep`` and a few ``jq`` filters, and meshlab's check of a chain's head at their end. Anything else fails
+with an explanation, so the emulator never passes a probe that a real shell would fail.
 """
 
 from __future__ import annotations
 
 import json
+import math
 import operator
 import re
 import shlex
@@ -20,6 +21,7 @@ from urllib.parse import urlsplit
 from meshlab.emulate.pods.chain.interface import HttpSender
 from meshlab.emulate.pods.chain.table import CLIENT_BY_PROGRAM
 from meshlab.emulate.pods.command_validation import ImageContents, require_program
+from meshlab.model.profiles.deployment import build_readiness_script
 
 
 class ProbeCommandError(Exception):
@@ -33,6 +35,8 @@ async def run_exec_probe(
 
     If `image` is None, every program is assumed to exist. `variables` is the container's environment.
     """
+    command, max_head_age_s = _split_head_check(command)
+    text = ""
     try:
         for pipeline in _parse_pipelines(command, image, variables):
             text = ""
@@ -40,8 +44,27 @@ async def run_exec_probe(
                 program = require_program(image, words[0]) if image is not None else words[0]
                 text = await _run(program, words[1:], text, send)
     except (ProbeCommandError, ValueError, re.error) as error:  # syntax errors also fail the probe
-        return str(error)
-    return ""
+        return str(error) if max_head_age_s is None else f"{_check_head('', max_head_age_s)}\n{error}"
+    return "" if max_head_age_s is None else _check_head(text, max_head_age_s)
+
+
+def _split_head_check(command: Sequence[str]) -> tuple[Sequence[str], int | None]:
+    """Return a command without the check of a chain's head, and that check's limit; None if it has none."""
+    limit = re.search(r"-lt (\d+)", command[-1]) if command else None
+    if limit and command[-1].endswith(check := build_readiness_script("", int(limit[1]))):
+        return [*command[:-1], command[-1].removesuffix(check)], int(limit[1])
+    return command, None
+
+
+def _check_head(text: str, limit_s: int) -> str:
+    """Return the output of a failed check of a chain's head. A test compares this with real shells."""
+    match = re.fullmatch(r"(\S+) (-?\d+)", text.partition("\n")[0])
+    if match is None:
+        return "the client did not answer with a block"
+    height, age_s = match[1], int(match[2])
+    if height == "0":
+        return "the head is the genesis block"
+    return "" if age_s < limit_s else f"the head is {age_s} s old (block {height}); the limit is {limit_s} s"
 
 
 def _parse_pipelines(
@@ -82,6 +105,13 @@ async def _run(program: str, words: Sequence[str], text: str, send: HttpSender) 
         return _run_grep(words, text)
     if program == "jq" and len(words) == 2 and words[0] == "-e":
         return _run_jq(words[1], text)
+    if (
+        program == "jq"
+        and len(words) == 2
+        and words[0] == "-r"
+        and (match := _JQ_HEAD_PATTERN.fullmatch(words[1]))
+    ):
+        return _format_head(match, text)
     raise ProbeCommandError(f"the emulator does not support {shlex.join([program, *words])[:100]} in a probe")
 
 
@@ -121,6 +151,21 @@ def _run_grep(words: Sequence[str], text: str) -> str:
 
 
 _JQ_COMPARISON_PATTERN = re.compile(r"(\.[\w.]+)(?: / (\d+))? (==|<|>) (?:(now)(?: - (\d+))?|(\S+))")
+
+
+_JQ_HEAD_PATTERN = re.compile(
+    r'\.(?P<path>[\w.]+) \| select\(\.\) \| "\\\(\.(?P<height>\w+)(?: // (?P<default>0))?\)'
+    r' \\\(now - \(?\.(?P<time>\w+)(?: // 0\))?(?: / (?P<divisor>\d+))? \| floor\)"'
+)
+
+
+def _format_head(match: re.Match[str], text: str) -> str:
+    """Evaluate the jq filter that prints a head's height and age."""
+    head = _get_path(json.loads(text or "null"), match["path"].split("."))
+    if not isinstance(head, dict):
+        return ""
+    age_s = time.time() - head.get(match["time"], 0) / int(match["divisor"] or 1)
+    return f"{head.get(match['height'], match['default'] or 'null')} {math.floor(age_s)}"
 
 
 def _run_jq(expression: str, text: str) -> str:

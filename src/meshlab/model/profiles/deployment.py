@@ -15,11 +15,15 @@ KIND_LABELS = {"meshlab/kind": "chain"}
 """With `ROLE_LABEL`, the labels of a chain's pods."""
 LOST_NODE_TAINTS = ("node.kubernetes.io/not-ready:NoExecute", "node.kubernetes.io/unreachable:NoExecute")
 """The taints that evict the pods of a node which has lost its link to the control plane."""
-MAX_HEAD_AGE_S = 120
-"""A node whose latest block is older than this is out of sync.
-
-The node's own sync status is unreliable, because an isolated node reports being synced.
-"""
+_HEAD_CHECK = """ | {{
+  read -r height age
+  case "$height:${{age#-}}" in
+    *: | *:*[!0-9]*) echo "the client did not answer with a block"; exit 1 ;;
+    0:*) echo "the head is the genesis block"; exit 1 ;;
+  esac
+  echo "the head is $age s old (block $height); the limit is {limit} s"
+  [ "$age" -lt {limit} ]
+}}"""
 
 
 class ChainContainer(NamedTuple):
@@ -29,9 +33,9 @@ class ChainContainer(NamedTuple):
     ----------
     port, startup_path
         The RPC port, and an HTTP path that responds once the program serves, even if it is not in sync.
-    readiness_command
-        A shell command that succeeds while the head is no older than `MAX_HEAD_AGE_S`. It checks the output of
-        jq, because ``jq -e`` 1.6 succeeds on the empty input that a failed request leaves.
+    head_command
+        A shell pipeline that prints the height of the client's head and its age in whole seconds, on one line.
+        The readiness probe is built from it.
     peer_ports
         The protocol and number of each peer-to-peer port. These are also host ports.
     resource_fraction
@@ -52,7 +56,7 @@ class ChainContainer(NamedTuple):
     args: tuple[str, ...]
     port: int
     startup_path: str
-    readiness_command: str = ""
+    head_command: str = ""
     command: tuple[str, ...] = ()
     peer_ports: tuple[tuple[str, int], ...] = ()
     resource_fraction: float = 1.0
@@ -131,6 +135,11 @@ class ChainDeployment(NamedTuple):
     def consensus_image(self) -> str:
         """The default image of the consensus client; empty if the chain has none."""
         return next((container.image for container in self.containers if container.image), "")
+
+
+def build_readiness_script(head_command: str, max_head_age_s: int) -> str:
+    """Return a POSIX shell script that succeeds while the head is recent. Its output appears in the pod's Events."""
+    return head_command + _HEAD_CHECK.format(limit=max_head_age_s)
 
 
 def repeat_option(option: str, *values: str) -> tuple[str, ...]:

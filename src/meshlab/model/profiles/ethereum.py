@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 
 from meshlab.model.profiles.deployment import (
-    MAX_HEAD_AGE_S,
     ChainContainer,
     ChainDeployment,
     ChainSecret,
@@ -29,8 +28,8 @@ _GETH = ChainContainer(
     8545,
     "/",
     # eth.syncing is also false if no consensus client has ever connected.
-    f"geth attach --exec 'Date.now() / 1000 - eth.getBlock(\"latest\").timestamp < {MAX_HEAD_AGE_S}'"
-    " /data/geth/geth.ipc | grep -qx true",
+    'geth attach --exec \'var head = eth.getBlock("latest");'
+    " console.log(head.number, Math.floor(Date.now() / 1000 - head.timestamp))' /data/geth/geth.ipc",
     peer_ports=(("TCP", 30303), ("UDP", 30303)),
     resource_fraction=0.75,
 )

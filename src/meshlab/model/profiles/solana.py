@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 from meshlab.model.profiles.deployment import (
-    MAX_HEAD_AGE_S,
     ChainContainer,
     ChainDeployment,
     ChainSecret,
@@ -16,6 +16,12 @@ from meshlab.model.profiles.interface import ChainProfile, RpcCall
 _CLOCK_SYSVAR = "SysvarC1ock11111111111111111111111111111111"
 _CLOCK_OPTIONS = {"encoding": "jsonParsed", "commitment": "processed"}
 """The default commitment, `finalized`, is about 32 slots behind the head."""
+_CLOCK_REQUEST = {
+    "jsonrpc": "2.0",
+    "id": 1,
+    "method": "getAccountInfo",
+    "params": [_CLOCK_SYSVAR, _CLOCK_OPTIONS],
+}
 
 # github.com/anza-xyz/agave docs/src/clusters/available.md and docs/src/operations/setup-an-rpc-node.md
 _AGAVE = ChainContainer(
@@ -49,11 +55,8 @@ _AGAVE = ChainContainer(
     8899,
     "/health",
     # /health compares with what peers report, so an isolated node is "ok". Use its latest block's clock instead.
-    "curl -sf -H 'Content-Type: application/json' -d '"
-    '{"jsonrpc":"2.0","id":1,"method":"getAccountInfo","params":'
-    f'["{_CLOCK_SYSVAR}",{{"encoding":"jsonParsed"}}]}}'
-    "' http://$POD_IP:8899 | "
-    f"jq -e '.result.value.data.parsed.info.unixTimestamp > now - {MAX_HEAD_AGE_S}' | grep -qx true",
+    f"curl -sf -m 8 -H 'Content-Type: application/json' -d '{json.dumps(_CLOCK_REQUEST)}' http://$POD_IP:8899"
+    r""" | jq -r '.result.value.data.parsed.info | select(.) | "\(.slot) \(now - .unixTimestamp | floor)"'""",
     command=("agave-validator",),
     pre_stop_command=("agave-validator", "--ledger", "/data", "exit", "--force"),
     io_uring=True,

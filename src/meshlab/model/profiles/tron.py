@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from meshlab.model.profiles.deployment import (
-    MAX_HEAD_AGE_S,
     ChainContainer,
     ChainDeployment,
     repeat_option,
@@ -18,8 +17,8 @@ _JAVA_TRON = ChainContainer(
     repeat_option("-d", "/data"),
     8090,
     "/wallet/getnowblock",
-    "curl -sf http://127.0.0.1:8090/wallet/getnowblock | "
-    f"jq -e '.block_header.raw_data.timestamp / 1000 > now - {MAX_HEAD_AGE_S}' | grep -qx true",
+    "curl -sf -m 8 http://127.0.0.1:8090/wallet/getnowblock | jq -r '.block_header.raw_data | select(.)"
+    r""" | "\(.number // 0) \(now - (.timestamp // 0) / 1000 | floor)"'""",
     peer_ports=(("TCP", 18888), ("UDP", 18888)),
     java_heap_fraction=0.75,  # the vendor's ratio, 12 GB of 16; the rest is for off-heap memory
 )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshlab.model import Workload, profiles
 from meshlab.model.chain_replicas import DATA_VOLUME, NAMESPACE, ChainReplica, ReplicaVolume
 from meshlab.model.constraints import Container, parse_taint
-from meshlab.model.profiles.deployment import KIND_LABELS, ROLE_LABEL, ChainContainer
+from meshlab.model.profiles.deployment import KIND_LABELS, ROLE_LABEL, ChainContainer, build_readiness_script
 from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 
 _WORKLOAD_LABEL = "meshlab/workload"
@@ -183,9 +183,10 @@ def _build_container(replica: ChainReplica, container_spec: ChainContainer, size
         container["command"] = list(container_spec.command)
     if container_spec.io_uring:
         container["securityContext"] = {"seccompProfile": {"type": "Unconfined"}}
-    if container_spec.readiness_command:
+    if container_spec.head_command:
+        script = build_readiness_script(container_spec.head_command, replica.max_head_age_s)
         container["readinessProbe"] = {
-            "exec": {"command": ["sh", "-c", container_spec.readiness_command]},
+            "exec": {"command": ["sh", "-c", script]},
             "periodSeconds": 10,
             "timeoutSeconds": 10,
             "failureThreshold": 3,

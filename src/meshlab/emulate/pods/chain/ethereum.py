@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import re
 import time
 from collections.abc import Callable, Sequence
@@ -77,22 +78,30 @@ def _handle_beacon(state: SyncState, call: str) -> HttpReply:
 
 
 _HEAD_AGE_PATTERN = re.compile(r'Date\.now\(\) / 1000 - eth\.getBlock\("latest"\)\.timestamp < (\d+)')
+"""The probe of pods that release 0.4.0 or earlier deployed."""
+_PRINT_HEAD_SCRIPT = (
+    'var head = eth.getBlock("latest");'
+    " console.log(head.number, Math.floor(Date.now() / 1000 - head.timestamp))"
+)
 
 
 async def _run_geth(words: Sequence[str], send: HttpSender) -> str | None:
-    """Evaluate a check of the latest block's age, using the same RPC as geth's console."""
+    """Print or check the latest block's age, using the same RPC as geth's console."""
     if tuple(words[:2]) != ("attach", "--exec") or len(words) not in (3, 4):
         return None
     script = words[2]
     match = _HEAD_AGE_PATTERN.fullmatch(script.strip())
-    if match is None:
+    if match is None and script != _PRINT_HEAD_SCRIPT:
         raise ValueError(f"the emulator does not support {script[:100]!r} in geth's console")
     request = {"jsonrpc": "2.0", "id": 1, "method": "eth_getBlockByNumber", "params": ["latest", False]}
     status, text = await send(8545, "POST", "/", json.dumps(request))
     if not status:
         raise ValueError("Fatal: Unable to attach to remote geth: connection refused")
-    timestamp = (json.loads(text).get("result") or {}).get("timestamp")
-    return "true" if timestamp is not None and time.time() - int(timestamp, 16) < int(match[1]) else "false"
+    head = json.loads(text).get("result")
+    if not head:
+        return "TypeError: Cannot read property of null"
+    age_s = time.time() - int(head["timestamp"], 16)
+    return json.dumps(age_s < int(match[1])) if match else f"{int(head['number'], 16)} {math.floor(age_s)}"
 
 
 CHAIN = EmulatedChain(
