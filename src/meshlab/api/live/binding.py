@@ -20,7 +20,7 @@ from meshlab.api.live.drift import DriftReport, detect_drift
 from meshlab.api.live.initial_state import InitialClusterState, observe, without_recovered_pods
 from meshlab.api.live.inventory import Inventory
 from meshlab.api.live.machine import BoundMachine
-from meshlab.api.live.managed_state import read_managed_state
+from meshlab.api.live.managed_state import read_chain_state, read_managed_state
 from meshlab.importers import from_snapshot
 from meshlab.importers.extend import with_workload_gaps
 from meshlab.live.clients import SYSTEMS, Clients
@@ -96,7 +96,9 @@ class Binding:
         """Read the state of every component. Clocks, volumes and runs are read next, with a timeout of their own."""
         snapshot = self.read_state(topology, timeout=timeout)
         if not self.stored_credentials:
-            return ClusterStatus(topology, snapshot)
+            return ClusterStatus(
+                topology, snapshot, read_chain_state(topology, self.target, snapshot, timeout)
+            )
         return ClusterStatus(topology, snapshot, read_managed_state(topology, self.target, snapshot, timeout))
 
     def machine(self, topology: Topology, name: str) -> BoundMachine:

@@ -29,7 +29,8 @@ class ClusterStatus(Status):
     alarms
         The active alarms, by etcd group.
     managed
-        Runs, clocks, volumes, blockchain lag and expiry dates. None for a saved snapshot and after `meshlab.connect`.
+        Runs, clocks, volumes, blockchain lag and expiry dates. None for a saved snapshot. After
+        `meshlab.connect`, it has only the lag, and is None without a chain.
     coverage_notes
         The notes on what could not be read.
     """
@@ -90,7 +91,12 @@ class ClusterStatus(Status):
             "revision_unchecked": managed.is_revision_unchecked,
             "backups": managed.backups.to_dict() if managed.backups else None,
             "chains": {
-                pod: {"behind_s": sync.lag_s, "left_s": sync.remaining_s}
+                pod: {
+                    "behind_s": sync.lag_s,
+                    "left_s": sync.remaining_s,
+                    "height": sync.height,
+                    "peers": sync.peers,
+                }
                 for pod, sync in managed.chain_sync.items()
             },
             "clocks_ahead_s": {

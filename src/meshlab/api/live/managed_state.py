@@ -14,8 +14,10 @@ from meshlab.api.live import expiry
 from meshlab.api.live.backup_status import BackupStatus, read_backup_status
 from meshlab.api.live.capture.parallel import BackgroundRead
 from meshlab.api.result import format_name_list
+from meshlab.live.chains import index_replica_pods
 from meshlab.live.target import Target
 from meshlab.model import Machine, MeshlabError, Topology
+from meshlab.model.chain_replicas import NAMESPACE
 from meshlab.model.snapshot import Snapshot
 from meshlab.provision.run.handover import catch_up
 from meshlab.provision.run.remote_runs import describe_remote_run
@@ -24,13 +26,13 @@ from meshlab.provision.state.backups import describe_outdated_backup
 from meshlab.provision.state.connections import KUBECONFIG, Connections
 from meshlab.provision.state.secret_store import SecretStoreError
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.chains.pods import list_chain_pods
 from meshlab.provision.systems.chains.sync_status import ChainSyncStatus, measure_sync_status
 from meshlab.provision.systems.retries import query_each
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport, read_node_health
 
 ValueT = TypeVar("ValueT")
+_CHAINS_SUBJECT = "The lag of the blockchain nodes"
 
 
 @dataclass(frozen=True)
@@ -91,21 +93,20 @@ def read_managed_state(
 
     machines = [machine for machine in topology.machines if snapshot.covers("TalosMachine", machine.name)]
     node_read = BackgroundRead(partial(_read_nodes, topology, target, machines), timeout_s)
+    chain_read = BackgroundRead(partial(_read_chain_sync, topology, target, snapshot), timeout_s)
     revision_read = BackgroundRead(partial(_find_state_problem, topology, target), timeout_s)
     try:
         has_state = is_managed(topology, target)
     except MeshlabError:  # the snapshot's notes say that the stored credentials cannot be read
         has_state = False
     remote_run = None
-    chain_sync = None
     backups = None
     if has_state or target.state is not None:
         lease_read = BackgroundRead(partial(describe_remote_run, topology, target), timeout_s)
-        chain_read = BackgroundRead(partial(_read_chain_sync, topology, target), timeout_s)
         backup_read = BackgroundRead(partial(read_backup_status, topology, target), timeout_s)
         backups = finish("The backups", backup_read)
         remote_run = finish("Runs on other computers", lease_read)
-        chain_sync = finish("The lag of the blockchain nodes", chain_read)
+    chain_sync = finish(_CHAINS_SUBJECT, chain_read)
     node_health = finish("Clocks and volumes", node_read) or {}
     unread_machines = [machine.name for machine in machines if machine.name not in node_health]
     if unread_machines and not node_read.failure:
@@ -132,6 +133,17 @@ def read_managed_state(
         return replace(
             state, notes=(f"The local state could not be read: {error}", *notes), local_error=error
         )
+
+
+def read_chain_state(
+    topology: Topology, target: Target, snapshot: Snapshot, timeout_s: float
+) -> ManagedState | None:
+    """Read only the chains' lag, which needs no stored state. None if the cluster has no chain replica."""
+    read = BackgroundRead(partial(_read_chain_sync, topology, target, snapshot), timeout_s)
+    chain_sync = read.wait()
+    if read.failure:
+        return ManagedState(notes=(f"{_CHAINS_SUBJECT} could not be read: {read.failure}",))
+    return ManagedState(chain_sync=chain_sync) if chain_sync else None
 
 
 def _find_state_problem(topology: Topology, target: Target) -> str | None:
@@ -165,15 +177,14 @@ def _read_nodes(
     }
 
 
-def _read_chain_sync(topology: Topology, target: Target) -> dict[str, ChainSyncStatus]:
-    """Return the lag by pod; empty without credentials or a ready Kubernetes API."""
-    role_by_pod = {
-        pod: workload.role
-        for workload in topology.workloads
-        if workload.is_blockchain
-        for pod in list_chain_pods(workload)
-    }
+def _read_chain_sync(topology: Topology, target: Target, snapshot: Snapshot) -> dict[str, ChainSyncStatus]:
+    """Return the lag of each live replica by pod, whether or not the spec lists it."""
+    pods = index_replica_pods(pod.data for pod in snapshot.get_records("Pod") if pod.namespace == NAMESPACE)
+    ready_nodes = {node.name for node in snapshot.get_records("Node") if node.health.state != "down"}
+    statuses = {pod["metadata"]["name"]: ChainSyncStatus(None) for pod in pods.values()}
+    # A request to a machine that is down would use up the deadline for all replicas.
+    roles = {pod["metadata"]["name"]: role for (role, node), pod in pods.items() if node in ready_nodes}
+    if not roles:
+        return statuses
     with Connections.read_only(target, topology.name) as connections:
-        if role_by_pod and "kubernetes" in connections.systems and connections.kubernetes.ready():
-            return measure_sync_status(connections.kubernetes, role_by_pod)
-    return {}
+        return statuses | measure_sync_status(connections.kubernetes, roles)

@@ -55,8 +55,10 @@ def status(
     verbose: Verbose = False,
 ) -> None:
     """Show the current run and the cluster's health. Example: `meshlab status cluster.yaml`"""
+    from meshlab.api.live.assessment import TIMEOUT_S
     from meshlab.api.live.binding import Binding
     from meshlab.api.live.cluster_status import ClusterStatus
+    from meshlab.api.live.managed_state import read_chain_state
     from meshlab.provision.run.remote_runs import follow_remote_run
 
     topology = load_topology(spec)
@@ -66,8 +68,14 @@ def status(
         next_command = ["meshlab", "triage", "--from-cluster", *([from_cluster] if from_cluster else [])]
         next_command += ["--kubeconfig", str(kubeconfig)] if kubeconfig else []
         if live_target.state is None and not Binding(live_target).has_deployed(topology):
-            report = ClusterStatus(topology, read_state(topology, live_target))
-            return print_result(report.to_dict(), as_json, _format_status(report, next_command, verbose))
+            snapshot = read_state(topology, live_target)
+            report = ClusterStatus(
+                topology, snapshot, read_chain_state(topology, live_target, snapshot, TIMEOUT_S)
+            )
+            warnings = report.format_warnings(PlanRequest.format_call)
+            return print_result(
+                report.to_dict(), as_json, _format_status(report, next_command, verbose, warnings)
+            )
     require_modules("boto3", "grpc")
     if follow:
         for line in follow_remote_run(topology, live_target):

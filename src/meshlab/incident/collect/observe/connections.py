@@ -14,13 +14,13 @@ from meshlab.incident.collect.observe import live_probes as live
 from meshlab.incident.collect.observe.api_client import API_TIMEOUT_S, ApiProbeClient
 from meshlab.incident.collect.observe.live_probes import PodProxyClient, TalosProbeConnection
 from meshlab.incident.collect.observe.probes import CallProbe, NoResponseError, Probe, ProbePathError
+from meshlab.incident.collect.observe.readings import list_probed_replicas
 from meshlab.live.access.router import AccessRouter
 from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.live.omni.accounts import create_omni_probe
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
-from meshlab.model import CheckFailed, Topology, chain_replicas
-from meshlab.provision.manifests import chains as manifests_chains
+from meshlab.model import CheckFailed, Topology
 from meshlab.provision.manifests import vault as manifests_vault
 from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
 from meshlab.provision.state.secret_store import SecretStore
@@ -97,12 +97,9 @@ class ObserverConnections:
             proxy = PodProxyClient(api_client, manifests_vault.NAMESPACE, pod, manifests_vault.PORT, "https")
             yield CallProbe("vault", machine, partial(live.probe_vault, proxy, pod))
         proxies_by_machine: dict[str, PodProxyClient] = {}
-        for workload in self.topology.workloads:
-            chain = manifests_chains.CHAINS.get(workload.role)
-            if chain is not None:
-                proxy = PodProxyClient(api_client, chain_replicas.NAMESPACE, f"{workload.name}-0", chain.port)
-                yield live.ChainProbe(workload.name, workload.role, proxy)
-                proxies_by_machine |= dict.fromkeys(workload.machines[:1], proxy)
+        for component, (workload, machine) in list_probed_replicas(self.topology).items():
+            proxies_by_machine[machine] = live.ReplicaProxyClient(api_client, workload.role, machine)
+            yield live.ChainProbe(component, workload.role, proxies_by_machine[machine])
         yield from (
             CallProbe("width", name, partial(live.probe_mtu, proxy))
             for name, proxy in proxies_by_machine.items()

@@ -13,7 +13,7 @@ from itertools import groupby
 from statistics import median
 
 from meshlab.incident.collect.observe.parts import TIMEOUT_THRESHOLD_S
-from meshlab.incident.collect.observe.readings import SLOW_WRITE_S, TOO_SLOW_KEY
+from meshlab.incident.collect.observe.readings import SLOW_WRITE_S, TOO_SLOW_KEY, list_probed_replicas
 from meshlab.incident.collect.observe.samples import ProbeSample, WatchSamples
 from meshlab.model import Topology
 
@@ -162,10 +162,8 @@ def _find_nearby_indices(times: Sequence[float], sample: ProbeSample) -> range:
 
 
 def _map_workload_hosts(topology: Topology) -> dict[str, str]:
-    """Map each single-machine workload to its machine."""
-    return {
-        workload.name: workload.machines[0] for workload in topology.workloads if len(workload.machines) == 1
-    }
+    """Map the component of each chain replica's samples to its machine."""
+    return {component: machine for component, (_, machine) in list_probed_replicas(topology).items()}
 
 
 def _collect_liveness_times(

@@ -191,3 +191,21 @@ def evaluate_mesh(
     if partitioned_sites:
         return State.DOWN, f"every tunnel between {'; '.join(partitioned_sites)} is down"
     return State.DEGRADED, f"tunnels down: {pairs}"
+
+
+def evaluate_chain(
+    replicas: Mapping[str, ObservedSegment[State] | None], min_ready: int
+) -> tuple[State | None, str]:
+    """Return a chain's state from those of its replicas, as the simulator does; None if unobserved ones decide it."""
+    known = {name: segment for name, segment in replicas.items() if segment}
+    problems = {name: segment for name, segment in known.items() if segment.value is not State.UP}
+    serving_count = sum(segment.value.serving for segment in known.values())
+    if len(known) < len(replicas) and not (problems and serving_count >= min_ready):
+        return None, ""
+    if not problems:
+        return State.UP, "every replica is at the head"
+    reason = "; ".join(f"{name}: {segment.reason}" for name, segment in problems.items())
+    if serving_count >= min_ready:
+        return State.DEGRADED, reason
+    failures = (segment.value for segment in problems.values() if not segment.value.serving)
+    return min(failures, key=lambda state: state.severity, default=State.DEGRADED), reason

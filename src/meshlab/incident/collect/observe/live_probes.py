@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.collect.observe.api_client import ApiProbeClient, ApiProbeResponse
 from meshlab.incident.collect.observe.probes import NoResponseError, ProbePathError, ProbeRefusedError
-from meshlab.live.chains import fetch_head
+from meshlab.live.chains import fetch_head, index_replica_pods
 from meshlab.live.errors import NoRouteError
+from meshlab.model.chain_replicas import NAMESPACE
 from meshlab.model.profiles import CHAINS
 
 if TYPE_CHECKING:
@@ -246,10 +247,15 @@ class PodProxyClient:
         *,
         timeout_s: float = 3.0,
     ) -> None:
-        name = f"https:{pod}:{port}" if scheme == "https" else f"{pod}:{port}"
         self._api_client = api_client
-        self._base_path = f"/api/v1/namespaces/{namespace}/pods/{name}/proxy"
+        self._pods_path = f"/api/v1/namespaces/{namespace}/pods"
+        self._pod = pod
+        self._port = port
+        self._scheme_prefix = "https:" if scheme == "https" else ""
         self._timeout_s = timeout_s
+
+    def _find_pod(self) -> str:
+        return self._pod
 
     def request(
         self, method: str, path: str, body: object = None, headers: Mapping[str, str] = MappingProxyType({})
@@ -266,8 +272,13 @@ class PodProxyClient:
             The API is unavailable, so the pod's state is unknown.
         """
         try:
+            name = f"{self._scheme_prefix}{self._find_pod()}:{self._port}"
             reply = self._api_client.request(
-                method, self._base_path + path, body, headers=headers, timeout_s=self._timeout_s
+                method,
+                f"{self._pods_path}/{name}/proxy{path}",
+                body,
+                headers=headers,
+                timeout_s=self._timeout_s,
             )
         except NoResponseError as error:
             if self._is_api_live():
@@ -311,6 +322,28 @@ class PodProxyClient:
         if not self._is_api_live(PADDING_HEADER):
             raise ProbePathError("a large request does not reach the API")
         return False
+
+
+class ReplicaProxyClient(PodProxyClient):
+    """A client for the chain replica on a machine. It looks up the pod, whose name can differ from the spec's."""
+
+    def __init__(self, api_client: ApiProbeClient, role: str, machine: str) -> None:
+        super().__init__(api_client, NAMESPACE, "", CHAINS[role].deployment.port)
+        self._replica = role, machine
+
+    def _find_pod(self) -> str:
+        if not self._pod:
+            try:
+                reply = self._api_client.request("GET", f"{self._pods_path}?resourceVersion=0")
+            except NoResponseError as error:
+                raise ProbePathError(f"the Kubernetes API is unreachable: {error}") from None
+            if reply.status != 200:
+                raise ProbePathError(reply.message)
+            pod = index_replica_pods(reply.data.get("items") or ()).get(self._replica)
+            if pod is None:
+                raise ProbeRefusedError(f"there is no such pod on {self._replica[1]}")
+            self._pod = pod["metadata"]["name"]
+        return self._pod
 
 
 def probe_mtu(connection: PodProxyClient) -> Mapping[str, Any]:

@@ -204,10 +204,10 @@ def _evaluate_network_paths(samples: WatchSamples, topology: Topology) -> PartMa
     """Detect slow paths: a machine's pods respond more slowly than at first, and API load does not explain it."""
     blockchain_samples = samples.group_by_component("chain")
     api_latencies = _collect_control_plane_latencies(samples, topology)
-    for blockchain in (workload for workload in topology.workloads if workload.machines):
+    for component, (_, machine) in readings.list_probed_replicas(topology).items():
         history = [
             sample
-            for sample in blockchain_samples.get(blockchain.name, ())
+            for sample in blockchain_samples.get(component, ())
             if sample.answered and "waited_s" in sample.answer
         ]
         windows = [
@@ -231,7 +231,7 @@ def _evaluate_network_paths(samples: WatchSamples, topology: Topology) -> PartMa
         # The first requests are slow because they open connections.
         reports_after_warmup = dropwhile(lambda report: report[1] is not State.UP, reports)
         # A "way" part is the network path to a machine.
-        yield ClusterPart.create("way", blockchain.machines[0]), _build_marks(reports_after_warmup)
+        yield ClusterPart.create("way", machine), _build_marks(reports_after_warmup)
 
 
 def _collect_control_plane_latencies(samples: WatchSamples, topology: Topology) -> list[tuple[float, float]]:

@@ -14,7 +14,7 @@ from typing import Literal
 
 from meshlab.incident.collect.observe.samples import ProbeSample
 from meshlab.incident.collect.observe.segments import ProbeMark, build_marks
-from meshlab.model import State
+from meshlab.model import State, Topology, Workload
 
 SLOW_WRITE_S = 1.0
 """A write that takes longer counts as slow. A shorter probe interval lowers this threshold."""
@@ -262,6 +262,19 @@ def build_vault_marks(samples: Sequence[ProbeSample]) -> list[ProbeMark[VaultPod
     return build_marks(samples, classify)
 
 
+def list_probed_replicas(topology: Topology) -> dict[str, tuple[Workload, str]]:
+    """Return each chain replica's workload and machine, by the component of its samples.
+
+    That is ``WORKLOAD@MACHINE``, or the workload's name if it has only one replica.
+    """
+    return {
+        (f"{workload.name}@{machine}" if len(workload.machines) > 1 else workload.name): (workload, machine)
+        for workload in topology.workloads
+        if workload.is_blockchain
+        for machine in workload.machines
+    }
+
+
 def build_chain_marks(samples: Sequence[ProbeSample]) -> list[ProbeMark[State]]:
     """Derive a blockchain node's states from its health checks and block height."""
     marks: list[ProbeMark[State]] = []
@@ -299,7 +312,7 @@ def _classify_chain(sample: ProbeSample) -> tuple[State | None, str]:
         return State.DOWN, f"its health call fails: {sample.error}"
     lag = sample.answer.get("lag")
     if sample.answer.get("syncing"):
-        return State.SYNCING, "it reports that it is syncing" + (f", {lag:g} blocks behind" if lag else "")
+        return State.SYNCING, "it is not at the head" + (f", {lag:g} blocks behind" if lag else "")
     if sample.answer.get("healthy", True):
         return State.UP, "it reports healthy"
     return State.DEGRADED, "it reports unhealthy"

@@ -23,6 +23,7 @@ from meshlab.incident.collect.observe.groups import (
     EtcdReports,
     count_spare_etcd_voters,
     count_spare_vault_voters,
+    evaluate_chain,
     evaluate_etcd,
     evaluate_mesh,
     evaluate_vault,
@@ -56,7 +57,11 @@ def samples_to_timeline(samples: WatchSamples, topology: Topology) -> Timeline:
     samples, end = cross_check_samples(samples, topology), samples.horizon
     max_gap_s = 4 * samples.interval + 2.5  # allows for a probe timing out before the next starts
     builder = _ObservedTimelineBuilder(samples, topology, end, max_gap_s)
-    intervals = [*builder.build_component_intervals(), *builder.build_group_intervals()]
+    intervals = [
+        *builder.build_component_intervals(),
+        *builder.build_chain_intervals(),
+        *builder.build_group_intervals(),
+    ]
     return Timeline(
         origin="observed",
         horizon=end,
@@ -179,12 +184,36 @@ class _ObservedTimelineBuilder:
                     readings.build_write_marks, slow_write_s=slow_write_s, overload_samples=overload_samples
                 ),
             ),
-            ("chain", readings.build_chain_marks),
             ("management", readings.build_management_marks),
         )
         for kind, build_marks in readers:
             for name, history in self.samples.group_by_component(kind).items():
                 yield from self._build_intervals(name, self._build_segments(build_marks(history)))
+
+    def build_chain_intervals(self) -> Iterator[Interval]:
+        """Yield the intervals of each chain, which combine the probes of its replicas."""
+        for name, histories in self._group_replica_samples().items():
+            replicas = {
+                replica: self._build_segments(readings.build_chain_marks(history))
+                for replica, history in histories.items()
+            }
+            yield from self._build_intervals(
+                name, replicas[name] if name in replicas else self._combine_replicas(name, replicas)
+            )
+
+    def _combine_replicas(
+        self, name: str, replicas: Mapping[str, Sequence[ObservedSegment[State]]]
+    ) -> list[ObservedSegment[State]]:
+        min_ready = self.topology.workload(name).min_ready if name in self.topology else 1
+        segments = combine_segments(replicas, lambda _, states: evaluate_chain(states, min_ready))
+        return merge_short_segments(segments, self.samples.interval / 2)
+
+    def _group_replica_samples(self) -> dict[str, dict[str, list[ProbeSample]]]:
+        """Return the samples of chain replicas by workload and replica."""
+        groups: dict[str, dict[str, list[ProbeSample]]] = {}
+        for replica, history in self.samples.group_by_component("chain").items():
+            groups.setdefault(replica.partition("@")[0], {})[replica] = history
+        return groups
 
     def build_group_intervals(self) -> Iterator[Interval]:
         """Yield the intervals of etcd, Vault and the mesh, which combine several probes."""
@@ -350,13 +379,10 @@ class _ObservedTimelineBuilder:
         for name, history in self.samples.group_by_component("kubernetes-api").items():
             waits = [(sample.sent_at, sample.latency, (sample,)) for sample in history if sample.answered]
             yield from self._build_series(name, "write latency", "s", waits)
-        for name, history in self.samples.group_by_component("chain").items():
-            lags = [
-                (sample.received_at, sample.answer["lag"], (sample,))
-                for sample in history
-                if sample.answered and sample.answer.get("lag") is not None
-            ]
-            yield from self._build_series(name, LAG_SERIES, "blocks", lags)
+        for name, histories in self._group_replica_samples().items():
+            yield from self._build_series(
+                name, LAG_SERIES, "blocks", list(_iter_least_lags(histories.values()))
+            )
         for name, history in self.samples.group_by_component("etcd").items():
             terms = [
                 (sample.received_at, sample.answer.get("term", 0), (sample,))
@@ -377,6 +403,20 @@ class _ObservedTimelineBuilder:
             times, values, supporting_samples = zip(*points, strict=True)
             lines = tuple(self.samples.cite(samples[0]) if samples else "" for samples in supporting_samples)
             yield Series(component, quantity, unit, times, tuple(map(float, values)), lines)
+
+
+def _iter_least_lags(
+    histories: Iterable[Sequence[ProbeSample]],
+) -> Iterator[tuple[float, float, Sequence[ProbeSample]]]:
+    """Yield the lag of a chain's most advanced replica at each answer."""
+    latest: dict[str, ProbeSample] = {}
+    samples = (sample for history in histories for sample in history)
+    for sample in sorted(samples, key=lambda sample: sample.received_at):
+        latest.pop(sample.component, None)
+        if sample.answered and sample.answer.get("lag") is not None:
+            latest[sample.component] = sample
+            best = min(latest.values(), key=lambda other: other.answer["lag"])
+            yield sample.received_at, best.answer["lag"], (best,)
 
 
 def _merge_other_times(times: Mapping[str, Sequence[float]], name: str) -> list[float]:
