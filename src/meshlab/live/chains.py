@@ -109,11 +109,16 @@ def index_replica_pods(pods: Iterable[Pod]) -> dict[tuple[str, str], Pod]:
     """Select the replicas' pods, by role and machine. A scheduled pod wins over one that waits for its machine."""
     found = {}
     for pod in sorted(pods, key=lambda pod: bool(pod.get("spec", {}).get("nodeName"))):
-        labels = pod.get("metadata", {}).get("labels") or {}
-        machine = get_pinned_machine(pod.get("spec", {}))
-        if KIND_LABELS.items() <= labels.items() and labels.get(ROLE_LABEL) in CHAINS and machine:
-            found[labels[ROLE_LABEL], machine] = pod
+        if (role := get_chain_role(pod)) and (machine := get_pinned_machine(pod.get("spec", {}))):
+            found[role, machine] = pod
     return dict(sorted(found.items()))
+
+
+def get_chain_role(item: Mapping[str, Any]) -> str:
+    """Return the chain for which meshlab deployed a Kubernetes object; empty for any other object."""
+    labels = item.get("metadata", {}).get("labels") or {}
+    is_labelled = KIND_LABELS.items() <= labels.items() and labels.get(ROLE_LABEL) in CHAINS
+    return labels[ROLE_LABEL] if is_labelled else ""
 
 
 def get_pinned_machine(pod_spec: Mapping[str, Any]) -> str:

@@ -18,9 +18,11 @@ import pytest
 from fakes.racks import HOSTS, start_bare_metal_site
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.talos.errors import TalosError
+from meshlab.model.constraints import Volume
 from meshlab.provision.bringup import destroy
 from meshlab.provision.guard.data import guard_data, with_data_losses
 from meshlab.provision.maintenance.recovery import etcd
+from meshlab.provision.manifests.chains import build_affinity, build_labels
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.data_loss import format_data_losses
 from meshlab.provision.plan.plan import Plan
@@ -65,7 +67,14 @@ def render(copy):
     metadata = {"name": copy.name, "namespace": "app"}
     claim = {"claimRef": metadata}
     volumes = [{"name": "ceph-daemon-data", "hostPath": {"path": copy.path}}]
-    if copy.kind == "local":
+    if copy.kind == "chain":
+        metadata = {"name": f"data-{copy.name}", "namespace": "chains"}
+        claim = {"claimRef": metadata}
+        status = {"conditions": [{"type": "Ready", "status": str(not copy.failed)}]}
+        labels = build_labels("tron") | {"meshlab/workload": "trx"}
+        pod = {"name": copy.name, "namespace": "chains", "labels": labels}
+        yield "Pod", {"metadata": pod, "spec": {"affinity": build_affinity(copy.node)}, "status": status}
+    if copy.kind in ("local", "chain"):
         rule = {"key": HOSTNAME, "operator": "In", "values": [copy.node]}
         affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [rule]}]}}
         spec = claim | {"hostPath": {"path": copy.path}, "nodeAffinity": affinity}
@@ -224,6 +233,41 @@ def test_wipe_lists_what_is_on_ephemeral_and_where_it_remains(topology, plan):
     for lost in ((), ("worker-4",)):
         retirement = plan(disks, retire=("worker-4",), lost=lost)
         assert set(retirement.last_copies) == {*wipe.last_copies, "app/kept", "app/rook-ceph-osd-0"}
+
+
+def make_chain(*nodes):
+    return [Copy("chain", f"trx-{node}-0", node, "/var/mnt/tron") for node in nodes]
+
+
+@pytest.mark.parametrize("mode", ["direct", "omni"])
+def test_last_synced_copy_of_a_chain_needs_its_own_consent(mode, topology, plan):
+    disks = Disks(topology, *make_chain("worker-3", "worker-4"))
+    assert "trx:last-copy" in plan(disks, mode, retire=("worker-3", "worker-4")).last_copies
+    retirement = plan(disks, mode, retire=("worker-3",))
+    assert [(loss.name, loss.other_copies) for loss in retirement.losses if loss.needs_consent] == [
+        ("chains/data-trx-worker-3-0", ("worker-4",))
+    ]
+    wipe = retirement[retirement.losses[0].step]
+    disks.approved = set(retirement.last_copies)
+    disks.copies[0].failed = True  # The drain has stopped it.
+    guard_data(wipe, disks.context)
+
+    disks.copies[1].failed = True
+    with pytest.raises(StepFailed, match=r"wipe trx:last-copy$"):
+        guard_data(wipe, disks.context)
+    disks.approved.add("trx:last-copy")
+    guard_data(wipe, disks.context)
+
+
+def test_destroy_covers_every_volume_of_a_chain(topology, target):
+    chain = replace(topology.workload("tron"), extra_volumes=(Volume("logs", 2**30, "local"),))
+    topology = topology.with_component(chain)
+    disks = Disks(topology, *make_chain("worker-3"), Copy("local", "logs", "worker-3", "/var/mnt/tron-logs"))
+    plan = disks.annotate(destroy(topology, target, compare_live=False))
+    assert ({loss.name for loss in plan.losses}, plan.last_copies) == (
+        {"chains/data-trx-worker-3-0", "app/logs"},
+        (),
+    )
 
 
 def test_recovery_lists_directories_through_talos_or_asks(topology, plan):

@@ -48,6 +48,7 @@ def test_control_plane_retirement_step_order(
     plan = plan_retirement(larger_cluster, target, ["master-4"])
     assert [step.id for step in plan] == [
         "aws/endpoint-without-master-4",
+        "kubernetes/workloads-before-master-4",
         "kubernetes/drain-master-4",
         "talos/forfeit-master-4",
         "talos/wipe-master-4",
@@ -74,6 +75,7 @@ def test_omni_retirement_step_order(
     through_omni = replace(target, mode="omni")
     plan = plan_retirement(larger_cluster, through_omni, ["master-4"])
     assert [step.id for step in plan] == [
+        "kubernetes/workloads-before-master-4",
         "kubernetes/drain-master-4",
         "omni/member-master-4",
         "talos/etcd-without-master-4",
@@ -109,7 +111,6 @@ def test_lost_machine_is_neither_drained_nor_wiped(
 @pytest.mark.parametrize(
     ("machines", "lost", "message"),
     [
-        (["worker-1"], [], "worker-1 holds the data of solana.* another machine"),
         (["master-1"], [], "master-1 holds the data of vault-server"),
         (["master-4", "master-5"], [], "one at a time.* master-4"),
         (["worker-4"], ["worker-4"], "remove --lost worker-4"),

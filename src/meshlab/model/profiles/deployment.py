@@ -13,6 +13,8 @@ from meshlab.model.constraints import DisruptionBudget
 ROLE_LABEL = "app.kubernetes.io/name"
 KIND_LABELS = {"meshlab/kind": "chain"}
 """With `ROLE_LABEL`, the labels of a chain's pods."""
+WORKLOAD_LABEL = "meshlab/workload"
+"""The name of a pod's workload. Pods that release 0.4.0 or earlier deployed lack it."""
 LOST_NODE_TAINTS = ("node.kubernetes.io/not-ready:NoExecute", "node.kubernetes.io/unreachable:NoExecute")
 """The taints that evict the pods of a node which has lost its link to the control plane."""
 _HEAD_CHECK = """ | {{

@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from meshlab.model import MeshlabError, Topology
+from meshlab.provision.manifests.storage import get_local_path
 from meshlab.provision.plan.data_loss import DataLoss, format_consent, list_last_copies
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
@@ -38,8 +39,12 @@ from meshlab.provision.systems.talos.maintenance.stored_files import (
 
 UNLISTED = "unlisted-data"
 """``MACHINE:unlisted-data`` stands for whatever could not be listed."""
+LAST_COPY = "last-copy"
+"""``WORKLOAD:last-copy`` stands for the data of a chain that has no other replica at the head."""
 _MACHINE_SCOPES = (Destroys.EPHEMERAL, Destroys.SYSTEM_VOLUMES, Destroys.MACHINE)
 _READER_THREADS = 8
+_VAULT_VOLUMES = ("vault-audit", "vault-snapshots")
+"""Their data stays on a machine after the spec has dropped them."""
 
 
 @dataclass(frozen=True)
@@ -76,7 +81,8 @@ def with_data_losses(plan: Plan, topology: Topology, context: OperationContext) 
     losses = []
     for copy, loss in _Inventory(context, list(wipes.values())).iter_losses():
         is_covered = plan.purpose == "destroy" and _is_covered_by_destroy(copy, topology)
-        losses.append(replace(loss, needs_consent=False) if is_covered else loss)
+        if not (is_covered and loss.name.endswith(f":{LAST_COPY}")):
+            losses.append(replace(loss, needs_consent=False) if is_covered else loss)
     return replace(plan, losses=tuple(dict.fromkeys(losses)))
 
 
@@ -93,8 +99,11 @@ def _describe_uncontacted(wipes: Sequence[_Wipe], context: OperationContext) -> 
 
 def _is_covered_by_destroy(copy: DataCopy, topology: Topology) -> bool:
     """The phrase of a destroy covers the spec's own volumes. Unreachable machines must not keep AWS billing."""
-    roles = [item.role for item in topology.workloads if item.role == "vault" or item.is_blockchain]
-    mounts = [f"/var/mnt/{role}{suffix}" for role in roles for suffix in ("", "-audit", "-snapshots")]
+    mounts = [
+        get_local_path(workload, volume)
+        for workload in topology.workloads
+        for volume in (*workload.volumes, *(_VAULT_VOLUMES if workload.role == "vault" else ()))
+    ]
     return copy.name.endswith(UNLISTED) or is_within(copy.path, mounts)
 
 
@@ -113,7 +122,7 @@ def guard_data(step: Step, context: OperationContext, *, attempted: bool = False
     if attempted:
         approved.add(f"{machine}:{UNLISTED}")  # An earlier attempt may have reset the machine already.
     inventory = _Inventory(context, [_Wipe(step, machine, step.settings["address"], scope)])
-    losses = [loss for _, loss in inventory.iter_losses()]
+    losses = list(dict.fromkeys(loss for _, loss in inventory.iter_losses()))
     _require_consent(step, losses, approved, "needs-you" if inventory.is_complete else "retry")
 
 
@@ -176,6 +185,9 @@ class _Inventory:
         """Yield each copy that the wipes erase, and what remains of its data after all of them."""
         for node, wipe in self._wipes.items():
             for copy in filter(self._is_erased, self._iter_copies(node)):
+                if copy.chain:
+                    yield from ((copy, loss) for loss in self._list_chain_losses(copy, wipe))
+                    continue
                 replicas = [other for other in self._stored.copies if other.name == copy.name]
                 remaining = [other.node for other in replicas if self._remains(other)]
                 required = len(replicas) // 2 + 1 if copy.needs_quorum else 1
@@ -185,6 +197,20 @@ class _Inventory:
                     copy,
                     DataLoss(wipe.step.id, wipe.machine, name, copy.kind, nodes, len(remaining) < required),
                 )
+
+    def _list_chain_losses(self, copy: DataCopy, wipe: _Wipe) -> list[DataLoss]:
+        """A replica's volume always needs consent. The chain's last copy needs its own.
+
+        That also holds if the replica is not Ready, because a drain stops it before the wipe.
+        """
+        siblings = [
+            other for other in self._stored.copies if other.chain == copy.chain and other.node != copy.node
+        ]
+        nodes = {other.node for other in siblings if other.healthy}
+        nodes -= {other.node for other in siblings if self._is_erased(other)}
+        loss = DataLoss(wipe.step.id, wipe.machine, copy.name, copy.kind, tuple(sorted(nodes)))
+        workload = self._stored.chain_names.get((copy.chain, copy.node), copy.chain)
+        return [loss] if nodes else [loss, replace(loss, name=f"{workload}:{LAST_COPY}")]
 
     def _read_files(self, node: str) -> StoredFiles | None:
         wipe = self._wipes[node]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from meshlab.live.talos.extensions import get_short_names
-from meshlab.model import Machine, State, Topology
+from meshlab.model import Machine, State, Topology, Workload
 from meshlab.model.spec.talos_options import resolve_talos_options
 from meshlab.provision.maintenance.installers import InstallerChoice, add_extension_check
 from meshlab.provision.maintenance.rejoin_waits import (
@@ -17,8 +17,9 @@ from meshlab.provision.manifests import vault
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
+from meshlab.provision.protection.prediction import FORCED_DRAIN_SETTING, count_parallel_workers
 from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
-from meshlab.provision.systems.chains.steps import STARTUP_DURATIONS
+from meshlab.provision.systems.chains.steps import STARTUP_DURATIONS, add_budget_step
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.steps import API_DURATION, add_apply_step
 from meshlab.provision.systems.omni.calls import connect_to_omni, has_address
@@ -49,6 +50,15 @@ _DRAIN_TIMEOUT_WARNING = (
     "Talos before 1.13 reboots after waiting 5 minutes for Vault's PodDisruptionBudget. Interrupting the run for"
     " longer leaves two pods sealed and Vault without quorum until you unseal them."
 )
+_LEGACY_DRAIN_TIMEOUT_S = 300
+_CHAIN_BLOCKED_WARNING = (
+    "A chain's PodDisruptionBudget makes Omni retry a replica's drain until the others are at the head. If that"
+    " outlasts this run's wait, Omni carries on: repeat the command to resume."
+)
+_CHAIN_TIMEOUT_WARNING = (
+    "Talos before 1.13 reboots after waiting 5 minutes for a chain's PodDisruptionBudget, so a chain goes down if a"
+    " replica needs longer to reach the head."
+)
 
 
 def find_changed_extensions(context: OperationContext, topology: Topology) -> set[str]:
@@ -78,8 +88,13 @@ def add_omni_talos_upgrade(
     running_versions: Mapping[str, str],
     target_version: str,
     installations: Mapping[str, Installation],
+    chains: Sequence[Workload] = (),
 ) -> None:
-    """Add the steps of a Talos upgrade. `running_versions` and `installations` describe the machines that were read."""
+    """Add the steps of a Talos upgrade.
+
+    `running_versions` and `installations` describe the machines that were read. `chains` have the live replicas: a
+    budget that counted one which is not deployed would block its sibling's drain forever.
+    """
     if not machines:
         return
     tracking_settings: dict[str, object] = {
@@ -107,13 +122,21 @@ def add_omni_talos_upgrade(
                 builder, "before", "With a Vault voter missing, the first node reboot could lose quorum.", ()
             ),
         ]
+    budget_steps = [step for chain in chains for step in add_budget_step(builder, chain)]
+    prerequisites += budget_steps
     all_staged = all(
         supports_staged_upgrade(version) for version in (target_version, *running_versions.values())
     )
     count = len(machines)
+    at_once = count_parallel_workers(topology)
     caution = _ORDER_WARNING
     if workload and workload.seal != "awskms":
         caution += f" {_SEALED_WARNING}{_DRAIN_BLOCKED_WARNING if all_staged else _DRAIN_TIMEOUT_WARNING}"
+    if budget_steps and all_staged:
+        caution += f" {_CHAIN_BLOCKED_WARNING}"
+    elif budget_steps:
+        caution += f" {_CHAIN_TIMEOUT_WARNING}"
+        request_settings[FORCED_DRAIN_SETTING] = _LEGACY_DRAIN_TIMEOUT_S
     if ignored := [m.name for m in machines if resolve_talos_options(topology, m).installer_image]:
         caution += f" {format_omni_installer_notice(ignored)}."
     for machine in machines:
@@ -125,7 +148,8 @@ def add_omni_talos_upgrade(
         "omni/talos-version",
         "omni.version",
         f"Upgrade Talos to {target_version} through Omni",
-        "Omni upgrades, drains and reboots one node at a time, control plane first, when all others are ready.",
+        "Omni upgrades, drains and reboots one node at a time, control plane first, when all others are ready."
+        + (f" It takes {at_once} workers at once." if at_once > 1 else ""),
         CALL_DURATION,
         add_workload_baseline(builder, machines, *prerequisites),
         settings=request_settings,

@@ -13,6 +13,7 @@ from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
+from meshlab.provision.protection.running_pods import may_have_chains
 from meshlab.provision.systems.aws.addresses import add_dns_removal_step, get_managed_dns_name
 from meshlab.provision.systems.aws.steps import add_instance_removal_steps
 from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION, RESET_DURATION
@@ -34,7 +35,7 @@ def plan_retirement(
     Raises
     ------
     CannotPlan
-        A machine stores workload data, or more than one is a control-plane node.
+        A machine stores Vault's data, or more than one is a control-plane node.
     UnknownComponent
         A machine is not in the topology.
     InputError
@@ -103,7 +104,12 @@ def _validate_request(
         if name not in names:
             raise InputError.single("--lost", f"{name} is not being retired", f"add --retire {name}")
     for machine in retiring_machines:
-        hosted = [workload.name for workload in topology.workloads if machine.name in workload.machines]
+        # A chain's data can be synced again, so the application and data guards decide about its replicas.
+        hosted = [
+            item.name
+            for item in topology.workloads
+            if machine.name in item.machines and not item.is_blockchain
+        ]
         if hosted:
             raise CannotPlan(
                 f"{machine.name} holds the data of {', '.join(hosted)}, which retiring it would lose: first move the"
@@ -139,11 +145,12 @@ def _add_retirement(
     other_members = [address for address in etcd_addresses if address != machine.address]
     if machine.role == "control-plane" and builder.cloud_machines and get_managed_dns_name(builder):
         last_steps = [add_dns_removal_step(builder, machine, other_members, *last_steps)]
-    if rolling and not lost:
-        drain_step = _add_drain(builder, machine, [add_workload_baseline(builder, [machine], *last_steps)])
-        last_steps = [add_workload_wait(builder, [machine], drain_step)]
-    elif not lost:
+    if not lost:
+        if rolling or may_have_chains(builder):
+            last_steps = [add_workload_baseline(builder, [machine], *last_steps)]
         last_steps = [_add_drain(builder, machine, last_steps)]
+        if rolling:
+            last_steps = [add_workload_wait(builder, [machine], *last_steps)]
     if builder.mode == "omni":
         last_steps = [_add_omni_release(builder, machine, lost, last_steps)]
     elif not lost:
@@ -173,6 +180,7 @@ def _add_retirement(
             intent="remove",
             settings={"node": name},
             natural_key=f"Node {name}",
+            caution=_describe_lost_replicas(builder, name),
         )
     ]
     if machine not in builder.cloud_machines:
@@ -180,6 +188,14 @@ def _add_retirement(
     termination_step = add_instance_removal_steps(builder, machine, *last_steps)
     return (
         _add_omni_unlink(builder, machine, termination_step) if builder.mode == "omni" else termination_step
+    )
+
+
+def _describe_lost_replicas(builder: PlanBuilder, machine: str) -> str:
+    return "; ".join(
+        f"{chain.name} loses its replica on {machine}: afterwards, remove {machine} from its `machines` and apply"
+        for chain in builder.list_chain_workloads()
+        if machine in chain.machines
     )
 
 

@@ -40,6 +40,7 @@ from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
+from meshlab.provision.protection.running_pods import read_running_chains
 from meshlab.provision.systems.kubernetes.upgrading import IMAGE_CONFIG_PATHS
 from meshlab.provision.systems.omni.checks import refuse_unavailable_releases
 from meshlab.provision.systems.omni.extensions import list_all_extensions
@@ -123,7 +124,12 @@ def plan_upgrade(
             refuse_lost_extensions(installations, {}, target_version, builder.mode)
             changed = find_changed_extensions(observed.context, topology) if compare_live else set()
             machines = [machine for machine in candidates if machine in outdated or machine.name in changed]
-            add_omni_talos_upgrade(builder, machines, running, target_version, installations)
+            chains = (
+                read_running_chains(builder, observed.context)
+                if compare_live
+                else builder.list_chain_workloads()
+            )
+            add_omni_talos_upgrade(builder, machines, running, target_version, installations, chains)
             return
         choices = {
             machine: choose_installer(

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 _MAX_LISTED = 7
+CHAIN_DATA = "chain data"
+"""The kind of a chain replica's volume. It needs consent even if other replicas remain."""
 
 
 @dataclass(frozen=True)
@@ -37,7 +39,7 @@ class DataLoss:
         remaining = "no other healthy copy is known"
         if self.other_copies:
             remaining = f"a healthy copy remains on {', '.join(self.other_copies)}"
-            remaining += ", but no quorum" if self.needs_consent else ""
+            remaining += ", but no quorum" if self.needs_consent and self.kind != CHAIN_DATA else ""
         location = "" if self.name.startswith(f"{self.machine}:") else f" on {self.machine}"
         return f"{self.name}{location} ({self.kind}): {remaining}"
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from meshlab.importers.configs.kubectl import import_snapshot
@@ -11,10 +11,13 @@ from meshlab.importers.configs.kubernetes.objects import Index
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.extend import extend_and_map_names
 from meshlab.model import Topology, Workload
+from meshlab.model.chain_replicas import NAMESPACE
 from meshlab.model.components import Application
 from meshlab.model.platform.platform import ServingGroup
 from meshlab.model.serving import list_dependency_edges
 from meshlab.model.snapshot import Record, Snapshot
+from meshlab.provision.protection.running_chains import find_running_chains
+from meshlab.provision.systems.kubernetes.baseline import is_chain_object, is_ready
 
 
 @dataclass(frozen=True)
@@ -31,17 +34,33 @@ class RunningApplications:
     workload_by_controller: Mapping[str, str]
 
     @classmethod
-    def from_snapshot(cls, spec: Topology, snapshot: Snapshot) -> RunningApplications:
-        """Import a snapshot. Applications of the spec that do not run are left out.
+    def from_snapshot(
+        cls, spec: Topology, snapshot: Snapshot, retired: Collection[str] = ()
+    ) -> RunningApplications:
+        """Import a snapshot. Applications and chains of the spec that do not run are left out.
+
+        So are the chain replicas on `retired` machines.
 
         Raises
         ------
         InputError
             An object is malformed.
         """
-        partial_spec = import_snapshot(snapshot, running=True)
+        chains = find_running_chains(spec, snapshot, retired)
+        deployed_names = {chain.name for chain in chains}
+        for chain in spec.workloads:
+            if chain.is_blockchain and chain.name not in deployed_names:
+                # If it runs at all, someone else deployed it, and it is imported like any application.
+                spec = spec.with_component(Application(name=chain.name, min_ready=chain.min_ready))
+        others = Snapshot((record for record in snapshot if not is_chain_object(record)), snapshot.reads)
+        partial_spec = import_snapshot(others, running=True)
         topology, names = extend_and_map_names(spec, partial_spec)
         workload_by_controller: dict[str, str] = {}
+        for chain, stateful_sets in chains.items():
+            topology = topology.with_component(chain)
+            workload_by_controller |= {
+                f"{NAMESPACE}/{normalize_name(name)}": chain.name for name in stateful_sets
+            }
         for component in partial_spec.components:
             if component.name in names:
                 key = f"{component.get('namespace', 'default')}/{component.ids['controller']}"
@@ -84,11 +103,6 @@ def unbind_unready_pods(snapshot: Snapshot, draining_node: str = "") -> Snapshot
     )
 
 
-def is_ready(snapshot: Snapshot, pod: Record) -> bool:
-    """Return whether a pod serves. A terminating pod can still report Ready."""
-    return snapshot.health(pod).state == "up" and not pod.get("metadata", "deletionTimestamp")
-
-
 def iter_controller_pods(snapshot: Snapshot) -> Iterator[tuple[str, Record]]:
     """Yield each unfinished pod, with the key of `RunningApplications.workload_by_controller`."""
     for pod_set in pod_sets(Index(snapshot)):
@@ -120,4 +134,15 @@ def count_required_pods(topology: Topology, group: ServingGroup) -> int:
 def is_replicated_and_stateful(group: ServingGroup) -> bool:
     """Return whether a group's pods hold copies of data or form a quorum, so that they must go down one by one."""
     has_quorum = group.profile is not None and group.profile.quorum == "majority"
-    return group.replicas > 1 and (group.members[0].controller == "statefulset" or has_quorum)
+    main = group.members[0]
+    return group.replicas > 1 and (main.controller == "statefulset" or main.is_blockchain or has_quorum)
+
+
+def list_ready_machines(group: ServingGroup) -> list[str]:
+    """Return the machine of each Ready pod of a group."""
+    return [
+        machine
+        for member in group.members
+        for replica, machine in enumerate(member.bound)
+        if machine and replica not in member.unready_replicas
+    ]

@@ -127,8 +127,10 @@ class ApplicationGate:
         self, snapshot: Snapshot, nodes: dict[str, Record], guarded: GuardedStep, is_draining: bool
     ) -> list[Objection]:
         draining_node = next(iter(nodes.values())).name if is_draining else ""
+        earlier_steps = (self._plan[step_id] for step_id in self._plan.ancestors(guarded.step.id))
+        retired = [step.settings["node"] for step in earlier_steps if step.operation == "kubernetes.node"]
         running = RunningApplications.from_snapshot(
-            self._topology, unbind_unready_pods(snapshot, draining_node)
+            self._topology, unbind_unready_pods(snapshot, draining_node), retired
         )
         by_subject: dict[str, Objection] = {}
         for machine in nodes:

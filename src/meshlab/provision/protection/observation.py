@@ -25,14 +25,13 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.protection.applications import (
     RunningApplications,
     count_required_pods,
-    is_ready,
     iter_controller_pods,
     list_needed_groups,
     list_services,
 )
 from meshlab.provision.protection.prediction import PredictedInterruption, predict_interruptions
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.kubernetes.baseline import hash_containers
+from meshlab.provision.systems.kubernetes.baseline import hash_containers, is_ready
 from meshlab.provision.systems.kubernetes.reading import find_node, read_kinds
 
 FILE_NAME = "interruptions.jsonl"

@@ -2,16 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from meshlab.model import Topology, Workload
+from meshlab.model.components import Orchestrator
 from meshlab.model.platform.platform import ServingGroup
+from meshlab.model.units import humanize_duration
 from meshlab.parameters import Parameters
 from meshlab.parameters.pod_timing import PodTiming
 from meshlab.provision.drain_preview import NodeDrain, preview_drains
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.protection.applications import count_required_pods, list_needed_groups, list_services
+from meshlab.provision.protection.applications import (
+    count_required_pods,
+    list_needed_groups,
+    list_ready_machines,
+    list_services,
+)
+from meshlab.simulate.layers.chains import compute_catch_up_time, count_blocks
+
+FORCED_DRAIN_SETTING = "forced_drain_s"
+"""The setting of an upgrade through Omni whose blocked drains go ahead after this many seconds."""
 
 
 @dataclass(frozen=True)
@@ -28,6 +39,10 @@ class PredictedInterruption:
         The total time with too few Ready pods, from median durations.
     handover_s
         The time without a primary or leader, which readiness does not show.
+    lasting
+        Whether it stays down, because its data leaves with a machine. `seconds` then ends with the drain.
+    risk
+        Why nothing ensures that a replicated chain keeps serving; empty if something does.
     """
 
     application: str
@@ -36,6 +51,8 @@ class PredictedInterruption:
     machines: tuple[str, ...] = ()
     seconds: float = 0.0
     handover_s: float = 0.0
+    lasting: bool = False
+    risk: str = ""
 
 
 def predict_interruptions(plan: Plan, topology: Topology) -> list[PredictedInterruption]:
@@ -48,8 +65,15 @@ def predict_interruptions(plan: Plan, topology: Topology) -> list[PredictedInter
     timing = PodTiming(Parameters.defaults())
     outages: dict[str, dict[tuple[str, ...], float]] = {}
     handovers: dict[str, float] = {}
+    lasting: set[str] = set()
+    removed: list[str] = []
     for drain in drains:
         stopped = {platform.get_group(name).name for name in drain.interrupted}
+        stopped_chains = _list_stopped_chains(topology, drain.machines, removed)
+        stopped |= stopped_chains
+        if drain.action == "remove":
+            removed += drain.machines
+            lasting |= stopped_chains
         durations: dict[str, float] = {}
         for group, seconds in _iter_pod_downtimes(plan, topology, drain, timing):
             outages.setdefault(group.name, {})
@@ -66,6 +90,11 @@ def predict_interruptions(plan: Plan, topology: Topology) -> list[PredictedInter
             # Without such a cause, it lacks Vault or a network path at least until the node returns.
             seconds = max(causes) if causes else _estimate_node_downtime(plan, drain)
             outages.setdefault(name, {})[drain.machines] = seconds
+    risks = {}
+    for chain, risk, seconds in _iter_unprotected_chains(plan, topology, drains):
+        risks[chain.name] = risk
+        if seconds and not outages.setdefault(chain.name, {}):
+            outages[chain.name] = {chain.machines: seconds}
     predictions = [
         PredictedInterruption(
             group.name,
@@ -74,11 +103,64 @@ def predict_interruptions(plan: Plan, topology: Topology) -> list[PredictedInter
             tuple(machine for machines in outages[group.name] for machine in machines),
             round(sum(outages[group.name].values()), 1),
             handovers.get(group.name, 0.0),
+            group.name in lasting,
+            risks.get(group.name, ""),
         )
         for group in list_services(topology)
         if group.name in outages
     ]
     return sorted(predictions, key=lambda prediction: (-prediction.seconds, prediction.application))
+
+
+def _list_stopped_chains(topology: Topology, machines: Collection[str], removed: Collection[str]) -> set[str]:
+    """Return the chains that cannot spare the machines, even if a budget or the guard will hold the step back."""
+    stopped = set()
+    for group in (group for group in list_services(topology) if group.members[0].is_blockchain):
+        ready = set(list_ready_machines(group)).difference(removed)
+        if not ready.isdisjoint(machines) and len(ready.difference(machines)) < group.min_ready:
+            stopped.add(group.name)
+    return stopped
+
+
+def _iter_unprotected_chains(
+    plan: Plan, topology: Topology, drains: Sequence[NodeDrain]
+) -> Iterator[tuple[Workload, str, float]]:
+    """Yield each replicated chain that Omni can stop, with the reason and the downtime in the worst order."""
+    drains = [drain for drain in drains if plan[drain.steps[0]].until]
+    if not drains:
+        return
+    settings = plan[drains[0].steps[0]].settings
+    machines = {machine for drain in drains for machine in drain.machines}
+    for chain in topology.workloads:
+        if not chain.is_blockchain or len(machines.intersection(chain.machines)) < 2:
+            continue
+        node_s = _estimate_node_downtime(plan, drains[0])
+        # The next drain starts once the node is Ready, or at the same time if workers are upgraded in parallel.
+        overlap_s = _estimate_chain_recovery(chain, node_s) + (
+            node_s if count_parallel_workers(topology) > 1 else 0
+        )
+        has_budget = any(step.id == f"kubernetes/{chain.name}-budget" for step in plan)
+        if not (
+            has_budget and chain.budget and chain.budget.count_desired_pods(chain.replicas) >= chain.min_ready
+        ):
+            yield chain, "no PodDisruptionBudget keeps enough replicas Ready", round(overlap_s, 1)
+        elif timeout_s := settings.get(FORCED_DRAIN_SETTING):
+            risk = f"Talos before 1.13 reboots anyway after a drain of {humanize_duration(timeout_s)}"
+            yield chain, risk, round(max(0.0, overlap_s - timeout_s), 1)
+
+
+def count_parallel_workers(topology: Topology) -> int:
+    """Return how many workers Omni upgrades at once."""
+    return max((omni.workers_at_once for omni in topology.get_components(Orchestrator)), default=1)
+
+
+def _estimate_chain_recovery(chain: Workload, downtime_s: float) -> float:
+    """Return the median time from a replica's start until it is back at the head."""
+    parameters = Parameters.defaults()
+    start_s = parameters.distribution(f"{chain.role}.warm-restart").quantile(0.5)
+    rate = parameters.distribution(f"{chain.role}.catch-up").quantile(0.5)
+    lag_blocks = count_blocks(0.0, downtime_s + start_s, chain.role, parameters)
+    return start_s + compute_catch_up_time(lag_blocks, 0.0, chain.role, parameters, rate)
 
 
 def _iter_pod_downtimes(
@@ -88,7 +170,12 @@ def _iter_pod_downtimes(
     for pod in drain.pods:
         workload = topology.workload(pod.workload)
         delay_s = _estimate_move(workload, drain, timing) if pod.outcome == "moves" else node_downtime_s
-        yield topology.platform.get_group(workload), delay_s + timing.draw_startup(workload)
+        startup_s = (
+            _estimate_chain_recovery(workload, delay_s)
+            if workload.is_blockchain
+            else timing.draw_startup(workload)
+        )
+        yield topology.platform.get_group(workload), delay_s + startup_s
 
 
 def _estimate_move(workload: Workload, drain: NodeDrain, timing: PodTiming) -> float:

@@ -1,7 +1,7 @@
 """Decide whether the applications can lose a node now.
 
 An interruption that neither waiting nor a drain could avoid, such as that of a single replica, is allowed: the plan
-predicted it. Vault is left to the quorum guard, and blockchain nodes to their own waits.
+predicted it. Vault is left to the quorum guard.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from meshlab.provision.drain_preview import DrainAction, take_down
 from meshlab.provision.protection.applications import (
     count_required_pods,
     is_replicated_and_stateful,
+    list_ready_machines,
     list_services,
 )
 
@@ -35,15 +36,9 @@ def find_objections(
     topology: Topology, machine: str, action: DrainAction, *, paces_replicas: bool = True
 ) -> list[Objection]:
     """Simulate the loss of a machine. In `topology`, only the Ready pods have a machine."""
-    groups = [
-        group
-        for group in list_services(topology)
-        if not group.members[0].is_managed and _count_ready(group, machine)
-    ]
-    if recovering := [
-        objection for group in groups if (objection := _check_recovery(topology, group, machine))
-    ]:
+    if recovering := find_recovering(topology, machine):
         return recovering
+    groups = _list_guarded_groups(topology, machine)
     concentrated = [
         group for group in groups if is_replicated_and_stateful(group) and _count_ready(group, machine) > 1
     ]
@@ -67,6 +62,20 @@ def find_objections(
     ]
 
 
+def find_recovering(topology: Topology, machine: str) -> list[Objection]:
+    """Return the applications whose other pods must become Ready before a machine may go down."""
+    groups = _list_guarded_groups(topology, machine)
+    return [objection for group in groups if (objection := _check_recovery(topology, group, machine))]
+
+
+def _list_guarded_groups(topology: Topology, machine: str) -> list[ServingGroup]:
+    return [
+        group
+        for group in list_services(topology)
+        if group.members[0].role != "vault" and _count_ready(group, machine)
+    ]
+
+
 def _simulate(topology: Topology, machine: str, action: DrainAction) -> set[str]:
     """Return the groups that drop below their minimum of Ready pods."""
     _, stopped = take_down(initial_placement(topology).scheduler(), topology, [machine], action)
@@ -75,7 +84,7 @@ def _simulate(topology: Topology, machine: str, action: DrainAction) -> set[str]
 
 def _count_ready(group: ServingGroup, machine: str = "") -> int:
     """Count a group's Ready pods, on one machine or on all."""
-    nodes = [node for member in group.members for node in member.bound if node]
+    nodes = list_ready_machines(group)
     return nodes.count(machine) if machine else len(nodes)
 
 
@@ -85,7 +94,7 @@ def _check_recovery(topology: Topology, group: ServingGroup, machine: str) -> Ob
     if ready >= group.replicas:
         return None
     lost = _count_ready(group, machine)
-    budget = group.members[0].disruption_budget
+    budget = group.members[0].budget
     if ready - lost < count_required_pods(topology, group):
         can_spare = False
     elif budget is not None:

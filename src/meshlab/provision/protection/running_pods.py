@@ -2,12 +2,31 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 
 from meshlab.live.target import Target
-from meshlab.model import MeshlabError, Topology
+from meshlab.model import MeshlabError, Topology, Workload
 from meshlab.provision.drain_preview import iter_batches
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.protection.running_chains import CHAIN_KINDS, find_running_chains
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.reading import read_kinds
+
+
+def may_have_chains(builder: PlanBuilder) -> bool:
+    """Return whether the spec has a chain, or had one in an earlier run."""
+    return bool(builder.list_chain_workloads()) or "kubernetes/chains-namespace" in builder.completed_steps
+
+
+def read_running_chains(builder: PlanBuilder, context: OperationContext) -> list[Workload]:
+    """Return the chains with their live replicas, or the spec's if Kubernetes cannot be read."""
+    with suppress(MeshlabError):
+        if may_have_chains(builder) and context.connections.kubernetes.ready():
+            snapshot = read_kinds(context, "reading the chain replicas", *CHAIN_KINDS)
+            return list(find_running_chains(builder.topology, snapshot))
+    return list(builder.list_chain_workloads())
 
 
 def with_running_pods(plan: Plan, topology: Topology, target: Target) -> Plan:

@@ -12,6 +12,7 @@ from meshlab.provision.protection.applications import is_replicated_and_stateful
 from meshlab.provision.protection.health import list_health_checks
 from meshlab.provision.protection.observation import ObservedInterruption
 from meshlab.provision.protection.prediction import PredictedInterruption, predict_interruptions
+from meshlab.provision.protection.rule import find_recovering
 from meshlab.provision.protection.scope import find_guarded_steps
 
 _MAX_APPLICATIONS = 8
@@ -30,9 +31,16 @@ def format_protection_notices(plan: Plan, topology: Topology) -> list[str]:
         parts = (
             [join_truncated(map(_format_prediction, interrupted), _MAX_APPLICATIONS)] if interrupted else []
         )
-        if serving := [prediction.application for prediction in predictions if prediction not in interrupted]:
+        spared = [prediction for prediction in predictions if prediction not in interrupted]
+        if serving := [prediction.application for prediction in spared if not prediction.risk]:
             parts.append(f"none for {join_truncated(serving, 5)}")
+        if possible := [prediction.application for prediction in spared if prediction.risk]:
+            parts.append(f"possible for {join_truncated(possible, 5)}")
         lines.append(f"predicted interruptions: {'; '.join(parts)}")
+    for risk in dict.fromkeys(prediction.risk for prediction in predictions if prediction.risk):
+        names = (prediction.application for prediction in predictions if prediction.risk == risk)
+        lines.append(f"{join_truncated(names, 5)} can lose every replica while one catches up: {risk}")
+    lines += _describe_waits(plan)
     if required := [name for name, check in list_health_checks(topology) if not check.optional]:
         lines.append(f"your health checks must pass first: {join_truncated(dict.fromkeys(required), 5)}")
     if any(guarded.step.until for guarded in guarded_steps):
@@ -40,7 +48,21 @@ def format_protection_notices(plan: Plan, topology: Topology) -> list[str]:
     return lines
 
 
+def _describe_waits(plan: Plan) -> list[str]:
+    """Name the applications that would hold the run back, if the running pods were read."""
+    topology = plan.observed_topology
+    if topology is None:
+        return []
+    machines = (machine for guarded in find_guarded_steps(plan).values() for machine in guarded.machines)
+    waits = [str(objection) for machine in machines for objection in find_recovering(topology, machine)]
+    if not waits:
+        return []
+    return [f"the guard prevents interruptions by waiting for more Ready pods of {join_truncated(waits, 3)}"]
+
+
 def _format_prediction(prediction: PredictedInterruption) -> str:
+    if prediction.lasting:
+        return f"{prediction.application} permanently ({join_truncated(prediction.machines, 3)})"
     if not prediction.seconds:
         return f"{prediction.application} {format_seconds(prediction.handover_s)} per leader change"
     machines = join_truncated(prediction.machines, 3)
@@ -52,8 +74,8 @@ def _warn_unprotected(topology: Topology) -> list[str]:
         group.name
         for group in list_services(topology)
         if is_replicated_and_stateful(group)
-        and not group.members[0].is_managed
-        and group.members[0].disruption_budget is None
+        and group.members[0].role != "vault"  # The upgrade applies its budget.
+        and group.members[0].budget is None
     ]
     if not unprotected:
         return []

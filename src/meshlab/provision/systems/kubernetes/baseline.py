@@ -7,6 +7,8 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
+from meshlab.live.chains import get_chain_role, get_pinned_machine
+from meshlab.model.chain_replicas import NAMESPACE
 from meshlab.model.parsing.coercion import dig
 from meshlab.model.snapshot import Record, Snapshot
 from meshlab.model.snapshot.health import replica_counts
@@ -84,9 +86,10 @@ class Baseline:
             reasons[workload] = f"{pod.name}: {'not reported since the reboot' if stale else health.reason}"
             if pod.node in names and workload not in degraded:
                 unrecovered_workloads[workload] = reasons[workload]
+        drained_replicas = _list_drained_replicas(snapshot, nodes)
         for workload, baseline_count in self.ready.items():
             required_count = _count_required_pods(snapshot, workload, baseline_count)
-            if counts[workload] < required_count:
+            if counts[workload] < required_count and workload not in drained_replicas:
                 reason = reasons.get(workload, "no replacement pod yet")
                 unrecovered_workloads[workload] = (
                     f"{counts[workload]} of {required_count} pods Ready; {reason}"
@@ -97,6 +100,28 @@ class Baseline:
 def get_boot_id(node: Record) -> str:
     """Return the boot ID that a Node's kubelet last reported."""
     return str(node.get("status", "nodeInfo", "bootID") or "")
+
+
+def is_ready(snapshot: Snapshot, pod: Record) -> bool:
+    """Return whether a pod serves. A terminating pod can still report Ready."""
+    return snapshot.health(pod).state == "up" and not pod.get("metadata", "deletionTimestamp")
+
+
+def is_chain_object(record: Record) -> bool:
+    """Return whether meshlab deployed an object for a chain."""
+    return record.namespace == NAMESPACE and bool(get_chain_role(record.data))
+
+
+def _list_drained_replicas(snapshot: Snapshot, nodes: Collection[Record]) -> set[str]:
+    """Return the chain replicas that cannot return, because their node stays cordoned for its retirement."""
+    cordoned = {node.name for node in nodes if node.get("spec", "unschedulable")}
+    running = {pod.owner for pod in snapshot.get_records("Pod") if pod.node}
+    return {
+        "/".join(record.key)
+        for record in filter(is_chain_object, snapshot.get_records("StatefulSet"))
+        if record.key not in running
+        and get_pinned_machine(record.get("spec", "template", "spec")) in cordoned
+    }
 
 
 def _iter_serving_pods(snapshot: Snapshot) -> Iterator[tuple[str, Record]]:

@@ -127,11 +127,12 @@ class DrainNode(Operation):
                     continue
                 with translate_kubernetes_errors(self.step.title):
                     if not _try_evict(context.connections.kubernetes, pod.namespace, pod.name):
-                        blocked_pods.append(pod.name)
+                        blocked_pods.append(pod)
             if blocked_pods:
                 return Absent(
-                    f"a PodDisruptionBudget blocks eviction of {', '.join(blocked_pods)}",
-                    f"The node stays cordoned: resume, or run `kubectl uncordon {name}`",
+                    f"a PodDisruptionBudget blocks eviction of {', '.join(pod.name for pod in blocked_pods)}",
+                    f"The node stays cordoned: resume, or run `kubectl uncordon {name}`. To accept the interruption,"
+                    f" first run `kubectl -n {blocked_pods[0].namespace} delete pod {blocked_pods[0].name}`",
                 )
             if held_pods:
                 return Absent(

@@ -6,10 +6,15 @@ Sources: longhorn-manager ``k8s/pkg/apis/longhorn/v1beta2/replica.go``; Rook ``p
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
+from meshlab.live.chains import index_replica_pods
+from meshlab.model.chain_replicas import NAMESPACE
 from meshlab.model.parsing.coercion import dig
+from meshlab.model.profiles import CHAINS
+from meshlab.model.profiles.deployment import WORKLOAD_LABEL
+from meshlab.provision.plan.data_loss import CHAIN_DATA
 from meshlab.provision.systems.kubernetes.calls import is_condition_true
 
 if TYPE_CHECKING:
@@ -33,6 +38,8 @@ class DataCopy:
         Whether a process serves the replica now, so that `healthy` is a current observation.
     needs_quorum
         Whether a majority of the replicas must remain.
+    chain
+        The role of the chain whose replica it belongs to. Such a copy is `healthy` while that replica is Ready.
     """
 
     name: str
@@ -42,15 +49,20 @@ class DataCopy:
     healthy: bool = False
     running: bool = False
     needs_quorum: bool = False
+    chain: str = ""
 
 
 @dataclass(frozen=True)
 class StoredData:
-    """The `copies` that storage objects declare, the `host_paths` that pods write to, and each Node's addresses."""
+    """The `copies` that storage objects declare, the `host_paths` that pods write to, and each Node's addresses.
+
+    `chain_names` has the workload of each chain replica, by role and node.
+    """
 
     copies: Sequence[DataCopy]
     host_paths: Sequence[DataCopy]
     addresses: Mapping[str, Sequence[str]]
+    chain_names: Mapping[tuple[str, str], str] = field(default_factory=dict)
 
     def get_node_name(self, machine: str, address: str) -> str:
         """Return the name of a machine's Node, which can differ in an adopted cluster."""
@@ -71,8 +83,10 @@ def read_stored_data(api: KubernetesApi) -> StoredData:
         if error.status != 404:
             raise
         replicas = []
+    pods = api.list("v1", "Pod")
+    chain_pods = index_replica_pods(pods)
     copies = [
-        *_iter_local_volumes(volumes, nodes),
+        *(_mark_chain_data(copy, chain_pods, nodes) for copy in _iter_local_volumes(volumes, nodes)),
         *_iter_longhorn_replicas(replicas, volumes, nodes),
         *_iter_ceph_daemons(api.list("apps/v1", "Deployment"), nodes),
     ]
@@ -84,7 +98,24 @@ def read_stored_data(api: KubernetesApi) -> StoredData:
         ]
         for name, node in nodes.items()
     }
-    return StoredData(copies, list(_iter_host_paths(api.list("v1", "Pod"))), addresses)
+    chain_names = {
+        key: pod["metadata"]["labels"].get(WORKLOAD_LABEL, key[0]) for key, pod in chain_pods.items()
+    }
+    return StoredData(copies, list(_iter_host_paths(pods)), addresses, chain_names)
+
+
+def _mark_chain_data(
+    copy: DataCopy, chain_pods: Mapping[tuple[str, str], Object], nodes: Mapping[str, Object]
+) -> DataCopy:
+    """Recognise a volume of a chain replica: by its pod's claims, or without a pod by the name of its folder."""
+    if not copy.name.startswith(f"{NAMESPACE}/"):
+        return copy
+    for (role, node), pod in chain_pods.items():
+        if node == copy.node and copy.name.endswith(f"-{pod['metadata']['name']}"):
+            is_serving = is_condition_true(pod, "Ready") and "deletionTimestamp" not in pod["metadata"]
+            return replace(copy, kind=CHAIN_DATA, chain=role, healthy=is_serving and _is_ready(nodes, node))
+    folder = copy.path.rpartition("/")[2]
+    return replace(copy, kind=CHAIN_DATA, chain=folder) if folder in CHAINS else copy
 
 
 def _name_volume(volume: Object) -> str:
