@@ -431,6 +431,7 @@ class Cluster(Analyses):
         leave_out: Names | None = None,
         aws_only: bool | None = None,
         omni_rollout: bool | None = None,
+        resync: str | None = None,
         **options: Any,
     ) -> ClusterPlan:
         """Plan the steps that make the live systems match the design. Nothing changes until it is approved.
@@ -457,6 +458,8 @@ class Cluster(Analyses):
             Replace Vault's unseal keys (``"3/5"``), a CA, Ethereum's JWT secret, or Vault's seal.
         defragment, repair_members, sync_clocks
             Defragment etcd, reconcile its members, or reboot machines whose clock is skewed.
+        resync
+            The chain replica whose data is erased and synced again, such as ``"tron@worker-6"``.
         adopt
             Take ownership of existing resources.
         destroy, leave_out, aws_only

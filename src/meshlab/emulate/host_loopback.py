@@ -31,12 +31,9 @@ def _list_pod_names(topology: Topology) -> list[str]:
     for workload in topology.get_components(Workload):
         if workload.role == "vault":
             names += [f"{vault.NAMESPACE}/{pod}" for pod in vault.list_pod_names(workload.replicas)]
-        elif len(workload.machines) == 1:
-            names.append(f"{chain_replicas.NAMESPACE}/{workload.name}-0")
-        else:
-            names += [
-                f"{chain_replicas.NAMESPACE}/{workload.name}-{n}-0" for n in range(len(workload.machines))
-            ]
+        elif workload.is_blockchain:
+            replicas = chain_replicas.list_replicas(topology, workload)
+            names += [f"{chain_replicas.NAMESPACE}/{replica.pod}" for replica in replicas]
     return names
 
 

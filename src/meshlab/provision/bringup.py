@@ -43,6 +43,8 @@ from meshlab.provision.systems.aws.attribution import describe_last_change
 from meshlab.provision.systems.aws.reachability import require_reachable_machines
 from meshlab.provision.systems.aws.steps import add_aws_removal_steps, add_leftover_check
 from meshlab.provision.systems.aws.unsupported import require_supported_design
+from meshlab.provision.systems.chains.deployed import load_deployed
+from meshlab.provision.systems.chains.volumes import require_room_to_grow
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.unknown_nodes import find_unknown_nodes
 from meshlab.provision.systems.omni.steps import describe_omni_leftovers
@@ -82,6 +84,9 @@ class Drift:
 
 _EXTRA_NODE_MESSAGE = "not in the spec: to remove the node, run `apply --retire` with a spec that includes it"
 _EXTRA_OBJECT_MESSAGE = "created by meshlab, but no longer in the spec: delete it with kubectl"
+_DEPARTING_MESSAGE = "no longer in the spec: `meshlab apply` removes it"
+_REMOVAL_STAGES = ("chains.scale", "chains.erase")
+"""The operations that precede the deletion of a replica's objects. Drift lists the objects instead."""
 _UNOWNED_MESSAGE = "not created or adopted by this meshlab state: `apply --adopt` takes it over"
 _EXTRA_MEMBER_MESSAGE = "not a control-plane node in the spec: `apply --repair-members` removes it from etcd"
 
@@ -146,6 +151,10 @@ def plan_bringup(
         if builder.mode == "direct" or not without_omni:
             _require_explicit_addresses(builder)
         require_supported_design(builder)
+        if compare_live:
+            load_deployed(builder, observed.context)
+        if not report_only:
+            require_room_to_grow(builder, observed.context)
         for system in SYSTEMS:
             system.bring_up(builder)
         if not report_only:
@@ -398,7 +407,7 @@ def detect_drift(topology: Topology, target: Target, mode: Mode | None = None) -
 
 def _detect_workload_drift(topology: Topology, target: Target) -> Drift:
     plan = workloads.plan_workloads(topology, target, report_only=True)
-    planned = workloads.index_objects(plan.steps)
+    planned = workloads.index_objects(plan.steps)  # This includes what the plan removes.
     deployed = workloads.index_objects(workloads.list_deployed_steps(topology, target))
     with observe_cluster(topology, target) as observed:
         extras = [
@@ -433,7 +442,9 @@ def _describe_drift(plan: Plan, context: OperationContext, extras: list[DriftEnt
     ]
     differences = []
     for step in changed_steps:
-        if step.id not in plan.missing_prerequisites:
+        if step.intent == "remove":
+            differences.append(DriftEntry(step.id, step.natural_key, "extra", _DEPARTING_MESSAGE))
+        elif step.id not in plan.missing_prerequisites and step.operation not in _REMOVAL_STAGES:
             details = (plan.reasons.get(step.id) or "does not exist", last_changes.get(step.id))
             differences.append(make_entry(step, ": ".join(filter(None, details))))
     for name, step_id in unowned_steps.items():

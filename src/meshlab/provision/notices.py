@@ -194,9 +194,7 @@ def _format_workload_notices(plan: Plan, topology: Topology) -> list[str]:
         claims = [item["metadata"]["name"] for item in manifests if item["kind"] == "PersistentVolumeClaim"]
         effect = "a StorageClass may erase their data; local folders keep it"
         return [f"deletes the claims {join_truncated(claims, 20)}: {effect}"] if claims else []
-    paths = sorted(
-        {item["spec"]["local"]["path"] for item in manifests if item["kind"] == "PersistentVolume"}
-    )
+    paths = sorted({item["spec"]["local"]["path"] for item in manifests if "local" in item.get("spec", {})})
     return [
         *([f"these folders must exist on their workload's nodes: {', '.join(paths)}"] if paths else []),
         *_describe_workload_omissions(topology),

@@ -74,6 +74,7 @@ def build_plan(
             target,
             mode=observed.resolve_mode(mode),
             completed_steps=read_completed_steps(observed.journal),
+            report_only=report_only,
         )
         add_steps(builder, observed)
         steps = (
@@ -104,16 +105,22 @@ def build_plan(
         if purpose in DECLARATIVE_PURPOSES:
             if report_only:
                 return compare(plan, observed.context, journal)
-            return with_data_losses(_compare_and_check(plan, observed), topology, observed.context)
+            return _with_losses(_compare_and_check(plan, observed), builder, observed)
         if compare_live:
             check_plan(plan, observed.context)
-            plan = with_data_losses(plan, topology, observed.context)
+            plan = _with_losses(plan, builder, observed)
     actions = {
         step.id: Action.CHECK if step.intent == "check" or is_wait_step(step) else Action.CHANGE
         for step in steps
     }
     edits = {step: tuple(edit.masked() for edit in diffs) for step, diffs in builder.edits.items()}
     return replace(plan, actions=actions, edits=edits)
+
+
+def _with_losses(plan: Plan, builder: PlanBuilder, observed: ObservedState) -> Plan:
+    """Return the plan with the data that its steps erase, and the data on the machines that it wipes."""
+    plan = with_data_losses(plan, observed.topology, observed.context)
+    return replace(plan, losses=(*builder.losses, *plan.losses))
 
 
 def _compare_and_check(plan: Plan, observed: ObservedState) -> Plan:

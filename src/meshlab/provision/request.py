@@ -32,7 +32,7 @@ The Python API also accepts the field names as options, so they cannot change.
 """
 _MODIFIER_FIELDS = ("lost", "snapshot", "leave_out", "aws_only", "installer_image", "drain", "only")
 """Fields that modify an operation. Every other field selects one."""
-_WORKLOAD_FIELDS = ("only", "adopt", "destroy")
+_WORKLOAD_FIELDS = ("only", "adopt", "destroy", "resync")
 
 
 def _format_flag(field: str) -> str:
@@ -87,6 +87,8 @@ class PlanRequest:
         Limits a bring-up, adoption or destroy to the workloads of a running cluster.
     omni_rollout
         Whether a bring-up lets Omni roll out config changes itself, without drains or a test on one machine first.
+    resync
+        The chain replica whose data to erase, as ``WORKLOAD@MACHINE``.
     """
 
     reboot: tuple[str, ...] = ()
@@ -112,6 +114,7 @@ class PlanRequest:
     drain: bool | None = None
     only: Literal["workloads"] | None = None
     omni_rollout: bool = False
+    resync: str = ""
 
     def __post_init__(self) -> None:
         if not (self.recover or self.save) and str(self.snapshot) in get_args(RecoverySystem):
@@ -175,6 +178,7 @@ class PlanRequest:
             etcd_members,
             reboot,
             rejoin_waits,
+            resync,
             retire,
             snapshots,
             upgrade,
@@ -183,6 +187,8 @@ class PlanRequest:
         from meshlab.provision.maintenance.rotation import ca, jwt, seal, shares
         from meshlab.provision.systems.workloads import is_workloads_plan
 
+        if replica := resync.get_resynced_replica(plan):
+            return cls(resync=replica)
         if is_workloads_plan(plan):
             return cls(only="workloads", destroy=plan.purpose == "destroy")
         if any(step.operation == "strongbox.adopt" for step in plan):
@@ -264,6 +270,7 @@ class PlanRequest:
             disk_space,
             etcd_members,
             reboot,
+            resync,
             retire,
             snapshots,
             upgrade,
@@ -274,6 +281,8 @@ class PlanRequest:
 
         if self.adopt:
             return plan_adoption(topology, target, mode, only_workloads=bool(self.only))
+        if self.resync:
+            return resync.plan_resync(topology, target, self.resync, compare_live=compare_live)
         if self.only and self.destroy:
             return plan_workload_removal(topology, target, compare_live=compare_live)
         if self.only:

@@ -21,9 +21,17 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.planner import build_plan
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.state.workspace import Workspace
+from meshlab.provision.systems.chains.deployed import get_deployed, load_deployed
 from meshlab.provision.systems.chains.system import SYSTEM as CHAINS
+from meshlab.provision.systems.chains.volumes import require_room_to_grow
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.kubernetes.steps import API_READY_STEP, REMOVE_DURATION, add_apply_step
+from meshlab.provision.systems.kubernetes.steps import (
+    API_READY_STEP,
+    add_apply_step,
+    add_delete_step,
+    format_path,
+    refer_to,
+)
 from meshlab.provision.systems.secret_store.steps import SECRET_STORE_DURATION
 from meshlab.provision.systems.vault.rollout import add_vault_rollout
 from meshlab.provision.systems.vault.steps import add_vault_steps
@@ -32,8 +40,6 @@ from meshlab.provision.systems.verify import add_partial_verification
 from meshlab.provision.systems.workloads import (
     CLUSTER_UID,
     CheckPrerequisites,
-    RemoveClaim,
-    RemoveEmptyNamespace,
     read_cluster_uid,
     require_same_cluster,
 )
@@ -42,7 +48,6 @@ _DIRECTORIES_PER_GENERATION = 100
 """Local volumes keep the files of a destroyed Vault, so the next one starts in another directory."""
 _REMOVAL_STAGES = {"StatefulSet": 0, "PersistentVolumeClaim": 1, "Namespace": 3}
 _OTHER_KINDS_STAGE = 2
-_REMOVAL_OPERATIONS = {"PersistentVolumeClaim": RemoveClaim.name, "Namespace": RemoveEmptyNamespace.name}
 _REMOVAL_REASONS = {
     "PersistentVolumeClaim": "Releases the volume. The reclaim policy of its StorageClass may delete the data.",
     "PersistentVolume": "The files stay in the folder on the node.",
@@ -73,6 +78,10 @@ def plan_workloads(
         is_own_cluster = not is_foreign and "kubernetes" in context.connections.systems
         if is_own_cluster:
             require_default_storage(topology)
+        if compare_live:
+            load_deployed(builder, context)
+        if is_own_cluster and not report_only:
+            require_room_to_grow(builder, context)
         workloads = _select_workloads(builder, is_own_cluster)
         _add_prerequisites(builder, _read_server(context) if compare_live else "", workloads)
         if not all(workload.storage_class for workload in workloads):
@@ -85,7 +94,7 @@ def plan_workloads(
             add_vault_rollout(builder, context, report_only=report_only)
         _add_verification(builder, workloads)
         if compare_live and is_foreign:
-            _tie_to_cluster(builder, context)
+            tie_to_cluster(builder, context)
 
     try:
         return build_plan(
@@ -119,7 +128,7 @@ def require_default_storage(topology: Topology) -> None:
 def _select_workloads(builder: PlanBuilder, is_own_cluster: bool) -> list[Workload]:
     candidates = (builder.find_vault(), *builder.list_chain_workloads())
     workloads = [workload for workload in candidates if workload and workload.machines]
-    if not workloads:
+    if not workloads and not get_deployed(builder).list_departing(()):
         raise CannotPlan(
             f"{builder.topology.name} has no Vault or chain node to deploy: add a workload with a `role` and `machines`"
         )
@@ -169,7 +178,7 @@ def _add_verification(builder: PlanBuilder, workloads: Sequence[Workload]) -> No
     )
 
 
-def _tie_to_cluster(builder: PlanBuilder, context: OperationContext) -> None:
+def tie_to_cluster(builder: PlanBuilder, context: OperationContext) -> None:
     """Make the steps, and so their approval, valid for one cluster: that of the earlier deployments, if any."""
     deployed = list_deployed_steps(builder.topology, builder.target)
     uid = deployed[0].settings[CLUSTER_UID] if deployed else read_cluster_uid(context)
@@ -209,30 +218,21 @@ def iter_objects(step: Step) -> Iterator[Manifest]:
     """Yield a reference to the object that a step applies, and to each claim of a StatefulSet."""
     settings = step.settings
     if "kept" in settings:
-        yield _refer_to("v1", "Secret", settings["name"], settings["namespace"])
+        yield refer_to("v1", "Secret", settings["name"], settings["namespace"])
     if not (manifest := settings.get("manifest")):
         return
     name = manifest["metadata"]["name"]
     namespace = manifest["metadata"].get("namespace", "")
-    yield _refer_to(manifest["apiVersion"], manifest["kind"], name, namespace)
+    yield refer_to(manifest["apiVersion"], manifest["kind"], name, namespace)
     for template in manifest.get("spec", {}).get("volumeClaimTemplates", ()):
         for ordinal in range(manifest["spec"]["replicas"]):
             claim = f"{template['metadata']['name']}-{name}-{ordinal}"
-            yield _refer_to("v1", "PersistentVolumeClaim", claim, namespace)
-
-
-def _refer_to(api_version: str, kind: str, name: str, namespace: str) -> Manifest:
-    metadata = {"name": name} | ({"namespace": namespace} if namespace else {})
-    return {"apiVersion": api_version, "kind": kind, "metadata": metadata}
+            yield refer_to("v1", "PersistentVolumeClaim", claim, namespace)
 
 
 def index_objects(steps: Sequence[Step]) -> dict[str, Manifest]:
     """Return the objects of these steps by their description, such as ``Secret vault/vault-tls``."""
-    return {f"{item['kind']} {_format_path(item)}": item for step in steps for item in iter_objects(step)}
-
-
-def _format_path(item: Manifest) -> str:
-    return "/".join(filter(None, (item["metadata"].get("namespace"), item["metadata"]["name"])))
+    return {f"{item['kind']} {format_path(item)}": item for step in steps for item in iter_objects(step)}
 
 
 def plan_workload_removal(topology: Topology, target: Target, *, compare_live: bool = True) -> Plan:
@@ -258,7 +258,10 @@ def plan_workload_removal(topology: Topology, target: Target, *, compare_live: b
         for stage in sorted(stages):
             previous = builder.leaf_steps
             for name in stages[stage]:
-                _add_removal(builder, name, objects[name], previous)
+                reason = _REMOVAL_REASONS.get(
+                    objects[name]["kind"], "meshlab created or adopted it for the workloads."
+                )
+                add_delete_step(builder, objects[name], reason, *previous)
         builder.add(
             "remove/strongbox",
             "strongbox.retire",
@@ -271,23 +274,7 @@ def plan_workload_removal(topology: Topology, target: Target, *, compare_live: b
             settings={"prefixes": [f"{role} " for role in ("vault", *chains.CHAINS)]},
         )
         if compare_live:
-            _tie_to_cluster(builder, observed.context)
+            tie_to_cluster(builder, observed.context)
 
     name = f"Destroy the workloads of {topology.name}"
     return build_plan(topology, target, name, add_steps, purpose="destroy", compare_live=compare_live)
-
-
-def _add_removal(builder: PlanBuilder, name: str, item: Manifest, prerequisites: Sequence[str]) -> None:
-    kind = item["kind"]
-    builder.add(
-        f"remove/kubernetes/{_format_path(item).replace('/', '-')}-{kind.lower()}",
-        _REMOVAL_OPERATIONS.get(kind, "kubernetes.apply"),
-        f"Delete {name}",
-        _REMOVAL_REASONS.get(kind, "meshlab created or adopted it for the workloads."),
-        REMOVE_DURATION,
-        *prerequisites,
-        system="kubernetes",
-        intent="remove",
-        settings={"manifest": item},
-        natural_key=name,
-    )

@@ -6,6 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+import meshlab
+from fakes.chain_objects import deploy
 from fakes.talos_site import shared_bundle
 from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.secret import Secret
@@ -63,7 +65,7 @@ def test_jwt_is_generated_once_and_applied_before_restart(
 ) -> None:
     with pytest.raises(CannotPlan, match="no Ethereum node"):
         jwt.plan_jwt_rotation(cluster, target)
-    monkeypatch.setattr(jwt, "get_pod_uid", lambda *_: "a")
+    monkeypatch.setattr(jwt, "require_deployed", lambda *_: deploy(cluster))
     with open_context(target, cluster.name) as context:
         context.secret_store.put(JWT, Secret("former", name="jwt"))
         plan = jwt.plan_jwt_rotation(cluster, target)
@@ -79,3 +81,12 @@ def test_jwt_is_generated_once_and_applied_before_restart(
     assert (
         PlanRequest.from_plan(plan, cluster).format_command("a.yaml") == "meshlab apply a.yaml --rotate-jwt"
     )
+
+
+def test_jwt_rotation_restarts_the_unready_replica_first(monkeypatch, target):
+    cluster = meshlab.load("hardened").topology
+    monkeypatch.setattr(jwt, "require_deployed", lambda *_: deploy(cluster, unready=["worker-5"]))
+    with open_context(target, cluster.name) as context:
+        context.secret_store.put(JWT, Secret("former", name="jwt"))
+    plan = jwt.plan_jwt_rotation(cluster, target)
+    assert {"chains/end-ethereum-1", "chains/head-ethereum-1"} <= plan.ancestors("chains/end-ethereum-0")

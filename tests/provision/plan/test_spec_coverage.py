@@ -324,7 +324,9 @@ def test_network_policies_depend_on_cni_support(cluster: Topology, target: Targe
         assert schemas.find_unknown_fields(step.settings["manifest"], schema) == []
         selector = step.settings["manifest"]["spec"]["podSelector"]["matchLabels"]
         [pods] = [s for s in plan if s.id.endswith("-statefulset") and step.id in s.needs]
-        assert pods.settings["manifest"]["spec"]["template"]["metadata"]["labels"] == selector, name
+        assert (
+            pods.settings["manifest"]["spec"]["template"]["metadata"]["labels"].items() >= selector.items()
+        ), name
 
 
 @pytest.mark.parametrize(

@@ -18,6 +18,7 @@ _FIELD_BY_OPTION = {
     option: field for field, option in OPTION_NAMES.items() if option not in _REQUEST_DEFAULTS
 }
 """The `PlanRequest` field of each option that is named differently from its field."""
+_TEXT_FORMS = {"rekey": "threshold/shares, such as '3/5'", "resync": "one replica, as WORKLOAD@MACHINE"}
 _CHOICES = {
     "only": ("workloads",),
     "mode": ("omni", "direct"),
@@ -104,9 +105,9 @@ def _check_option(topology: Topology, name: str, value: Any) -> Any:
         return (value,)
     if name == "snapshot":
         return Path(str(value)).expanduser()
-    if name == "rekey":
+    if name in _TEXT_FORMS:
         if not (isinstance(value, str) and value):
-            raise InputError.single(name, f"must be threshold/shares, such as '3/5', got {value!r}")
+            raise InputError.single(name, f"must be {_TEXT_FORMS[name]}, got {value!r}")
         return value
     machines = tuple(topology.machine(machine_name).name for machine_name in resolve_names(topology, value))
     # An empty selection must not turn into the default operation, a bring-up.

@@ -30,15 +30,22 @@ def export(
     """Export the spec for Terraform, Omni or talosctl, and kubectl. Example: `meshlab export cluster.yaml`
 
     Works offline; the files contain no secrets. `meshlab plan` recognises resources that Terraform creates from them.
+    Chain replicas keep the names that they have in the output directory.
     """
     from meshlab.live.target import Target
-    from meshlab.provision.export.files import README_FILE, export_files
+    from meshlab.provision.export.files import KUBERNETES_FILE, README_FILE, export_files
+    from meshlab.provision.export.replica_names import (
+        describe_name_risks,
+        read_exported_chains,
+        with_exported_names,
+    )
     from meshlab.provision.systems.talos.sizes import format_size_notices
 
     ensure_writable(output, folder=True)
     topology = load_topology(spec)
-    files = export_files(topology, Target.live(), mode)
-    for notice in format_size_notices(topology):
+    exported = read_exported_chains(output / KUBERNETES_FILE)
+    files = export_files(with_exported_names(topology, exported), Target.live(), mode)
+    for notice in (*format_size_notices(topology), *describe_name_risks(topology, exported)):
         print_notice(f"warning: {notice}")
     with report_write_errors(output):
         for name, text in files.items():

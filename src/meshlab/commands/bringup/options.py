@@ -107,6 +107,12 @@ RotateJwt = Annotated[
         "--rotate-jwt", "replace the Engine API JWT secret of the Ethereum clients and restart them"
     ),
 ]
+Resync = Annotated[
+    str | None,
+    _maintenance_option(
+        "--resync", "erase the data of this chain replica, WORKLOAD@MACHINE, and sync it again"
+    ),
+]
 Defragment = Annotated[
     bool, _maintenance_option("--defragment", "defragment etcd and clear its NOSPACE alarm")
 ]

@@ -88,6 +88,7 @@ def plan(
     verbose: Verbose = False,
     omni_rollout: options.OmniRollout = False,
     offline: options.Offline = False,
+    resync: options.Resync = None,
 ) -> None:
     """Preview a bring-up or maintenance operation without changing anything.
 
@@ -213,6 +214,7 @@ def apply(
     context: options.KubeContext = None,
     omni_rollout: options.OmniRollout = False,
     offline: options.Offline = False,
+    resync: options.Resync = None,
 ) -> None:
     """Bring up the cluster, run a maintenance operation, or resume a run.
 

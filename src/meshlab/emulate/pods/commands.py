@@ -1,4 +1,4 @@
-"""Emulate init container and exec commands: ``cp``, ``cat``, ``rm``, ``kill`` and ``vault status``.
+"""Emulate init container and exec commands: ``cp``, ``cat``, ``rm``, ``find -delete``, ``kill`` and ``vault status``.
 
 Pod-supplied text never runs in a shell. The only script executed is meshlab's own ``vault-keeper.sh``. An
 unsupported init script is logged and skipped. An unsupported exec command exits with status 127.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 import shlex
+import shutil
 import signal
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
@@ -60,6 +61,19 @@ def run_init_container(
     # Group 3 is the "|| true" suffix.
     if not match[3]:
         raise ValueError(f"init container {container['name']} exited with status 1")
+
+
+def run_find_delete(container: Spec, mounts: list[tuple[str, Path]]) -> bool:
+    """Emulate a container that empties its volumes with ``find``. Return False for any other command."""
+    match container.get("command"):
+        case ["find", *paths, "-mindepth", "1", "-delete"] if paths and set(paths) <= dict(mounts).keys():
+            for entry in (entry for path in paths for entry in dict(mounts)[path].iterdir()):
+                if entry.is_dir() and not entry.is_symlink():
+                    shutil.rmtree(entry)
+                else:
+                    entry.unlink()
+            return True
+    return False
 
 
 def build_maintenance_command(

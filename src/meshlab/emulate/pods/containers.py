@@ -187,7 +187,9 @@ class Container:
             self.log.write_text(
                 f"{klog_prefix} {self.image or 'no image'}: emulator placeholder; runs nothing\n"
             )
-            self.running = True
+            mounts = resolve_mounts(self._spec, self._context.folders, self._context.variables)
+            self.exit_code = 0 if commands.run_find_delete(self._spec, mounts) else None
+            self.running = not self.finished
             self._startup_probe_passed = True
             self.started_at = time.time()
             return

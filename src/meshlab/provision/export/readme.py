@@ -72,6 +72,8 @@ def _describe_differences(step: Step) -> Iterator[str]:
     settings = step.settings
     if step.operation == "aws.scaling-group":
         yield f"Auto Scaling group {settings['name']} starts empty: attach its instance"
+    if step.operation == "chains.replica" and settings["spares"]:
+        yield "kubectl restarts all replicas of a chain together: apply each once the previous one is Ready"
     if step.operation not in ("omni.cluster", "talos.config"):
         return
     yield "The registry logins of a target file are not exported"

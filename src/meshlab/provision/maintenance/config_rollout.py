@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from meshlab.live.talos.setting_effects import SettingEffect
@@ -24,6 +24,8 @@ from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.state.records import COMPLETION_KINDS, Record, RecordKind
+from meshlab.provision.systems.chains.removal import find_releases
+from meshlab.provision.systems.chains.rollout import stops_serving_replica
 from meshlab.provision.systems.outcome import Found
 from meshlab.provision.systems.talos.config_drift import applies_in_place, changes_network, needs_boot_test
 from meshlab.provision.systems.talos.volume_changes import list_impossible
@@ -132,11 +134,12 @@ def add_rollout(
 
     A node that a failed rollout has left cordoned is uncordoned, also if no config changes.
     """
+    if rollout and rollout.edits:
+        _add_turns(builder, observed, rollout, drain)
+    _hold_until_released(builder, rollout)
     if rollout and rollout.by_omni:
         _mark_step(builder, _OMNI_STEP, "omni_rollout", _OMNI_ROLLOUT_CAUTION)
     elif rollout:
-        if rollout.edits:
-            _add_turns(builder, observed, rollout, drain)
         for step_id in rollout.unchecked & builder.completed_steps:
             _mark_step(builder, step_id, "unchecked", _UNCHECKED_CAUTION if step_id == _OMNI_STEP else "")
     cordoned = set()
@@ -152,9 +155,32 @@ def add_rollout(
             add_uncordon_step(builder, machine, configured)
 
 
-def _mark_step(builder: PlanBuilder, step_id: str, setting: str, caution: str) -> None:
+def _hold_until_released(builder: PlanBuilder, rollout: Rollout | None) -> None:
+    """Keep a machine's config, and so its volumes, until the chain replica that leaves it is gone."""
+    releases = find_releases(builder)
+    machines = [machine for machine in builder.topology.machines if machine.name in releases]
+    if not machines or rollout is None:
+        return
+    for machine in machines:
+        step_id = _get_config_step(builder, machine)
+        if builder.mode == "omni" and (rollout.unchecked or rollout.by_omni):
+            _add_omni_turn(builder, machine)
+            title = f"Reconfigure {machine.name} without its chain replica"
+            _update_step(builder, step_id, [_OMNI_STEP], title=title, may_reboot=False, caution="")
+        _add_needs(builder, [step_id], [releases[machine.name]])
+    _mark_step(builder, _OMNI_STEP, "held", "", [machine.name for machine in machines])
+
+
+def _add_needs(builder: PlanBuilder, step_ids: Collection[str], needs: Sequence[str]) -> None:
     builder.steps = [
-        replace(step, settings={**step.settings, setting: True}, caution=caution or step.caution)
+        replace(step, needs=tuple(dict.fromkeys((*step.needs, *needs)))) if step.id in step_ids else step
+        for step in builder.steps
+    ]
+
+
+def _mark_step(builder: PlanBuilder, step_id: str, setting: str, caution: str, value: object = True) -> None:
+    builder.steps = [
+        replace(step, settings={**step.settings, setting: value}, caution=caution or step.caution)
         if step.id == step_id
         else step
         for step in builder.steps
@@ -206,6 +232,10 @@ def _select_reboots(machines: Sequence[Machine], rollout: Rollout, can_stage: bo
 def _add_turns(builder: PlanBuilder, observed: ObservedState, rollout: Rollout, drain: bool | None) -> None:
     topology = builder.topology
     machines = [node for node in (*topology.control_plane, *topology.workers) if node.name in rollout.edits]
+    releases = find_releases(builder)
+    machines.sort(
+        key=lambda machine: machine.name in releases
+    )  # These turns follow the changes to the chains.
     is_direct = builder.mode == "direct"
     reboots = _select_reboots(machines, rollout, can_stage=is_direct)
     interrupted = reboots | {name for name, edits in rollout.edits.items() if not applies_in_place(edits)}
@@ -216,8 +246,10 @@ def _add_turns(builder: PlanBuilder, observed: ObservedState, rollout: Rollout, 
             replace(step, needs=("omni/account",)) if step.id in _OMNI_CREDENTIAL_STEPS else step
             for step in builder.steps
         ]
+    before_chains = previous
     for machine in machines:
         edits = rollout.edits[machine.name]
+        previous += (releases[machine.name],) if machine.name in releases else ()
         may_reboot = machine.name in reboots
         caution = explain_skipped_drain(observed, machine, drain) if may_reboot else ""
         drained = may_reboot and not caution
@@ -247,12 +279,11 @@ def _add_turns(builder: PlanBuilder, observed: ObservedState, rollout: Rollout, 
                 builder, machine, last_step, is_only_machine=True, kubernetes=rollout.healthy
             )
         previous = (last_step,)
+        before_chains = before_chains if machine.name in releases else previous
     # The sync would write the patches of all machines. A healthy cluster also settles before the bring-up goes on.
     later_steps = (_OMNI_STEP, "talos/ready", "talos/mesh") if rollout.healthy else (_OMNI_STEP,)
-    builder.steps = [
-        replace(step, needs=(*step.needs, *previous)) if step.id in later_steps else step
-        for step in builder.steps
-    ]
+    restarts = (step.id for step in builder.steps if stops_serving_replica(step))
+    _add_needs(builder, {*later_steps, *restarts}, before_chains)
 
 
 def _add_waits_for_earlier_turns(
@@ -334,9 +365,12 @@ def mark_recovery_steps(plan: Plan) -> Plan:
     if not changed:
         return plan
     plan = _without_edits_of_turns(plan)
-    after_changes = {step for step_id in changed for step in plan.descendants(step_id)}
-    last_waits = [step.id for step in plan if step.operation == "kubernetes.recovered"]
-    recovery = after_changes & {step for wait in last_waits for step in plan.ancestors(wait)}
+    recovery: set[str] = set()
+    for wait in (step.id for step in plan if step.operation == "kubernetes.recovered"):
+        # Only this turn counts. Between two turns there can be changes to workloads, which repair nothing.
+        earlier = plan.ancestors(wait)
+        if change := next((step_id for step_id in reversed(changed) if step_id in earlier), None):
+            recovery |= plan.descendants(change) & earlier
     recovery |= {step.id for step in plan if step.operation == "kubernetes.drain"}
     repairs = [
         step.id

@@ -19,7 +19,8 @@ from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.protection.prediction import FORCED_DRAIN_SETTING, count_parallel_workers
 from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
-from meshlab.provision.systems.chains.steps import STARTUP_DURATIONS, add_budget_step
+from meshlab.provision.systems.chains.replica_steps import STARTUP_DURATIONS
+from meshlab.provision.systems.chains.steps import add_budget_step
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.steps import API_DURATION, add_apply_step
 from meshlab.provision.systems.omni.calls import connect_to_omni, has_address

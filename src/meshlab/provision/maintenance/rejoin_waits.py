@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from meshlab.model import Machine, State
+from meshlab.model.chain_replicas import name_replicas
 from meshlab.provision.manifests import vault
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import PlanBuilder
@@ -16,8 +17,7 @@ from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.protection.health import list_checked_resources
-from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
-from meshlab.provision.systems.chains.steps import STARTUP_DURATIONS
+from meshlab.provision.systems.chains.replica_steps import STARTUP_DURATIONS
 from meshlab.provision.systems.kubernetes.steps import API_DURATION
 from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION
 from meshlab.provision.systems.vault.steps import VOTERS_DURATION, add_unseal_steps
@@ -179,6 +179,29 @@ def add_recovery_waits(
     )
 
 
+def add_replica_waits(
+    builder: PlanBuilder, machines: Sequence[Machine], *prerequisites: str, suffix: str = ""
+) -> list[str]:
+    """Add a wait for each chain replica on these machines, unless the last baseline shows that it was not Ready."""
+    baselines = [step.id for step in builder.steps if step.operation == "kubernetes.baseline"]
+    return [
+        builder.add(
+            f"chains/{name}{suffix}",
+            "chains.serves",
+            f"Wait for {chain.name} on {machine} to serve RPC again",
+            "The chain node restarts with its existing data, then catches up on missed blocks.",
+            STARTUP_DURATIONS[chain.role],
+            *prerequisites,
+            intent="check",
+            settings={"role": chain.role, "machine": machine}
+            | ({"baseline": baselines[-1]} if baselines else {}),
+        )
+        for chain in builder.list_chain_workloads()
+        for machine, name in name_replicas(chain).items()
+        if any(machine == candidate.name for candidate in machines)
+    ]
+
+
 def build_chain_wait_settings(builder: PlanBuilder, chain_node: str, machine: str) -> dict[str, object]:
     """Return the settings of the wait for a chain node, with the step that recorded whether it was Ready before."""
     settings: dict[str, object] = {"pods": {f"{chain_node}-0": machine}}
@@ -245,19 +268,4 @@ def add_vault_and_chain_recovery(builder: PlanBuilder, machine: Machine, last_st
                 settings={"pods": pods},
             )
         ]
-    for chain in builder.list_chain_workloads():
-        last_steps += [
-            builder.add(
-                f"chains/{chain_node}-after-{name}",
-                "chains.serves",
-                f"Wait for {chain_node} to serve RPC again",
-                "The chain node restarts with its existing data, then catches up on missed blocks.",
-                STARTUP_DURATIONS[chain.role],
-                last_step,
-                intent="check",
-                settings=build_chain_wait_settings(builder, chain_node, name),
-            )
-            for chain_node, machine in get_machines_by_stateful_set(chain).items()
-            if machine == name
-        ]
-    return last_steps
+    return [*last_steps, *add_replica_waits(builder, [machine], last_step, suffix=f"-after-{name}")]

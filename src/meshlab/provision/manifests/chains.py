@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from meshlab.model import Workload, profiles
 from meshlab.model.chain_replicas import DATA_VOLUME, NAMESPACE, ChainReplica, ReplicaVolume
 from meshlab.model.constraints import Container, parse_taint
 from meshlab.model.profiles.deployment import KIND_LABELS, ROLE_LABEL, ChainContainer, build_readiness_script
 from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 
-_WORKLOAD_LABEL = "meshlab/workload"
+WORKLOAD_LABEL = "meshlab/workload"
+REPLICA_LABEL = "meshlab/replica"
 _MIB = 2**20
 _STARTUP_TIMEOUT_S = 7 * 86400
 """A first start may download a snapshot for hours, and restarting it would not help."""
@@ -76,8 +79,8 @@ def build_stateful_set(replica: ChainReplica) -> Manifest:
         volumes.append({"name": f"extra-{volume.name}", "persistentVolumeClaim": claim})
     pod: Manifest = {
         "terminationGracePeriodSeconds": replica.grace_s,
-        "affinity": build_affinity(replica.machine),
-        "tolerations": list(map(build_toleration, replica.tolerations)),
+        "affinity": _build_affinity(replica.machine),
+        "tolerations": list(map(_build_toleration, replica.tolerations)),
         "containers": [
             _build_container(replica, client, container) | {"volumeMounts": mounts}
             for client, container in zip(chain.containers, replica.containers, strict=True)
@@ -104,11 +107,44 @@ def build_stateful_set(replica: ChainReplica) -> Manifest:
 
 def build_claim(replica: ChainReplica, volume: ReplicaVolume) -> Manifest:
     """Return the PersistentVolumeClaim of one of a replica's volumes."""
+    labels = build_labels(replica.role) | {REPLICA_LABEL: replica.name}
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
-        "metadata": _build_metadata(replica.role) | {"name": replica.get_claim(volume)},
+        "metadata": {"name": replica.get_claim(volume), "namespace": NAMESPACE, "labels": labels},
         "spec": _build_claim_spec(replica, volume),
+    }
+
+
+def build_erase_pod(name: str, machine: str, claims: Sequence[str], image: str) -> Manifest:
+    """Return a pod that deletes every file in these claims. `image` must contain BusyBox.
+
+    Its label keeps the replica's own pod off the machine until it has finished. It bypasses the scheduler, so that it
+    also runs on a cordoned node.
+    """
+    paths = [f"/volumes/{number}" for number in range(len(claims))]
+    container = {
+        "name": "erase",
+        "image": image,
+        "command": ["find", *paths, "-mindepth", "1", "-delete"],
+        "securityContext": {"runAsUser": 0},
+        "volumeMounts": [{"name": f"claim-{number}", "mountPath": path} for number, path in enumerate(paths)],
+    }
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "namespace": NAMESPACE, "labels": dict(KIND_LABELS)},
+        "spec": {
+            "nodeName": machine,
+            "restartPolicy": "OnFailure",
+            "automountServiceAccountToken": False,
+            "tolerations": [{"operator": "Exists"}],
+            "containers": [container],
+            "volumes": [
+                {"name": f"claim-{number}", "persistentVolumeClaim": {"claimName": claim}}
+                for number, claim in enumerate(claims)
+            ],
+        },
     }
 
 
@@ -120,7 +156,7 @@ def _build_claim_spec(replica: ChainReplica, volume: ReplicaVolume) -> Manifest:
     }
 
 
-def build_affinity(machine: str) -> Manifest:
+def _build_affinity(machine: str) -> Manifest:
     """Pin a pod to a machine that runs no other pod with `KIND_LABELS`."""
     node_term = {
         "matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [machine]}]
@@ -134,7 +170,7 @@ def build_affinity(machine: str) -> Manifest:
     }
 
 
-def build_toleration(text: str) -> Manifest:
+def _build_toleration(text: str) -> Manifest:
     """Convert a toleration from the spec's ``key[=value][:effect]``."""
     key, value, effect = parse_taint(text)
     toleration = {"operator": "Exists"} if value is None else {"operator": "Equal", "value": value}
@@ -206,7 +242,7 @@ def build_labels(role: str) -> dict[str, str]:
 
 
 def _build_pod_labels(workload: Workload) -> dict[str, str]:
-    return build_labels(workload.role) | {_WORKLOAD_LABEL: workload.name}
+    return build_labels(workload.role) | {WORKLOAD_LABEL: workload.name}
 
 
 def _build_metadata(role: str) -> Manifest:

@@ -11,6 +11,7 @@ from typing import Any, Literal
 from meshlab.live.target import Target
 from meshlab.model import Machine, MeshlabError, Topology, Workload
 from meshlab.model.observed import without_observed_hardware
+from meshlab.provision.plan.data_loss import DataLoss
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.step import Step
@@ -40,6 +41,11 @@ class PlanBuilder:
     mode: Mode = "direct"
     edits: dict[str, tuple[FieldDiff, ...]] = field(default_factory=dict)
     """The changes that maintenance steps will make, by step id, if they are known in advance."""
+
+    losses: list[DataLoss] = field(default_factory=list)
+    """The data that steps erase without wiping a machine."""
+    report_only: bool = False
+    """Whether the plan only reports differences, so that none of them is a reason to refuse it."""
 
     completed_steps: frozenset[str] = frozenset()
     """The steps that have completed since the cluster was last destroyed. An existing cluster keeps their results."""

@@ -18,6 +18,8 @@ class Destroys(Enum):
     """The key or credential that the step's title names."""
     OBJECTS = auto()
     """The Kubernetes objects that the step's title names, which meshlab owns. A claim's volume can go with it."""
+    CHAIN_DATA = auto()
+    """The files in the claims that the step's title names. The plan lists them, and the step checks for consent."""
     RAFT_MEMBER = auto()
     """One member of etcd. The quorum guard protects the group."""
     LATER_WRITES = auto()
@@ -55,11 +57,12 @@ WHEN_PERFORMED = _index(
         Destroys.POD_SCRATCH: """
             talos.reboot talos.upgrade omni.version kubernetes.apply kubernetes.drain kubernetes.version
             kubernetes.proxy kubernetes.system-pods vault.restart vault.start-anew chains.end-pod
-            vault.update vault.replace-stopped omni.config talos.restart-kubelets
+            vault.update vault.replace-stopped omni.config talos.restart-kubelets chains.replica chains.scale
         """,
         Destroys.KEYS: """
             strongbox.authority omni.authority omni.token-revoked vault.revoke-root vault.rekey chains.new-jwt
         """,
+        Destroys.CHAIN_DATA: "chains.erase",
         Destroys.LATER_WRITES: "talos.recover-etcd vault.restore",
         Destroys.INSTALL_DISK: "talos.config omni.cluster",
         Destroys.EPHEMERAL: "talos.empty talos.empty-etcd talos.rejoin",

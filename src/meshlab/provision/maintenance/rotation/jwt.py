@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
-
 from meshlab.live.target import Target
 from meshlab.model import State, Topology
 from meshlab.provision.observed_state import ObservedState
@@ -12,14 +10,19 @@ from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
-from meshlab.provision.systems.chains.jwt_rotation import fingerprint_jwt, get_pod_uid
-from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
-from meshlab.provision.systems.chains.steps import STARTUP_DURATIONS, add_chain_secret_steps
+from meshlab.provision.systems.chains.deployed import DeployedReplica, require_deployed
+from meshlab.provision.systems.chains.jwt_rotation import fingerprint_jwt
+from meshlab.provision.systems.chains.replica_steps import (
+    STARTUP_DURATIONS,
+    STOP_DURATION,
+    add_head_wait,
+    build_guard,
+    estimate_time_to_head,
+)
+from meshlab.provision.systems.chains.steps import add_chain_secret_steps
 from meshlab.provision.systems.kubernetes.secrets import JWT, JWT_ROTATION_STEP
-from meshlab.provision.systems.retries import call_with_retries
 
 SECRET_STORE_DURATION = StepDuration(0.1, 0.3, 0.1)
-POD_RESTART_DURATION = StepDuration(30.0, 0.8, 1.0)
 
 
 def plan_jwt_rotation(topology: Topology, target: Target) -> Plan:
@@ -45,13 +48,11 @@ def is_jwt_rotation_plan(plan: Plan) -> bool:
 
 def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
     store = observed.context.secret_store
-    nodes = [
-        (chain, *node)
-        for chain in builder.list_chain_workloads()
-        if chain.role == "ethereum"
-        for node in get_machines_by_stateful_set(chain).items()
-    ]
-    if not nodes or JWT not in store:
+    deployed = require_deployed(builder, observed.context)
+    replicas = sorted(
+        (item for item in deployed.replicas if item.role == "ethereum"), key=lambda item: item.is_ready
+    )
+    if not replicas or JWT not in store:
         raise CannotPlan(f"{builder.topology.name} has no Ethereum node with a JWT secret managed by meshlab")
     last_step = builder.add(
         JWT_ROTATION_STEP,
@@ -63,30 +64,37 @@ def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         natural_key="secret store",
     )
     (last_step,) = add_chain_secret_steps(builder, "ethereum", "ethereum", last_step)
-    for chain, name, machine in nodes:
-        pod = f"{name}-0"
+    is_serving = any(replica.is_ready for replica in replicas)
+    for replica in replicas:
+        spares = [other.name for other in replicas if other is not replica]
+        last_step = _add_restart(builder, replica, spares, last_step)
         last_step = builder.add(
-            f"chains/end-{name}",
-            "chains.end-pod",
-            f"Restart {pod}",
-            "The execution and consensus clients restart together to load the new secret.",
-            POD_RESTART_DURATION,
-            last_step,
-            settings={
-                "pod": pod,
-                "uid": call_with_retries(partial(get_pod_uid, observed.context, pod)) or "none",
-            },
-            effects=(Effect(chain.role, during=State.DOWN),),
-        )
-        reason = "The Ethereum node keeps its data and catches up on missed blocks."
-        settings = {"pods": {pod: machine}}
-        title = f"Wait for {name} to serve RPC again"
-        last_step = builder.add(
-            f"chains/{name}",
+            f"chains/{replica.name}",
             "chains.serves",
-            title,
-            reason,
-            STARTUP_DURATIONS[chain.role],
+            f"Wait for {replica.name} to serve RPC again",
+            "The Ethereum node keeps its data and catches up on missed blocks.",
+            STARTUP_DURATIONS[replica.role],
             last_step,
-            settings=settings,
+            settings={"pods": {f"{replica.name}-0": replica.machine}},
         )
+        if is_serving and replica is not replicas[-1]:
+            duration = estimate_time_to_head(replica.role, from_scratch=False)
+            last_step = add_head_wait(
+                builder, replica.role, replica.name, replica.machine, duration, last_step, settles=True
+            )
+
+
+def _add_restart(builder: PlanBuilder, replica: DeployedReplica, spares: list[str], prerequisite: str) -> str:
+    pod = f"{replica.name}-0"
+    settings = {"pod": pod, "uid": replica.pod["metadata"]["uid"] if replica.pod else "none"}
+    return builder.add(
+        f"chains/end-{replica.name}",
+        "chains.end-pod",
+        f"Restart {pod}",
+        "The execution and consensus clients restart together to load the new secret.",
+        STOP_DURATION,
+        prerequisite,
+        settings=settings | build_guard(replica.name, spares, len(spares)),
+        effects=() if spares else (Effect(replica.role, during=State.DOWN),),
+        caution="" if spares else f"{replica.workload} has one replica, so it is down while {pod} restarts",
+    )

@@ -7,6 +7,7 @@ import secrets
 from meshlab.live.secret import Secret
 from meshlab.model.chain_replicas import NAMESPACE
 from meshlab.provision.state.secret_store import SecretStore
+from meshlab.provision.systems.chains.disruptions import GUARD_PERMISSIONS, wait_for_spares
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
@@ -40,19 +41,24 @@ class RotateJwt(Operation):
 
 
 class RestartChainPod(Operation):
-    """Delete a pod gracefully, so that its StatefulSet recreates it. Settings: `pod` and its `uid`."""
+    """Delete a pod gracefully, so that its StatefulSet recreates it.
+
+    Settings: `pod`, its `uid`, and those of `wait_for_spares`.
+    """
 
     name = "chains.end-pod"
     repeatable = True
 
     def permissions(self) -> set[Permission]:
-        return allow_kubernetes("get delete", "pods", NAMESPACE, self.settings["pod"])
+        return allow_kubernetes("get delete", "pods", NAMESPACE, self.settings["pod"]) | GUARD_PERMISSIONS
 
     def probe(self, context: OperationContext) -> Probe:
         still_exists = get_pod_uid(context, self.settings["pod"]) == self.settings["uid"]
         return Absent(f"{self.settings['pod']} has not terminated yet") if still_exists else Found()
 
     def perform(self, context: OperationContext) -> Result:
+        if "spares" in self.settings:  # The plans of earlier releases have none.
+            wait_for_spares(self, context)
         with translate_kubernetes_errors(self.step.title):
             context.connections.kubernetes.delete("v1", "Pod", self.settings["pod"], NAMESPACE)
         timeout_s = context.target.timeouts.pods_running

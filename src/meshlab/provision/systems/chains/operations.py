@@ -1,19 +1,34 @@
-"""Wait for blockchain ("chain") nodes to serve RPC after their manifests are applied."""
+"""Wait for a chain replica: until it answers RPC calls, or until it follows the head of its chain."""
 
 from __future__ import annotations
 
+import math
+import time
+
+from meshlab.live.chains import ChainHead, read_head
 from meshlab.model.chain_replicas import NAMESPACE
-from meshlab.provision.systems.chains.pods import POD_STATUS_PERMISSIONS, find_pod_problems
+from meshlab.model.units import humanize_duration
+from meshlab.provision.systems.chains.deployed import READ_PERMISSIONS, read_chains
+from meshlab.provision.systems.chains.head_watch import HeadWatch
+from meshlab.provision.systems.chains.pods import POD_STATUS_PERMISSIONS, PROXY_PERMISSIONS, find_pod_problems
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOperation
-from meshlab.provision.systems.outcome import Absent, Found, Probe
+from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission
+from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+
+_PROGRESS_INTERVAL_POLLS = 12
+"""Each progress message is a journal row, so a wait of weeks reports only once a minute."""
 
 
 class WaitForChainRpc(PodWatchingOperation, WaitOperation):
-    """Wait until a chain node serves RPC on its assigned worker. It does not have to be in sync."""
+    """Wait until a chain node serves RPC on its assigned worker. It does not have to be in sync.
+
+    Settings: `pods`, the machine of each by name; or the `role` and `machine` of a replica that may not be deployed.
+    A change to a running chain also has `rollback`, which is added to the message of a failure.
+    """
 
     name = "chains.serves"
     timeout_name = "chains_ready"
@@ -21,17 +36,26 @@ class WaitForChainRpc(PodWatchingOperation, WaitOperation):
     namespace = NAMESPACE
 
     def permissions(self) -> set[Permission]:
-        return super().permissions() | POD_STATUS_PERMISSIONS
+        return super().permissions() | POD_STATUS_PERMISSIONS | READ_PERMISSIONS
 
     def watches(self, pod: Pod) -> bool:
-        return pod["metadata"]["name"] in self.settings["pods"]
+        if "pods" in self.settings:
+            return pod["metadata"]["name"] in self.settings["pods"]
+        return bool(pod["spec"].get("nodeName") == self.settings["machine"])
+
+    def _find_placement(self, context: OperationContext) -> dict[str, str]:
+        if "pods" in self.settings:
+            return dict(self.settings["pods"])
+        replica = read_chains(context).find(self.settings["role"], self.settings["machine"])
+        return {f"{replica.name}-0": replica.machine} if replica and replica.is_started else {}
 
     def check(self, context: OperationContext) -> Probe:
-        placement = dict(self.settings["pods"])
+        # `said` is the step's result message.
+        if not (placement := self._find_placement(context)):
+            return Found({"said": "not awaited: the machine runs no such replica yet"})
         baseline = context.get_result_value(self.settings.get("baseline", ""), "baseline") or {}
         workloads = {f"StatefulSet/{NAMESPACE}/{pod.removesuffix('-0')}" for pod in placement}
         if baseline and workloads <= set(baseline["degraded"]):
-            # `said` is the step's result message.
             return Found({"said": "not awaited: the chain node was not Ready before the reboot"})
         with translate_kubernetes_errors(self.step.title):
             problems = list(
@@ -44,5 +68,80 @@ class WaitForChainRpc(PodWatchingOperation, WaitOperation):
         )
         return Absent("; ".join(problems), hint) if problems else Found({"places": placement})
 
+    def perform(self, context: OperationContext) -> Result:
+        if "rollback" not in self.settings:
+            return self._wait(context)
+        try:
+            timeout_s = context.target.timeouts.pods_running
+            self.wait_until(context, lambda: self._check_scheduled(context), timeout_s)
+            return self._wait(context)
+        except StepFailed as error:
+            if not context.stop.is_set():
+                error.args = (f"{error}\n{self.settings['rollback']}",)
+            raise
 
-OPERATIONS = (WaitForChainRpc,)
+    def _check_scheduled(self, context: OperationContext) -> Probe:
+        """A pod that has no node is not syncing, so it does not get the long timeout."""
+
+        def check() -> Probe:
+            replica = read_chains(context).find(self.settings["role"], self.settings["machine"])
+            pod = replica.pod if replica else None
+            if pod and pod["spec"].get("nodeName") and "deletionTimestamp" not in pod["metadata"]:
+                return Found()
+            return self.check(context)
+
+        return tolerate_transient_errors(check)
+
+    def _wait(self, context: OperationContext) -> Result:
+        return super().perform(context)
+
+
+class WaitForChainHead(WaitForChainRpc):
+    """Wait until a replica runs its current pod template, is Ready, and imports new blocks.
+
+    Readiness alone is not enough: a client that restarts quickly is Ready on the head that it had before, even if it
+    can no longer follow the chain. The wait has no limit while the replica makes progress.
+
+    Settings: `pods`, `role` and `machine`; and `settle_s`, for how long the replica must stay Ready.
+    """
+
+    name = "chains.at-head"
+
+    def permissions(self) -> set[Permission]:
+        return super().permissions() | PROXY_PERMISSIONS
+
+    def _wait(self, context: OperationContext) -> Result:
+        role, timeouts = self.settings["role"], context.target.timeouts
+        watch = HeadWatch(role, self.settings["settle_s"], time.monotonic())
+        status, report_at = Absent(), 0.0
+
+        def sample() -> Probe:
+            nonlocal status, report_at
+            probe = self.check(context)
+            replica = read_chains(context).find(role, self.settings["machine"])
+            now = time.monotonic()
+            if not isinstance(probe, Found) or replica is None:
+                watch.record(ChainHead(), now, is_ready=False)
+                return Absent(probe.reason)
+            head = read_head(context.connections.kubernetes, role, f"{replica.name}-0")
+            if watch.record(head, now, is_ready=replica.is_settled):
+                return Found({"said": watch.describe()})
+            if now >= report_at:
+                status = Absent(f"{replica.name}: {watch.describe()}")
+                report_at = now + _PROGRESS_INTERVAL_POLLS * timeouts.poll
+            return status
+
+        def check_progress() -> Probe:
+            probe = tolerate_transient_errors(sample)
+            if (
+                not isinstance(probe, Found)
+                and time.monotonic() - watch.progressed_at > timeouts.chains_ready
+            ):
+                idle = humanize_duration(timeouts.chains_ready)
+                raise StepFailed(f"{self.step.title}: no progress for {idle}; last status: {probe.reason}")
+            return probe
+
+        return self.wait_until(context, check_progress, math.inf)
+
+
+OPERATIONS = (WaitForChainRpc, WaitForChainHead)

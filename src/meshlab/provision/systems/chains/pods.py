@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Workload
 from meshlab.model.chain_replicas import NAMESPACE, name_replicas
+from meshlab.model.parsing.coercion import dig
 from meshlab.provision.systems.kubernetes.calls import is_condition_true
 from meshlab.provision.systems.kubernetes.waits import describe_scheduling_failure, get_pod_phase
 from meshlab.provision.systems.permissions import allow_kubernetes
@@ -18,6 +19,8 @@ POD_STATUS_PERMISSIONS = frozenset(
     allow_kubernetes("list", "pods", NAMESPACE) | allow_kubernetes("list", "nodes")
 )
 """The permissions that `find_pod_problems` needs."""
+PROXY_PERMISSIONS = frozenset(allow_kubernetes("get create", "pods/proxy", NAMESPACE))
+"""The permissions to read a replica's head. They name no pod, because a replica's name depends on the cluster."""
 
 
 def get_machines_by_stateful_set(chain: Workload) -> dict[str, str]:
@@ -28,6 +31,22 @@ def get_machines_by_stateful_set(chain: Workload) -> dict[str, str]:
 def list_chain_pods(chain: Workload) -> list[str]:
     """Return the names of a workload's pods."""
     return [f"{name}-0" for name in get_machines_by_stateful_set(chain)]
+
+
+def is_serving(pod: Mapping[str, Any] | None) -> bool:
+    """Return whether a pod is in its Service. A terminating pod can still report Ready."""
+    return pod is not None and "deletionTimestamp" not in pod["metadata"] and is_condition_true(pod, "Ready")
+
+
+def get_pinned_hosts(volume: Mapping[str, Any]) -> list[str]:
+    """Return the host names to which a PersistentVolume is pinned."""
+    return [
+        str(host)
+        for term in dig(volume, "spec", "nodeAffinity", "required", "nodeSelectorTerms") or ()
+        for expression in term.get("matchExpressions") or ()
+        if expression["key"] == "kubernetes.io/hostname"
+        for host in expression.get("values") or ()
+    ]
 
 
 def find_pod_problems(kubernetes: KubernetesApi, machines_by_pod: Mapping[str, str]) -> dict[str, str]:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from meshlab.live.chains import get_pinned_machine
 from meshlab.model import Topology
 from meshlab.model.profiles import CHAINS
+from meshlab.model.profiles.deployment import ROLE_LABEL
 from meshlab.model.units import humanize_duration
 from meshlab.parameters import Parameters
 from meshlab.provision.plan.plan import Action, Plan
-from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
 
 
 def describe_resyncs(plan: Plan, topology: Topology) -> list[str]:
@@ -16,21 +17,21 @@ def describe_resyncs(plan: Plan, topology: Topology) -> list[str]:
         return []
     parameters = Parameters.defaults()
     warnings = []
-    for chain in topology.workloads:
-        if chain.role not in CHAINS:
+    for step in plan:
+        if step.operation != "chains.replica":
             continue
-        method = CHAINS[chain.role].resync_method
-        sync_time = parameters[CHAINS[chain.role].resync_parameter]
-        for name, machine in get_machines_by_stateful_set(chain).items():
-            if _is_joining(plan, machine):
-                median = humanize_duration(sync_time.value.quantile(0.5))
-                estimate = (
-                    f"{median} ({humanize_duration(sync_time.low)} to {humanize_duration(sync_time.high)})"
-                )
-                warnings.append(
-                    f"{name} keeps its data only if its old disk is now in {machine}; otherwise it resyncs in about"
-                    f" {estimate}, {method}"
-                )
+        stateful_set = step.settings["manifest"]
+        machine = get_pinned_machine(stateful_set["spec"]["template"]["spec"])
+        if not _is_joining(plan, machine):
+            continue
+        chain = CHAINS[stateful_set["metadata"]["labels"][ROLE_LABEL]]
+        sync_time = parameters[chain.resync_parameter]
+        median = humanize_duration(sync_time.value.quantile(0.5))
+        estimate = f"{median} ({humanize_duration(sync_time.low)} to {humanize_duration(sync_time.high)})"
+        warnings.append(
+            f"{step.settings['replica']} keeps its data only if its old disk is now in {machine}; otherwise it resyncs"
+            f" in about {estimate}, {chain.resync_method}"
+        )
     return warnings
 
 

@@ -1,91 +1,156 @@
-"""Plan steps for blockchain ("chain") nodes: one replica each, pinned to the worker that has its disk."""
+"""Plan steps that make a cluster's blockchain ("chain") nodes match the spec."""
 
 from __future__ import annotations
 
-from meshlab.model import State, Workload, chain_replicas
-from meshlab.model.chain_replicas import list_replicas
+import re
+from collections.abc import Sequence
+
+from meshlab.model import Workload
+from meshlab.model.chain_replicas import DATA_VOLUME, NAMESPACE, ChainReplica
 from meshlab.model.profiles import CHAINS
 from meshlab.model.sanitize import join_names
-from meshlab.provision.manifests import chains, policies, storage
+from meshlab.provision.manifests import chains, policies
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
-from meshlab.provision.plan.durations import StepDuration
-from meshlab.provision.plan.step import Effect
+from meshlab.provision.systems.chains import removal
+from meshlab.provision.systems.chains.deployed import DeployedReplica, get_deployed, list_planned_replicas
+from meshlab.provision.systems.chains.rollout import ReplicaChange, add_rollout_steps
+from meshlab.provision.systems.chains.volumes import add_volume_steps
 from meshlab.provision.systems.kubernetes.steps import (
     API_READY_STEP,
     APPLY_DURATION,
-    STORAGE_CLASS_STEP,
     add_apply_step,
     add_network_policy_step,
-    get_workload_settings,
 )
-from meshlab.provision.systems.talos.settings import get_volume_name
-from meshlab.provision.systems.talos.steps import find_volume_wait_steps
 from meshlab.review.compatibility import parse_image
 
-STARTUP_DURATIONS = {
-    name: StepDuration(profile.first_start, 0.6, profile.emulated_start) for name, profile in CHAINS.items()
-}
-"""By role, the time from applying the manifests to serving RPC. The initial sync takes days longer."""
+_VOLUME_NAME_PATTERN = re.compile(r"[a-z0-9-]{1,33}[a-z0-9]")
+"""Talos limits the name of a user volume to 34 characters."""
 
 
 def add_chain_steps(builder: PlanBuilder) -> None:
-    """Add the steps that deploy the spec's chain nodes, if any, and wait until they serve RPC.
+    """Add the steps that deploy and change the spec's chain replicas, and remove those that it no longer has.
 
     Raises
     ------
     CannotPlan
-        A workload has an unsupported client image or mode.
+        A workload has an unsupported client image or mode, or a machine cannot take its new replica yet.
     """
     # A workload that is planned for a later date may have no machine yet.
     workloads = [workload for workload in builder.list_chain_workloads() if workload.machines]
-    if not workloads:
-        return
-    reason = "A separate namespace for blockchain nodes, which allows the host ports that their peers use."
-    namespace_step = add_apply_step(
-        builder, "chains-namespace", chains.build_namespace(), reason, API_READY_STEP
+    departing = _group_departing(builder, workloads)
+    removal.add_budget_removals(builder, API_READY_STEP)
+    if workloads:
+        reason = (
+            "A separate namespace for blockchain nodes, which allows the host ports that their peers use."
+        )
+        namespace_step = add_apply_step(
+            builder, "chains-namespace", chains.build_namespace(), reason, API_READY_STEP
+        )
+        confirmation = _add_confirmation(builder, workloads)
+        for workload in workloads:
+            _add_workload_steps(
+                builder, workload, departing.pop(workload.name, []), namespace_step, confirmation
+            )
+    for name, replicas in departing.items():
+        [last_step] = removal.add_replica_removals(builder, name, replicas, {}, API_READY_STEP)
+        removal.release_machines(builder, [replica.machine for replica in replicas], last_step)
+
+
+def _group_departing(builder: PlanBuilder, workloads: Sequence[Workload]) -> dict[str, list[DeployedReplica]]:
+    """Return the replicas that the spec no longer has, by the workload that replaces them or else by role."""
+    groups: dict[str, list[DeployedReplica]] = {}
+    for replica in get_deployed(builder).list_departing(workloads):
+        names = [workload.name for workload in workloads if workload.role == replica.role] or [replica.role]
+        groups.setdefault(replica.workload if replica.workload in names else names[0], []).append(replica)
+        for workload in workloads:
+            if (
+                workload.role != replica.role
+                and replica.machine in workload.machines
+                and not builder.report_only
+            ):
+                raise CannotPlan(
+                    f"{replica.machine} still runs {replica.name}, so it cannot take a replica of {workload.name}:"
+                    f" apply the removal of {replica.name} first"
+                )
+    return groups
+
+
+def _add_confirmation(builder: PlanBuilder, workloads: Sequence[Workload]) -> list[str]:
+    """Add a check of the replicas' names if the cluster could not be read."""
+    if not (error := get_deployed(builder).read_error):
+        return []
+    replicas = [replica for workload in workloads for replica in list_planned_replicas(builder, workload)]
+    step = builder.add(
+        "chains/as-planned",
+        "chains.as-planned",
+        "Check that the cluster has no other chain replicas",
+        "A replica under another name would lose its volume to the planned one.",
+        APPLY_DURATION,
+        API_READY_STEP,
+        intent="check",
+        settings={"replicas": {replica.name: replica.machine for replica in replicas}},
+        caution=f"the chain replicas could not be read ({error}), so their restarts are unknown. A chain with one"
+        " replica is down while it restarts",
     )
-    final_state = State.SYNCING if builder.target.real else State.UP
-    for workload in workloads:
-        _require_supported_client(workload)
-        role = workload.role
-        service = add_apply_step(
-            builder,
-            f"{workload.name}-service",
-            chains.build_service(role),
-            "Gives the blockchain node's RPC endpoint a stable DNS name.",
-            namespace_step,
-        )
-        policy_reason = "Allows inbound RPC and peer traffic and blocks all other ports."
-        policy_steps = add_network_policy_step(
+    return [step]
+
+
+def _add_workload_steps(
+    builder: PlanBuilder,
+    workload: Workload,
+    departing: Sequence[DeployedReplica],
+    namespace_step: str,
+    confirmation: Sequence[str],
+) -> None:
+    _require_supported_client(workload)
+    role = workload.role
+    service_reason = "Gives the blockchain node's RPC endpoint a stable DNS name."
+    policy_reason = "Allows inbound RPC and peer traffic and blocks all other ports."
+    shared_steps = [
+        add_apply_step(
+            builder, f"{workload.name}-service", chains.build_service(role), service_reason, namespace_step
+        ),
+        *add_network_policy_step(
             builder, workload.name, policies.build_chain_policy(role), policy_reason, namespace_step
+        ),
+        *add_budget_step(builder, workload, namespace_step),
+        *confirmation,
+    ]
+    replicas = list_planned_replicas(builder, workload)
+    prerequisites = {
+        replica.name: [
+            *shared_steps,
+            *add_chain_secret_steps(builder, role, replica.name, namespace_step),
+            *add_volume_steps(builder, replica, namespace_step, *confirmation),
+        ]
+        for replica in replicas
+    }
+    changes = [ReplicaChange.build(builder, replica) for replica in replicas]
+    head_waits = add_rollout_steps(builder, changes, prerequisites, departing)
+    remaining = {replica.name: replica.machine for replica in replicas if replica.name in head_waits}
+    previous = tuple(head_waits.values())
+    released = [replica.machine for replica in departing if replica.machine not in workload.machines]
+    for change in changes:
+        names = {volume.name for volume in change.replica.volumes}
+        existing = change.deployed.volumes if change.deployed else ()
+        if change.deployed and (dropped := [volume for volume in existing if volume.name not in names]):
+            _require_no_new_volume(builder, change.replica, names - {volume.name for volume in existing})
+            restarted = f"chains/{change.replica.name}"
+            previous = removal.add_extra_volume_removals(
+                builder, change.deployed, dropped, restarted, *previous
+            )
+            released.append(change.replica.machine)
+    previous = removal.add_replica_removals(builder, workload.name, departing, remaining, *previous)
+    if released:
+        removal.release_machines(builder, released, previous[0])
+
+
+def _require_no_new_volume(builder: PlanBuilder, replica: ChainReplica, added: set[str]) -> None:
+    """The machine's config would have to change both before and after the pod restarts."""
+    if added and not builder.report_only:
+        raise CannotPlan(
+            f"{replica.workload.name}: add {join_names(sorted(added))} and remove other `extra-volumes` in two applies"
         )
-        add_budget_step(builder, workload, namespace_step)
-        for replica in list_replicas(builder.topology, workload):
-            name, machine = replica.name, replica.machine
-            prerequisites = [
-                service,
-                *policy_steps,
-                *add_chain_secret_steps(builder, role, name, namespace_step),
-                *_add_local_volume(builder, workload, name, machine),
-            ]
-            apply_step = add_apply_step(
-                builder,
-                f"{name}-statefulset",
-                chains.build_stateful_set(replica),
-                "Runs one replica, pinned to its node: two blockchain nodes with the same identity risk"
-                " slashing (loss of stake).",
-                *prerequisites,
-            )
-            builder.add(
-                f"chains/{name}",
-                "chains.serves",
-                f"Wait for {name} to serve RPC on {machine}",
-                "Does not wait for the initial blockchain sync, which takes days; follow that with `meshlab status`.",
-                STARTUP_DURATIONS[role],
-                apply_step,
-                settings={"pods": {f"{name}-0": machine}},
-                effects=(Effect(role, during=State.SYNCING, after=final_state),),
-            )
 
 
 def add_budget_step(builder: PlanBuilder, workload: Workload, *prerequisites: str) -> list[str]:
@@ -99,21 +164,6 @@ def add_budget_step(builder: PlanBuilder, workload: Workload, *prerequisites: st
     return [add_apply_step(builder, f"{workload.name}-budget", budget, reason, *prerequisites)]
 
 
-def _add_local_volume(builder: PlanBuilder, workload: Workload, name: str, machine: str) -> list[str]:
-    if workload.storage_class:
-        return []
-    volume = storage.build_local_volume(
-        f"{workload.role}-{machine}",
-        machine=machine,
-        path=storage.get_local_path(workload, get_volume_name(workload)),
-        storage_mib=get_workload_settings(workload)["storage"],
-        claim=(chain_replicas.NAMESPACE, f"data-{name}-0"),
-    )
-    reason = "A volume on the worker's local disk, reserved for one PersistentVolumeClaim."
-    prerequisites = (STORAGE_CLASS_STEP, *find_volume_wait_steps(builder, machine))
-    return [add_apply_step(builder, f"{name}-volume", volume, reason, *prerequisites)]
-
-
 def add_chain_secret_steps(builder: PlanBuilder, role: str, name: str, prerequisite: str) -> list[str]:
     """Add the step that creates a node's Secret, if its chain needs one."""
     secret = CHAINS[role].deployment.secret
@@ -122,7 +172,7 @@ def add_chain_secret_steps(builder: PlanBuilder, role: str, name: str, prerequis
     # `kept` lists the secret store entries that hold the Secret's content.
     settings = {
         "name": secret.name.format(node=name),
-        "namespace": chain_replicas.NAMESPACE,
+        "namespace": NAMESPACE,
         "kept": [secret.stored_name.format(node=name)],
     }
     step = builder.add(
@@ -155,6 +205,12 @@ def _require_supported_client(workload: Workload) -> None:
             f"{workload.name}: unsupported consensus image {workload.consensus_image}; use an image named"
             f" {consensus_client}"
         )
+    for volume in workload.extra_volumes:
+        if volume.name == DATA_VOLUME or not _VOLUME_NAME_PATTERN.fullmatch(f"{workload.role}-{volume.name}"):
+            raise CannotPlan(
+                f"{workload.name}: rename the extra volume {volume.name}. Use lowercase letters, digits and '-',"
+                f" at most {33 - len(workload.role)} of them, and not {DATA_VOLUME!r}"
+            )
     mode = deployment.mode
     if workload.mode not in ("", mode):
         raise CannotPlan(

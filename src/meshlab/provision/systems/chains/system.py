@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from meshlab.provision.plan.builder import PlanBuilder
-from meshlab.provision.systems.chains import jwt_rotation, operations, verification
-from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
+from meshlab.provision.systems.chains import disruptions, jwt_rotation, operations, verification
+from meshlab.provision.systems.chains.deployed import list_planned_replicas
 from meshlab.provision.systems.chains.steps import add_chain_steps
 from meshlab.provision.systems.interface import System
 
@@ -14,16 +14,16 @@ from meshlab.provision.systems.interface import System
 def _list_chain_nodes(builder: PlanBuilder) -> Any:
     """Return the role, pod and machine of every chain node."""
     return [
-        {"role": chain.role, "pod": f"{name}-0", "machine": machine}
+        {"role": chain.role, "pod": replica.pod, "machine": replica.machine}
         | ({"storage_class": chain.storage_class} if chain.storage_class else {})
         for chain in builder.list_chain_workloads()
-        for name, machine in get_machines_by_stateful_set(chain).items()
+        for replica in list_planned_replicas(builder, chain)
     ]
 
 
 SYSTEM = System(
     "chains",
-    operations=(*operations.OPERATIONS, *jwt_rotation.OPERATIONS),
+    operations=(*operations.OPERATIONS, *disruptions.OPERATIONS, *jwt_rotation.OPERATIONS),
     bring_up=add_chain_steps,
     checks=verification.CHECKS,
     build_expectations=_list_chain_nodes,

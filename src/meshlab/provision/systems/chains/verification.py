@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
-from meshlab.live.chains import get_proxy_name
 from meshlab.model.chain_replicas import NAMESPACE as CHAINS_NAMESPACE
-from meshlab.model.profiles import CHAINS
-from meshlab.provision.systems.chains.pods import POD_STATUS_PERMISSIONS, find_pod_problems
+from meshlab.provision.systems.chains.pods import (
+    POD_STATUS_PERMISSIONS,
+    PROXY_PERMISSIONS,
+    find_pod_problems,
+    get_pinned_hosts,
+)
 from meshlab.provision.systems.chains.sync_status import measure_sync_status
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import VerificationResult, VerificationSubject
@@ -55,38 +57,20 @@ def check_chain_nodes(
         path = volume.get("spec", {}).get("local", {}).get("path", "")
         yield VerificationResult(
             f"{chain['role']} stores its data on a local disk of {chain['machine']}",
-            f"{path or 'no local volume'} on {', '.join(_get_pinned_hosts(volume)) or '?'}",
-            bool(path) and _get_pinned_hosts(volume) == [chain["machine"]],
+            f"{path or 'no local volume'} on {', '.join(get_pinned_hosts(volume)) or '?'}",
+            bool(path) and get_pinned_hosts(volume) == [chain["machine"]],
         )
-
-
-def _get_pinned_hosts(volume: dict[str, Any]) -> list[str]:
-    terms = volume.get("spec", {}).get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms") or ()
-    hosts: list[str] = []
-    for term in terms:
-        for expression in term.get("matchExpressions", ()):
-            hosts.extend(map(str, expression.get("values", ())))
-    return hosts
 
 
 def get_check_permissions(nodes: list[dict[str, str]]) -> set[Permission]:
     """Return the permissions that the checks need."""
     if not nodes:
         return set()
-    proxy_access = (
-        allow_kubernetes(
-            "get" if CHAINS[node["role"]].rpc_method == "GET" else "create",
-            "pods/proxy",
-            CHAINS_NAMESPACE,
-            get_proxy_name(node["pod"], node["role"]),
-        )
-        for node in nodes
-    )
     volumes = allow_kubernetes("list", "persistentvolumeclaims", CHAINS_NAMESPACE) | allow_kubernetes(
         "list", "persistentvolumes"
     )
     vault_login = allow_kubernetes("create", "serviceaccounts/token", CHAINS_NAMESPACE, "default")
-    return volumes.union(POD_STATUS_PERMISSIONS, vault_login, *proxy_access)
+    return volumes.union(POD_STATUS_PERMISSIONS, vault_login, PROXY_PERMISSIONS)
 
 
 CHECKS = (check_chain_nodes,)

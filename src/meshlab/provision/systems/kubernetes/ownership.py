@@ -21,13 +21,13 @@ def find_existing_object(
     context: OperationContext, step: str, manifest: Mapping[str, Any]
 ) -> list[LiveResource]:
     """Return the object that a step's manifest names, if it exists."""
-    desired_metadata = manifest["metadata"]
-    path = "/".join(filter(None, (desired_metadata.get("namespace"), desired_metadata["name"])))
-    description = f"Kubernetes {manifest['kind']} {path}"
-    with translate_kubernetes_errors(f"reading {description}"):
+    with translate_kubernetes_errors(f"reading {_describe(manifest)}"):
         live = context.connections.kubernetes.read(manifest)
-    if live is None:
-        return []
+    return [] if live is None else [classify_object(context, step, {**live, "kind": manifest["kind"]})]
+
+
+def classify_object(context: OperationContext, step: str, live: Mapping[str, Any]) -> LiveResource:
+    """Decide whether this state owns a live object. `step` is the one that would have created it."""
     metadata = live["metadata"]
     ownership = context.ownership
     owner = (metadata.get("annotations") or {}).get(OWNER_ANNOTATION, "")
@@ -35,7 +35,12 @@ def find_existing_object(
     applied_by_meshlab = any(entry.get("manager") == "meshlab" for entry in metadata.get("managedFields", ()))
     created_at = datetime.fromisoformat(metadata["creationTimestamp"])
     legacy = applied_by_meshlab or ownership.created_by_legacy_step(step, created_at)
-    return [ownership.classify(description, metadata["uid"], owner, legacy=legacy)]
+    return ownership.classify(_describe(live), metadata["uid"], owner, legacy=legacy)
+
+
+def _describe(item: Mapping[str, Any]) -> str:
+    path = "/".join(filter(None, (item["metadata"].get("namespace"), item["metadata"]["name"])))
+    return f"Kubernetes {item['kind']} {path}"
 
 
 def apply_owned(context: OperationContext, manifest: Mapping[str, Any]) -> dict[str, Any]:

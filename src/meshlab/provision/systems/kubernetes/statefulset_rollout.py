@@ -34,6 +34,12 @@ def is_generation_observed(stateful_set: Mapping[str, Any]) -> bool:
     )
 
 
+def is_up_to_date(stateful_set: Mapping[str, Any], pod: Mapping[str, Any]) -> bool:
+    """Return whether a pod has the latest template of its StatefulSet."""
+    revision = pod["metadata"]["labels"].get(_REVISION_LABEL)
+    return is_generation_observed(stateful_set) and revision == stateful_set["status"]["updateRevision"]
+
+
 def find_stuck_pods(api: KubernetesApi, stateful_set: Mapping[str, Any]) -> list[str]:
     """Return the names of the unready pods with an old template. Requires `is_generation_observed`."""
     metadata = stateful_set["metadata"]

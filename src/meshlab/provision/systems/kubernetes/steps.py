@@ -21,6 +21,7 @@ API_READY_STEP = "kubernetes/api"
 """The step after which manifests can be applied."""
 STORAGE_CLASS_STEP = "kubernetes/storage-class"
 """The step after which local volumes can be claimed."""
+_REMOVAL_OPERATIONS = {"PersistentVolumeClaim": "kubernetes.claim", "Namespace": "kubernetes.empty-namespace"}
 
 
 def add_kubernetes_steps(builder: PlanBuilder) -> None:
@@ -106,6 +107,34 @@ def add_apply_step(
         *prerequisites,
         settings={"manifest": manifest},
         natural_key=f"{kind} {manifest['metadata'].get('namespace', '')}/{object_name}".replace(" /", " "),
+    )
+
+
+def refer_to(api_version: str, kind: str, name: str, namespace: str = "") -> vault.Manifest:
+    """Return a manifest that only identifies an object."""
+    metadata = {"name": name} | ({"namespace": namespace} if namespace else {})
+    return {"apiVersion": api_version, "kind": kind, "metadata": metadata}
+
+
+def format_path(item: vault.Manifest) -> str:
+    """Return an object's ``namespace/name``, or its name if it has no namespace."""
+    return "/".join(filter(None, (item["metadata"].get("namespace"), item["metadata"]["name"])))
+
+
+def add_delete_step(builder: PlanBuilder, item: vault.Manifest, reason: str, *prerequisites: str) -> str:
+    """Add a step that deletes an object which meshlab owns, and return its ID."""
+    kind, path = item["kind"], format_path(item)
+    return builder.add(
+        f"remove/kubernetes/{path.replace('/', '-')}-{kind.lower()}",
+        _REMOVAL_OPERATIONS.get(kind, "kubernetes.apply"),
+        f"Delete {kind} {path}",
+        reason,
+        REMOVE_DURATION,
+        *prerequisites,
+        system="kubernetes",
+        intent="remove",
+        settings={"manifest": item},
+        natural_key=f"{kind} {path}",
     )
 
 

@@ -27,6 +27,7 @@ from meshlab.provision.systems.omni.inspection import guard_installation
 from meshlab.provision.systems.omni.interruptions import (
     affects,
     diff_by_machine,
+    is_only_for,
     list_running_nodes,
     needs_turn,
     without_turns,
@@ -83,7 +84,8 @@ class SyncOmniCluster(Operation):
 
     Settings: those of `render_template`; `joined_by`, each machine's join step by name; `cloud`, the EC2
     addresses; and for a removal `left_out`, the addresses of machines that are not wiped. With `unchecked`, the
-    differences were unknown when planning, so those that need a rollout are left for the next plan.
+    differences were unknown when planning, so those that need a rollout are left for the next plan. The patches of
+    the `held` machines are left for their own, later steps.
     """
 
     name = "omni.cluster"
@@ -117,6 +119,9 @@ class SyncOmniCluster(Operation):
 
     def _compute_changes(self, context: OperationContext, omni: OmniClient) -> list[TemplateChange]:
         changes = self._diff_template(context, omni)
+        if held := self.settings.get("held"):
+            nodes = list_running_nodes(omni, context.cluster, self._get_uuids(context))
+            changes = [change for change in changes if not is_only_for(held, change, nodes)]
         if not self.settings.get("unchecked"):
             return changes
         allowed = without_turns(changes, list_running_nodes(omni, context.cluster, self._get_uuids(context)))

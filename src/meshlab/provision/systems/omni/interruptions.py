@@ -75,6 +75,12 @@ def diff_by_machine(
     return {name: edits[pair] for name, pair in by_node.items()}
 
 
+def is_only_for(machines: Sequence[str], change: TemplateChange, nodes: Mapping[str, Resource]) -> bool:
+    """Return whether a change alters a patch that reaches exactly one node, which is among these machines."""
+    reached = list(diff_by_machine(change, nodes))
+    return len(reached) == 1 and reached[0] in machines
+
+
 def needs_turn(edits: Iterable[FieldDiff]) -> bool:
     """Return whether these differences must prove harmless on one machine before they reach the next."""
     harmless = (SettingEffect.IMMEDIATE, SettingEffect.NEXT_INSTALL, SettingEffect.MANIFEST_SYNC)

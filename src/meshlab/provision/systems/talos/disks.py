@@ -138,9 +138,9 @@ def _check_overwrite(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevi
     if not any(disk.system for disk in disks):
         install_disks = _find_install_disks(disk_settings, disks)
         disks = [disk for disk in disks if disk not in install_disks]
-    # A `SELECTORS` entry is (description, predicate). Talos labels a user volume's partition "u-NAME".
+    # Talos labels a user volume's partition "u-NAME".
     disk_predicates = [
-        layout.SELECTORS[volume["disk_match"]][1]
+        layout.resolve_selector(volume["disk_match"])[1]
         for volume in disk_settings.get("user_volumes", ())
         if not any(f"u-{volume['name']}" in disk.contents for disk in disks)
     ]
@@ -188,7 +188,7 @@ def _check_volumes(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice
         name = volume["name"]
         size = layout.parse_size(volume["min_size"])
         if (disk := disk_by_volume[name]) is None:
-            medium, matches = layout.SELECTORS[volume["disk_match"]]
+            medium, matches = layout.resolve_selector(volume["disk_match"])
             missing.append(f"{name} needs {size / GIB:,.0f} GiB on {medium}")
             erasable_disks += [
                 device

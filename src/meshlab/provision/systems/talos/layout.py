@@ -8,13 +8,14 @@ Source: Talos 1.13.9, ``controllers/block/internal/volumes`` (``disk.go``, ``loc
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
 from meshlab.live.checks import CheckResult
 from meshlab.live.talos.disks import BlockDevice, Partition
 from meshlab.model import Disk, Machine, units
+from meshlab.model.volume_layout import PlacedVolume, place_volumes
 from meshlab.provision.plan.builder import MIB, PlanBuilder
 from meshlab.provision.systems.talos.patches.resolution import resolve_patches
 
@@ -40,6 +41,7 @@ LOCAL_DISK_SELECTOR = " && ".join(
 )
 SSD_SELECTOR = f"!disk.rotational && {LOCAL_DISK_SELECTOR}"
 HDD_SELECTOR = f"disk.rotational && {LOCAL_DISK_SELECTOR}"
+_DEVICE_SELECTOR_PREFIX = "!system_disk && disk.dev_path == "
 
 
 def _is_local_data_disk(disk: BlockDevice) -> bool:
@@ -53,7 +55,15 @@ SELECTORS: Mapping[str, tuple[str, Callable[[BlockDevice], bool]]] = {
     HDD_SELECTOR: ("a rotational data disk", lambda disk: _is_local_data_disk(disk) and disk.rotational),
     LOCAL_DISK_SELECTOR: ("a data disk", _is_local_data_disk),
 }
-"""Each CEL disk selector that plans use, fastest medium first, with a description and the equivalent predicate."""
+"""Each CEL disk selector that plans use for a medium, with a description and the equivalent predicate."""
+
+
+def resolve_selector(selector: str) -> tuple[str, Callable[[BlockDevice], bool]]:
+    """Return the description and predicate of one of the `SELECTORS`, or of a selector for one device."""
+    if selector in SELECTORS:
+        return SELECTORS[selector]
+    path = selector.removeprefix(_DEVICE_SELECTOR_PREFIX).strip('"')
+    return path, lambda disk: disk.path == path
 
 
 def build_disk_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any]:
@@ -78,13 +88,9 @@ def build_disk_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any
 def build_disk_layout(builder: PlanBuilder, machine: Machine) -> dict[str, Any]:
     """Return the part of `build_disk_settings` that does not depend on patches."""
     system_disk = next((disk for disk in machine.disks if disk.system), None)
-    hosted_workloads = [
-        workload
-        for workload in builder.topology.workloads
-        if machine.name in workload.machines and workload.volume == "local"
-    ]
-    sizes = {name: size for workload in hosted_workloads for name, size in workload.volumes.items()}
-    selectors = _choose_selectors(builder, machine, sizes)
+    placed = place_volumes(machine, builder.topology.workloads)
+    sizes = {name: volume.size for name, volume in placed.items()}
+    selectors = {name: _get_selector(builder, machine, volume.disk) for name, volume in placed.items()}
     volumes = [
         {
             "name": name,
@@ -113,34 +119,44 @@ def build_disk_layout(builder: PlanBuilder, machine: Machine) -> dict[str, Any]:
         return disk_settings | {
             "extra_documents": [document | {"provisioning": {"maxSize": _format_mib(cap), "grow": False}}]
         }
-    # A workload's only volume fills its data disk, unless that leaves no space for another volume.
-    single_volume_roles = {workload.role for workload in hosted_workloads if len(workload.volumes) == 1}
-    uncapped_settings = disk_settings | {
-        "user_volumes": [
-            {**volume, "max_size": None} if volume["name"] in single_volume_roles else volume
-            for volume in volumes
-        ]
-    }
-    fits = len(volumes) == 1 or all(allocate(uncapped_settings, _build_data_disks(builder, machine)).values())
+    # A volume fills its data disk, unless that leaves no space for another volume.
+    filling = {name for name, volume in placed.items() if _can_fill_disk(volume, placed.values())}
+    uncapped_volumes = [
+        {**volume, "max_size": None} if volume["name"] in filling else volume for volume in volumes
+    ]
+    uncapped_settings = disk_settings | {"user_volumes": uncapped_volumes}
+    disks = _build_data_disks(builder, machine)
+    has_extra_volumes = any(
+        volume.workload.is_blockchain and name != volume.workload.role for name, volume in placed.items()
+    )
+    if has_extra_volumes and machine not in builder.cloud_machines:
+        return _follow_placement(uncapped_settings, placed, disks)
+    fits = len(volumes) == 1 or all(allocate(uncapped_settings, disks).values())
     return uncapped_settings if fits else disk_settings
 
 
-def _choose_selectors(builder: PlanBuilder, machine: Machine, sizes: Mapping[str, float]) -> dict[str, str]:
-    """Select, largest volume first, the fastest medium in the spec that still has space."""
-    data_disks = [disk for disk in machine.disks if not disk.system]
-    if not data_disks:
-        return dict.fromkeys(sizes, SYSTEM_DISK_SELECTOR)
-    data_disks.sort(key=lambda disk: list(SELECTORS).index(_get_selector(builder, machine, disk)))
-    free_sizes = [disk.size for disk in data_disks]
-    selectors = {}
-    for name in sorted(sizes, key=lambda name: -sizes[name]):
-        index = next((index for index, free_bytes in enumerate(free_sizes) if free_bytes >= sizes[name]), 0)
-        free_sizes[index] -= sizes[name]
-        selectors[name] = _get_selector(builder, machine, data_disks[index])
-    return selectors
+def _can_fill_disk(volume: PlacedVolume, placed: Iterable[PlacedVolume]) -> bool:
+    is_alone = sum(other.disk is volume.disk for other in placed) == 1
+    return len(volume.workload.volumes) == 1 or (volume.workload.is_blockchain and is_alone)
 
 
-def _get_selector(builder: PlanBuilder, machine: Machine, disk: Disk) -> str:
+def _follow_placement(
+    disk_settings: dict[str, Any], placed: Mapping[str, PlacedVolume], disks: Sequence[BlockDevice]
+) -> dict[str, Any]:
+    """Select disks by name if Talos would not choose those of the model. Names are a last resort: they can change."""
+    planned = {name: volume.disk and volume.disk.name for name, volume in placed.items()}
+    if {name: disk and disk.name for name, disk in allocate(disk_settings, disks).items()} == planned:
+        return disk_settings
+    volumes = [
+        {**volume, "disk_match": f'{_DEVICE_SELECTOR_PREFIX}"/dev/{planned[volume["name"]]}"'}
+        for volume in disk_settings["user_volumes"]
+    ]
+    return disk_settings | {"user_volumes": volumes}
+
+
+def _get_selector(builder: PlanBuilder, machine: Machine, disk: Disk | None) -> str:
+    if disk is None or disk.system:
+        return SYSTEM_DISK_SELECTOR
     # Nitro instances attach every disk over NVMe.
     return (
         NVME_SELECTOR
@@ -193,7 +209,7 @@ def allocate(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice]) -> 
         # 0.
         if existing := next((disk for disk in disks if label in disk.contents), None):
             return existing
-        for disk in filter(SELECTORS[selector][1], usable_disks):
+        for disk in filter(resolve_selector(selector)[1], usable_disks):
             free_sizes = free_regions[disk.path]
             free_sizes.sort()
             if free_sizes[-1] >= min_bytes:

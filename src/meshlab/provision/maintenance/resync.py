@@ -1,0 +1,114 @@
+"""Plan erasing one chain replica's data, so that it syncs again. Paused after the erasure, this replaces a disk."""
+
+from __future__ import annotations
+
+from meshlab.live.target import Target
+from meshlab.model import InputError, Topology, Workload
+from meshlab.model.sanitize import join_truncated
+from meshlab.model.units import humanize_duration
+from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.planner import build_plan
+from meshlab.provision.systems.chains import replica_steps
+from meshlab.provision.systems.chains.deployed import DeployedReplica, require_deployed
+from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
+from meshlab.provision.workloads import has_only_workloads, tie_to_cluster
+
+
+def plan_resync(topology: Topology, target: Target, subject: str, *, compare_live: bool = True) -> Plan:
+    """Plan the resync of a replica, given as ``WORKLOAD@MACHINE``, or return the unfinished plan for this.
+
+    Raises
+    ------
+    InputError
+        The spec has no such replica.
+    CannotPlan
+        The replica is not deployed, or the cluster cannot be read.
+    """
+    workload, machine = _parse_subject(topology, subject)
+    subject = f"{workload.name}@{machine}"
+    if not compare_live:
+        raise CannotPlan(
+            "a resync is planned from the running replicas: bind the cluster, and omit --offline"
+        )
+
+    def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
+        deployed = require_deployed(builder, observed.context)
+        replica = deployed.find(workload.role, machine)
+        if replica is None or not replica.has_data:
+            raise CannotPlan(
+                f"{workload.name} has no data on {machine} yet: `meshlab apply` deploys the replica"
+            )
+        others = [item for item in deployed.replicas if item.role == workload.role and item is not replica]
+        _add_steps(builder, workload, replica, [item for item in others if item.is_ready], subject)
+        if has_only_workloads(topology, target):
+            tie_to_cluster(builder, observed.context)
+
+    return build_plan(
+        topology,
+        target,
+        f"Resync {workload.name} on {machine}",
+        add_steps,
+        matches=lambda plan: get_resynced_replica(plan) == subject,
+    )
+
+
+def get_resynced_replica(plan: Plan) -> str:
+    """Return the ``WORKLOAD@MACHINE`` that a plan resyncs; empty for other plans."""
+    return next((step.settings["resync"] for step in plan if "resync" in step.settings), "")
+
+
+def _parse_subject(topology: Topology, subject: str) -> tuple[Workload, str]:
+    replicas = {
+        f"{workload.name}@{machine}": (workload, machine)
+        for workload in topology.workloads
+        if workload.is_blockchain
+        for machine in workload.machines
+    }
+    if subject.strip() not in replicas:
+        hint = (
+            f"choose one of {join_truncated(replicas, 12)}" if replicas else "the spec has no chain workload"
+        )
+        raise InputError.single(
+            "--resync", f"{subject[:80]!r} is not a replica, given as WORKLOAD@MACHINE", hint
+        )
+    return replicas[subject.strip()]
+
+
+def _add_steps(
+    builder: PlanBuilder,
+    workload: Workload,
+    replica: DeployedReplica,
+    spares: list[DeployedReplica],
+    subject: str,
+) -> None:
+    role, name, machine = replica.role, replica.name, replica.machine
+    sync_time = replica_steps.estimate_time_to_head(role, from_scratch=True)
+    seconds = sync_time.for_target(builder.target).quantile(0.5)
+    duration = f"about {humanize_duration(seconds)}"
+    settings = replica_steps.build_guard(name, [spare.name for spare in spares], 1)
+    settings["last_copy"] = replica_steps.get_last_copy_name(workload.name)
+    caution = (
+        f"{workload.name} has no spare replica until {name} has synced, in {duration}"
+        if len(spares) == 1
+        else ""
+    )
+    if not spares:
+        caution = f"{workload.name} has no other synced replica, so it is down until {name} has synced, in {duration}"
+        settings |= replica_steps.describe_outage(workload.name, round(seconds, 1))
+    step = replica_steps.add_stop_step(builder, replica, settings, caution=caution)
+    volumes = [volume for volume in replica.volumes if volume.volume]
+    step = replica_steps.add_erase_step(
+        builder, replica, volumes, settings, [spare.machine for spare in spares], step
+    )
+    step = builder.add(
+        f"chains/start-{name}",
+        "chains.scale",
+        f"Start {name} on {machine}",
+        "It keeps its name and volumes, and syncs from its peers.",
+        APPLY_DURATION,
+        step,
+        settings={"replica": name, "machine": machine, "count": 1, "resync": subject},
+    )
+    replica_steps.add_head_wait(builder, role, name, machine, sync_time, step)

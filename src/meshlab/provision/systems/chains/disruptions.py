@@ -1,0 +1,268 @@
+"""The operations that restart or stop a chain replica, or erase its data.
+
+Each checks the other replicas just before it acts, because these can fail after the plan is made. The setting
+`spares` has their names, and `needed` how many must be at the head. With `last_copy`, an approval that contains that
+name lifts the requirement.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from meshlab.live.chains import read_head
+from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.parsing.coercion import dig
+from meshlab.model.sanitize import join_names
+from meshlab.model.units import parse_kubernetes_quantity
+from meshlab.provision.plan.data_loss import format_consent
+from meshlab.provision.state.ownership import LiveResource
+from meshlab.provision.systems.chains.deployed import READ_PERMISSIONS, DeployedReplica, read_chains
+from meshlab.provision.systems.chains.pods import PROXY_PERMISSIONS
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import Operation, WaitOperation
+from meshlab.provision.systems.kubernetes.calls import is_condition_true, translate_kubernetes_errors
+from meshlab.provision.systems.kubernetes.objects import ApplyManifest, diff_manifest
+from meshlab.provision.systems.kubernetes.ownership import find_existing_object
+from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOperation
+from meshlab.provision.systems.kubernetes.steps import refer_to
+from meshlab.provision.systems.kubernetes.waits import get_pod_phase
+from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.permissions import Permission, allow_kubernetes, allow_manifest
+from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+
+GUARD_PERMISSIONS = READ_PERMISSIONS | PROXY_PERMISSIONS | allow_kubernetes("list", "nodes")
+
+
+def changes_pod(manifest: Mapping[str, Any], replica: DeployedReplica) -> bool:
+    """Return whether applying a StatefulSet replaces the replica's pod."""
+    return any(diff_manifest(manifest["spec"]["template"], replica.stateful_set["spec"]["template"]))
+
+
+def wait_for_spares(
+    operation: Operation, context: OperationContext, *, even_if_unready: bool = False
+) -> None:
+    """Wait until the chain can spare the operation's `replica`. It can always spare one that is not Ready."""
+    settings = operation.settings
+    if settings.get("last_copy") in _list_approved_wipes(context):
+        return
+
+    def check() -> Probe:
+        chains = read_chains(context)
+        replica = chains.get(settings["replica"])
+        if not (even_if_unready or (replica and replica.is_ready)):
+            return Found()
+        behind = [name for name in settings["spares"] if not _is_at_head(context, chains.get(name))]
+        if len(settings["spares"]) - len(behind) >= settings["needed"]:
+            return Found()
+        hint = "Repair that replica, or remove it from the spec, and apply again"
+        return Absent(f"waiting for {join_names(behind)} to reach the head first", hint)
+
+    _wait(operation, context, check, context.target.timeouts.replicas_healthy)
+
+
+def _is_at_head(context: OperationContext, replica: DeployedReplica | None) -> bool:
+    if replica is None or not replica.is_settled:
+        return False
+    # A pod leaves its Service only after several failed probes.
+    head = read_head(context.connections.kubernetes, replica.role, f"{replica.name}-0")
+    return head.age_s is None or head.is_recent(replica.role)
+
+
+def _list_approved_wipes(context: OperationContext) -> frozenset[str]:
+    return context.journal.approved_wipes() if context.journal else frozenset()
+
+
+def _wait(
+    operation: Operation, context: OperationContext, check: Callable[[], Probe], timeout_s: float
+) -> Result:
+    def check_once() -> Probe:
+        with translate_kubernetes_errors(operation.step.title):
+            return check()
+
+    return operation.wait_until(context, lambda: tolerate_transient_errors(check_once), timeout_s)
+
+
+def _find_ready_node(context: OperationContext, machine: str) -> Mapping[str, Any] | None:
+    with translate_kubernetes_errors(f"reading Node {machine}"):
+        nodes = context.connections.kubernetes.list("v1", "Node", fields=f"metadata.name={machine}")
+    return next((node for node in nodes if is_condition_true(node, "Ready")), None)
+
+
+def _refer_to_replica(name: str) -> dict[str, Any]:
+    return refer_to("apps/v1", "StatefulSet", name, NAMESPACE)
+
+
+class ApplyReplica(ApplyManifest):
+    """Apply a replica's StatefulSet. If that replaces its pod, return only once the old pod is out of service."""
+
+    name = "chains.replica"
+
+    def permissions(self) -> set[Permission]:
+        return super().permissions() | GUARD_PERMISSIONS
+
+    def perform(self, context: OperationContext) -> Result:
+        replica = read_chains(context).get(self.settings["replica"])
+        if replica is None:
+            return super().perform(context)
+        if changes_pod(self.settings["manifest"], replica):
+            self._require_capacity(context, replica.machine)
+            wait_for_spares(self, context)
+        result = super().perform(context)
+
+        def check_replaced() -> Probe:
+            current = read_chains(context).get(replica.name)
+            is_outdated = current and current.is_ready and not current.is_settled
+            return Absent("the controller has not replaced the pod yet") if is_outdated else Found()
+
+        _wait(self, context, check_replaced, context.target.timeouts.pods_running)
+        return result
+
+    def _require_capacity(self, context: OperationContext, machine: str) -> None:
+        """Do not stop a pod whose successor could never be scheduled, as before ordered memory is installed."""
+        allocatable = dig(_find_ready_node(context, machine), "status", "allocatable") or {}
+        containers = self.settings["manifest"]["spec"]["template"]["spec"]["containers"]
+        for resource, key in (("memory", "memory"), ("cpu", "cores")):
+            requests = (container["resources"]["requests"][resource] for container in containers)
+            requested = sum(parse_kubernetes_quantity(request) or 0.0 for request in requests)
+            if requested > (parse_kubernetes_quantity(allocatable.get(resource)) or requested):
+                raise StepFailed(
+                    f"{self.step.title}: the new pod requests more {resource} than Node {machine} can allocate"
+                    f" ({allocatable[resource]}), so the old pod was not stopped. Upgrade the machine first, or"
+                    f" lower `{key}`",
+                    "needs-you",
+                )
+
+
+class ScaleReplica(Operation):
+    """Stop the `replica` on its `machine`, or start it again, by setting its StatefulSet's `count` of pods."""
+
+    name = "chains.scale"
+    repeatable = True
+
+    @property
+    def _reference(self) -> dict[str, Any]:
+        return _refer_to_replica(self.settings["replica"])
+
+    def permissions(self) -> set[Permission]:
+        pod = allow_kubernetes("delete", "pods", NAMESPACE, f"{self.settings['replica']}-0")
+        return allow_manifest("get patch", self._reference) | pod | GUARD_PERMISSIONS
+
+    def find_resources(self, context: OperationContext) -> list[LiveResource]:
+        return find_existing_object(
+            context, f"kubernetes/{self.settings['replica']}-statefulset", self._reference
+        )
+
+    def probe(self, context: OperationContext) -> Probe:
+        replica = read_chains(context).get(self.settings["replica"])
+        if self.settings["count"]:
+            return Found() if replica and replica.is_started else Absent()
+        is_running = replica and (replica.is_started or replica.pod)
+        return Absent(f"{self.settings['replica']} has not stopped yet") if is_running else Found()
+
+    def perform(self, context: OperationContext) -> Result:
+        api, count = context.connections.kubernetes, self.settings["count"]
+        if not count:
+            wait_for_spares(self, context)
+        with translate_kubernetes_errors(self.step.title):
+            api.merge(self._reference, {"spec": {"replicas": count}})
+            if (
+                not count
+                and self.settings.get("leaves")
+                and not _find_ready_node(context, self.settings["machine"])
+            ):
+                # No kubelet would confirm the deletion. Nothing else will run with this pod's identity.
+                api.delete("v1", "Pod", f"{self.settings['replica']}-0", NAMESPACE, grace_s=0)
+        return _wait(self, context, lambda: self.probe(context), context.target.timeouts.pods_running)
+
+
+class EraseVolumes(PodWatchingOperation):
+    """Run the `pod` that empties some claims of a `replica`. `erases` has the names that the approval must contain.
+
+    If the replica `leaves` a `machine` that is not Ready, the files stay on its disk.
+    """
+
+    name = "chains.erase"
+    repeatable = True
+    namespace = NAMESPACE
+
+    def permissions(self) -> set[Permission]:
+        stateful_set = allow_manifest("get", _refer_to_replica(self.settings["replica"]))
+        pod = allow_manifest("get patch create delete", self.settings["pod"])
+        return super().permissions() | stateful_set | pod | GUARD_PERMISSIONS
+
+    def watches(self, pod: Pod) -> bool:
+        return bool(pod["metadata"]["name"] == self.settings["pod"]["metadata"]["name"])
+
+    def find_resources(self, context: OperationContext) -> list[LiveResource]:
+        name = self.settings["replica"]
+        return find_existing_object(context, f"kubernetes/{name}-statefulset", _refer_to_replica(name))
+
+    def probe(self, context: OperationContext) -> Probe:
+        return Absent()
+
+    def perform(self, context: OperationContext) -> Result:
+        if missing := set(self.settings["erases"]) - _list_approved_wipes(context):
+            words = format_consent(sorted(missing))
+            raise StepFailed(f"{self.step.title}: approve again, and add to the phrase: {words}", "needs-you")
+        wait_for_spares(self, context, even_if_unready=True)
+        machine, timeouts = self.settings["machine"], context.target.timeouts
+        if self.settings.get("leaves") and not _find_ready_node(context, machine):
+            return {"said": f"{machine} is not Ready, so the files stay on its disk"}
+        self._delete_pod(context)  # One that an earlier attempt left proves nothing about the data now.
+        _wait(self, context, lambda: self._check_unused(context), timeouts.pods_running)
+        with translate_kubernetes_errors(self.step.title):
+            context.connections.kubernetes.apply(self.settings["pod"])
+        try:
+            _wait(self, context, lambda: self._check_finished(context), timeouts.replicas_healthy)
+        finally:
+            self._delete_pod(context)
+        return {}
+
+    def _delete_pod(self, context: OperationContext) -> None:
+        with translate_kubernetes_errors(self.step.title):
+            context.connections.kubernetes.remove(self.settings["pod"])
+
+    def _check_unused(self, context: OperationContext) -> Probe:
+        claims = _list_claims(self.settings["pod"])
+        pods = context.connections.kubernetes.list("v1", "Pod", NAMESPACE)
+        users = [pod["metadata"]["name"] for pod in pods if claims & _list_claims(pod)]
+        return Absent(f"the data is still used by pod {join_names(users)}") if users else Found()
+
+    def _check_finished(self, context: OperationContext) -> Probe:
+        phase = get_pod_phase(context.connections.kubernetes.read(self.settings["pod"]))
+        return Found() if phase == "Succeeded" else Absent(f"the pod that erases the data is {phase}")
+
+
+def _list_claims(pod: Pod) -> set[str]:
+    claims = (
+        dig(volume, "persistentVolumeClaim", "claimName") for volume in pod["spec"].get("volumes") or ()
+    )
+    return set(filter(None, claims))
+
+
+class ConfirmReplicas(WaitOperation):
+    """Stop a plan that was made without Kubernetes if the cluster has a replica that it does not know.
+
+    The setting `replicas` has the planned machine of each by name.
+    """
+
+    name = "chains.as-planned"
+
+    def permissions(self) -> set[Permission]:
+        return set(READ_PERMISSIONS)
+
+    def check(self, context: OperationContext) -> Probe:
+        planned = self.settings["replicas"]
+        if others := [
+            item.name for item in read_chains(context).replicas if planned.get(item.name) != item.machine
+        ]:
+            raise StepFailed(
+                f"this plan was made while Kubernetes could not be read, so it does not know {join_names(others)}."
+                " No replica was changed: apply again",
+                "needs-you",
+            )
+        return Found()
+
+
+OPERATIONS = (ApplyReplica, ScaleReplica, EraseVolumes, ConfirmReplicas)

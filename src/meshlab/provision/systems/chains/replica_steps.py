@@ -1,0 +1,135 @@
+"""The steps from which rollouts, removals and resyncs are made: wait for a replica, stop it, and erase its data."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from meshlab.model import State
+from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.profiles import CHAINS
+from meshlab.parameters import Parameters
+from meshlab.provision.manifests import chains, probe
+from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.plan.data_loss import CHAIN_DATA, DataLoss
+from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.plan.step import Effect
+from meshlab.provision.systems.chains.deployed import DeployedReplica, DeployedVolume
+
+STARTUP_DURATIONS = {
+    name: StepDuration(profile.first_start, 0.6, profile.emulated_start) for name, profile in CHAINS.items()
+}
+"""By role, the time from applying the manifests to serving RPC. The initial sync takes days longer."""
+STOP_DURATION = StepDuration(30.0, 0.8, 1.0)
+ERASE_DURATION = StepDuration(60.0, 0.8, 1.0)
+SETTLE_S = 30.0
+"""The TTL of a Service's DNS records. Until then, a client may know only the replica that is stopped next."""
+
+
+def estimate_time_to_head(role: str, *, from_scratch: bool) -> StepDuration:
+    """Return how long a replica takes to reach the head: after a restart, or with an empty disk."""
+    profile = CHAINS[role]
+    name = profile.resync_parameter if from_scratch else f"{role}.warm-restart"
+    median = Parameters.defaults()[name].value.quantile(0.5)
+    return StepDuration(median, 0.6, profile.emulated_start + profile.block_interval)
+
+
+def add_head_wait(
+    builder: PlanBuilder,
+    role: str,
+    name: str,
+    machine: str,
+    duration: StepDuration,
+    *prerequisites: str,
+    settles: bool = False,
+    rollback: str = "",
+) -> str:
+    """Add the wait until a replica follows the head. It `settles` if it was down and another goes down next."""
+    settings = {
+        "pods": {f"{name}-0": machine},
+        "role": role,
+        "machine": machine,
+        "settle_s": SETTLE_S if settles and builder.target.real else 0.0,
+    }
+    return builder.add(
+        f"chains/head-{name}",
+        "chains.at-head",
+        f"Wait for {name} on {machine} to follow the head",
+        "It must be Ready and import a new block. The wait lasts while it makes progress, and can be left and resumed.",
+        duration,
+        *prerequisites,
+        intent="check",
+        settings=settings | ({"rollback": rollback} if rollback else {}),
+    )
+
+
+def build_guard(replica: str, spares: Sequence[str], needed: int) -> dict[str, Any]:
+    """Return the settings with which a step waits until `needed` of the `spares` are at the head."""
+    return {"replica": replica, "spares": list(spares), "needed": needed}
+
+
+def describe_outage(workload: str, seconds: float | None) -> dict[str, Any]:
+    """Return the setting that makes a step a predicted interruption. With None, the chain does not come back."""
+    return {"outage": {"workload": workload, "seconds": seconds}}
+
+
+def add_stop_step(
+    builder: PlanBuilder,
+    replica: DeployedReplica,
+    settings: Mapping[str, Any],
+    *prerequisites: str,
+    caution: str = "",
+) -> str:
+    """Add the step that stops a replica. `settings` must include those of `build_guard`."""
+    outage = settings.get("outage")
+    return builder.add(
+        f"chains/stop-{replica.name}",
+        "chains.scale",
+        f"Stop {replica.name} on {replica.machine}",
+        "Its data can be erased only once the client has shut down.",
+        STOP_DURATION,
+        *prerequisites,
+        settings={**settings, "machine": replica.machine, "count": 0},
+        effects=(Effect(outage["workload"], after=State.DOWN),) if outage else (),
+        caution=caution,
+    )
+
+
+def add_erase_step(
+    builder: PlanBuilder,
+    replica: DeployedReplica,
+    volumes: Sequence[DeployedVolume],
+    settings: Mapping[str, Any],
+    other_copies: Sequence[str],
+    *prerequisites: str,
+) -> str:
+    """Add the step that empties volumes, and list them as losses. `other_copies` are machines with a synced copy."""
+    claims = [volume.claim_name for volume in volumes]
+    names = [f"{NAMESPACE}/{claim}" for claim in claims]
+    image = probe.get_image(builder.topology.versions)
+    step = builder.add(
+        f"chains/erase-{replica.name}",
+        "chains.erase",
+        f"Erase {', '.join(claims)} on {replica.machine}",
+        "A short-lived pod deletes the files, because a Talos machine has no shell.",
+        ERASE_DURATION,
+        *prerequisites,
+        settings={
+            **{key: value for key, value in settings.items() if key != "outage"},
+            "machine": replica.machine,
+            "erases": names,
+            "pod": chains.build_erase_pod(f"erase-{replica.name}-data", replica.machine, claims, image),
+        },
+    )
+    builder.losses += [
+        DataLoss(step, replica.machine, name, CHAIN_DATA, tuple(other_copies)) for name in names
+    ]
+    last_copy = settings.get("last_copy")
+    if last_copy and not other_copies and all(loss.name != last_copy for loss in builder.losses):
+        builder.losses.append(DataLoss(step, replica.machine, last_copy, "the chain's last synced copy"))
+    return step
+
+
+def get_last_copy_name(workload: str) -> str:
+    """Return the name with which an approval gives up a chain's last synced copy."""
+    return f"{workload}:last-copy"

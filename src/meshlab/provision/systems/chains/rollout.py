@@ -1,0 +1,213 @@
+"""Order the steps of a chain's replicas, so that a change never stops more than one that serves.
+
+New and unready replicas go first. The others follow one at a time, each once the previous one is at the head.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from meshlab.model import State
+from meshlab.model.chain_replicas import ChainReplica
+from meshlab.model.units import humanize_duration
+from meshlab.provision.manifests import chains
+from meshlab.provision.manifests.vault import Manifest
+from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.plan.step import Effect, Step
+from meshlab.provision.systems.chains.deployed import DeployedReplica, get_deployed
+from meshlab.provision.systems.chains.disruptions import changes_pod
+from meshlab.provision.systems.chains.replica_steps import (
+    STARTUP_DURATIONS,
+    add_head_wait,
+    build_guard,
+    describe_outage,
+    estimate_time_to_head,
+)
+from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
+
+_MIGRATION_WARNING = "A newer client may migrate its database, which the older one may then be unable to open"
+
+
+@dataclass(frozen=True)
+class ReplicaChange:
+    """A replica of the spec, its StatefulSet, and what the cluster has in its place."""
+
+    replica: ChainReplica
+    manifest: Manifest
+    deployed: DeployedReplica | None
+
+    @classmethod
+    def build(cls, builder: PlanBuilder, replica: ChainReplica) -> ReplicaChange:
+        manifest = chains.build_stateful_set(replica)
+        deployed = get_deployed(builder).get(replica.name)
+        if deployed:  # The claim template is immutable. Volumes grow through their own steps.
+            [template] = manifest["spec"]["volumeClaimTemplates"]
+            template["spec"]["resources"] = deployed.stateful_set["spec"]["volumeClaimTemplates"][0]["spec"][
+                "resources"
+            ]
+        return cls(replica, manifest, deployed)
+
+    @property
+    def is_ready(self) -> bool:
+        return self.deployed is not None and self.deployed.is_ready
+
+    @property
+    def changes_pod(self) -> bool:
+        return self.deployed is not None and changes_pod(self.manifest, self.deployed)
+
+    @property
+    def interrupts(self) -> bool:
+        """Whether the change stops a pod that serves."""
+        return self.is_ready and self.changes_pod
+
+    def list_old_images(self) -> list[str]:
+        """Return the images that the change replaces."""
+        if self.deployed is None:
+            return []
+        old, new = (
+            [container["image"] for container in item["spec"]["template"]["spec"]["containers"]]
+            for item in (self.deployed.stateful_set, self.manifest)
+        )
+        return [image for image in old if image not in new]
+
+
+def add_rollout_steps(
+    builder: PlanBuilder,
+    changes: Sequence[ReplicaChange],
+    prerequisites: Mapping[str, Sequence[str]],
+    departing: Sequence[DeployedReplica],
+) -> dict[str, str]:
+    """Add the steps that apply a workload's StatefulSets, and return the waits for the head by replica.
+
+    Parameters
+    ----------
+    prerequisites
+        The steps that each replica's StatefulSet needs, by replica name.
+    departing
+        The replicas that are removed afterwards. They serve until then.
+    """
+    deployed = get_deployed(builder)
+    turns = [change for change in changes if change.interrupts]
+    is_serving = any(change.is_ready for change in changes) or any(item.is_ready for item in departing)
+    is_running = bool(departing) or any(change.deployed for change in changes)
+    head_waits: dict[str, str] = {}
+    last_apply: tuple[str, ...] = ()
+    for change in sorted(changes, key=lambda change: change.interrupts):
+        replica = change.replica
+        others = [other.replica.name for other in changes if other is not change]
+        spares = [*others, *(item.name for item in departing if item.is_ready)]
+        guard = build_guard(replica.name, spares, len(others) or min(1, len(spares)))
+        needs = [*prerequisites[replica.name], *(head_waits.values() if change.interrupts else ())]
+        # An unready replica can be Ready by its turn, so no two pods are replaced at the same moment.
+        may_restart = change.changes_pod or bool(deployed.read_error)
+        step = _add_apply_step(builder, change, guard, *needs, *(last_apply if may_restart else ()))
+        last_apply = (step,) if may_restart else last_apply
+        rollback = _describe_rollback(change, changes) if is_running else ""
+        step = _add_rpc_wait(builder, change, step, rollback)
+        is_joining = change.deployed is None or replica.name in deployed.unverified
+        if turns or (change.changes_pod and is_serving) or (departing and (is_joining or change.is_ready)):
+            was_down = change.changes_pod or not change.is_ready
+            is_followed = bool(departing or (turns and change is not turns[-1]))
+            head_waits[replica.name] = add_head_wait(
+                builder,
+                replica.role,
+                replica.name,
+                replica.machine,
+                _estimate_wait(change),
+                step,
+                settles=was_down and is_followed,
+                rollback=rollback,
+            )
+    return head_waits
+
+
+def stops_serving_replica(step: Step) -> bool:
+    """Return whether a step of a bring-up can take a Ready replica down. It must not overlap with a reboot."""
+    return bool(step.settings.get("interrupts")) or step.operation == "chains.scale"
+
+
+def _estimate_wait(change: ReplicaChange) -> StepDuration:
+    if change.is_ready and not change.changes_pod:
+        return StepDuration(15.0, 0.5, 3.0)
+    return estimate_time_to_head(change.replica.role, from_scratch=change.deployed is None)
+
+
+def _add_apply_step(builder: PlanBuilder, change: ReplicaChange, guard: dict[str, Any], *needs: str) -> str:
+    replica, workload = change.replica, change.replica.workload.name
+    title = f"Apply StatefulSet {replica.name}"
+    cautions = []
+    outage = {}
+    if change.changes_pod:
+        title = (
+            f"Restart {replica.name} on {replica.machine}{'' if change.is_ready else ', which is not Ready'}"
+        )
+    if change.interrupts:
+        seconds = _estimate_wait(change).for_target(builder.target).quantile(0.5)
+        duration = f"about {humanize_duration(seconds)}"
+        if not guard["needed"]:
+            outage = describe_outage(workload, round(seconds, 1))
+            cautions.append(
+                f"{workload} has one replica, so it is down for {duration} while {replica.name} restarts. To avoid"
+                " the outage, add a second replica"
+            )
+        elif len(guard["spares"]) == 1:
+            cautions.append(f"{workload} has no spare replica while each one restarts, for {duration}")
+    if change.list_old_images():
+        cautions.append(_MIGRATION_WARNING)
+    return builder.add(
+        f"kubernetes/{replica.name}-statefulset",
+        "chains.replica",
+        title,
+        "Runs one replica, pinned to the machine that has its data. A change reaches one Ready replica at a time.",
+        APPLY_DURATION,
+        *needs,
+        settings={"manifest": change.manifest, **guard, **outage}
+        | ({"interrupts": True} if change.interrupts else {}),
+        natural_key=f"StatefulSet {change.manifest['metadata']['namespace']}/{replica.name}",
+        effects=(Effect(workload, during=State.DOWN),) if outage else (),
+        caution=". ".join(cautions),
+    )
+
+
+def _add_rpc_wait(builder: PlanBuilder, change: ReplicaChange, apply_step: str, rollback: str) -> str:
+    replica = change.replica
+    settings: dict[str, Any] = {"pods": {replica.pod: replica.machine}}
+    effects: tuple[Effect, ...] = ()
+    if rollback:
+        settings |= {"role": replica.role, "machine": replica.machine, "rollback": rollback}
+    else:
+        final_state = State.SYNCING if builder.target.real else State.UP
+        effects = (Effect(replica.role, during=State.SYNCING, after=final_state),)
+    return builder.add(
+        f"chains/{replica.name}",
+        "chains.serves",
+        f"Wait for {replica.name} to serve RPC on {replica.machine}",
+        "Does not wait for the initial blockchain sync, which takes days; follow that with `meshlab status`.",
+        STARTUP_DURATIONS[replica.role],
+        apply_step,
+        settings=settings,
+        effects=effects,
+    )
+
+
+def _describe_rollback(change: ReplicaChange, changes: Sequence[ReplicaChange]) -> str:
+    """Say how to undo a change that has failed on this replica."""
+    replica = change.replica
+    stopped = f"The change to {replica.workload.name} has stopped here."
+    if change.deployed is None:
+        return f"{stopped} To roll back, restore `machines` and `replicas` in the spec, and apply again."
+    resync = f"`meshlab apply SPEC --resync {replica.workload.name}@{replica.machine}`"
+    # After a failed run, only the replicas that it did not reach still have the old image.
+    images = next(filter(None, (item.list_old_images() for item in changes if item.is_ready)), [])
+    if not images:
+        return (
+            f"{stopped} To roll back, undo the change in the spec and apply again. If the data is damaged, run"
+            f" {resync}."
+        )
+    return (
+        f"{stopped} To roll back, restore {' and '.join(images)} in the spec, and apply again. The newer client may"
+        f" have migrated its database: if the older one cannot open it, run {resync}."
+    )
