@@ -184,6 +184,7 @@ def _describe_workload_omissions(topology: Topology) -> list[str]:
 
 
 def _format_workload_notices(plan: Plan, topology: Topology) -> list[str]:
+    from meshlab.provision.protection.summary import format_protection_notices
     from meshlab.provision.systems.chains.resync import describe_resyncs
     from meshlab.provision.unapplied import describe_unapplied_settings
 
@@ -197,6 +198,7 @@ def _format_workload_notices(plan: Plan, topology: Topology) -> list[str]:
     paths = sorted({item["spec"]["local"]["path"] for item in manifests if "local" in item.get("spec", {})})
     return [
         *([f"these folders must exist on their workload's nodes: {', '.join(paths)}"] if paths else []),
+        *format_protection_notices(plan, topology),
         *_describe_workload_omissions(topology),
         *describe_unapplied_settings(Topology(topology.name, topology.workloads)),
         *describe_resyncs(plan, topology),

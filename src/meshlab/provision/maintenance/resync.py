@@ -96,7 +96,7 @@ def _add_steps(
     )
     if not spares:
         caution = f"{workload.name} has no other synced replica, so it is down until {name} has synced, in {duration}"
-        settings |= replica_steps.describe_outage(workload.name, round(seconds, 1))
+    settings |= replica_steps.predict_outage(workload.name, workload.replicas, 0.0 if spares else seconds)
     step = replica_steps.add_stop_step(builder, replica, settings, caution=caution)
     volumes = [volume for volume in replica.volumes if volume.volume]
     step = replica_steps.add_erase_step(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from meshlab.model import Topology, Workload
 from meshlab.model.components import Orchestrator
@@ -57,7 +57,34 @@ class PredictedInterruption:
 
 def predict_interruptions(plan: Plan, topology: Topology) -> list[PredictedInterruption]:
     """Return a prediction for each affected application, longest interruption first."""
-    topology = plan.observed_topology or topology
+    predictions: dict[str, PredictedInterruption] = {}
+    for new in (*_predict_drains(plan, plan.observed_topology or topology), *_iter_replica_changes(plan)):
+        old = predictions.get(new.application, replace(new, machines=(), seconds=0.0))
+        predictions[new.application] = replace(
+            old,
+            machines=(*old.machines, *new.machines),
+            seconds=old.seconds + new.seconds,
+            lasting=old.lasting or new.lasting,
+        )
+    return sorted(predictions.values(), key=lambda prediction: (-prediction.seconds, prediction.application))
+
+
+def _iter_replica_changes(plan: Plan) -> Iterator[PredictedInterruption]:
+    """Yield the prediction of each step that restarts or stops a chain replica."""
+    for step in plan:
+        if outage := step.settings.get("outage"):
+            machines = (step.settings["machine"],) if outage["seconds"] else ()
+            yield PredictedInterruption(
+                outage["workload"],
+                outage["replicas"],
+                1,
+                machines,
+                outage["seconds"],
+                lasting=outage["lasting"],
+            )
+
+
+def _predict_drains(plan: Plan, topology: Topology) -> list[PredictedInterruption]:
     drains = preview_drains(plan, topology)
     if not drains:
         return []
@@ -95,7 +122,7 @@ def predict_interruptions(plan: Plan, topology: Topology) -> list[PredictedInter
         risks[chain.name] = risk
         if seconds and not outages.setdefault(chain.name, {}):
             outages[chain.name] = {chain.machines: seconds}
-    predictions = [
+    return [
         PredictedInterruption(
             group.name,
             group.replicas,
@@ -109,7 +136,6 @@ def predict_interruptions(plan: Plan, topology: Topology) -> list[PredictedInter
         for group in list_services(topology)
         if group.name in outages
     ]
-    return sorted(predictions, key=lambda prediction: (-prediction.seconds, prediction.application))
 
 
 def _list_stopped_chains(topology: Topology, machines: Collection[str], removed: Collection[str]) -> set[str]:

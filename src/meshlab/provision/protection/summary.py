@@ -21,7 +21,7 @@ _MAX_APPLICATIONS = 8
 def format_protection_notices(plan: Plan, topology: Topology) -> list[str]:
     """Return the predicted interruptions, and what the guard cannot enforce in this plan."""
     guarded_steps = find_guarded_steps(plan).values()
-    if not guarded_steps:
+    if not (guarded_steps or any("outage" in step.settings for step in plan)):
         return []
     lines = []
     if predictions := predict_interruptions(plan, topology):
@@ -40,6 +40,8 @@ def format_protection_notices(plan: Plan, topology: Topology) -> list[str]:
     for risk in dict.fromkeys(prediction.risk for prediction in predictions if prediction.risk):
         names = (prediction.application for prediction in predictions if prediction.risk == risk)
         lines.append(f"{join_truncated(names, 5)} can lose every replica while one catches up: {risk}")
+    if not guarded_steps:
+        return lines
     lines += _describe_waits(plan)
     if required := [name for name, check in list_health_checks(topology) if not check.optional]:
         lines.append(f"your health checks must pass first: {join_truncated(dict.fromkeys(required), 5)}")

@@ -9,6 +9,7 @@ import pytest
 import meshlab
 from fakes.chain_objects import deploy, list_objects, own, plan_chains
 from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.protection.prediction import predict_interruptions
 from meshlab.provision.systems.chains.deployed import DeployedChains
 from meshlab.provision.systems.chains.removal import find_releases
 
@@ -35,6 +36,11 @@ def list_names(plan):
     return {machine: pod for pods in waits for pod, machine in pods.items() if pod.startswith("tron")}
 
 
+def predict_downtime(plan, cluster):
+    [prediction] = predict_interruptions(plan, cluster.topology)
+    return prediction.seconds
+
+
 def list_deleted(plan):
     return {step.natural_key for step in plan if step.intent == "remove"}
 
@@ -52,7 +58,7 @@ def test_a_replica_restarts_only_after_the_other_is_at_the_head(hardened, change
     assert f"kubernetes/tron-{first}-statefulset" in plan.ancestors(f"chains/head-tron-{first}")
     assert f"chains/head-tron-{first}" in plan.ancestors(f"kubernetes/tron-{second}-statefulset")
     assert f"chains/head-tron-{second}" in plan.descendants(f"kubernetes/tron-{second}-statefulset")
-    assert not [step for step in plan if "outage" in step.settings]
+    assert predict_downtime(plan, hardened) == 0
 
 
 def test_a_failed_rollout_does_not_reach_the_second_replica_when_applied_again(hardened):
@@ -70,7 +76,7 @@ def test_one_replica_states_its_outage_unless_a_second_is_added(hardened):
     step = plan_change(single, single.update("tron", image=NEW_IMAGE))["kubernetes/tron-statefulset"]
     assert step.settings["outage"]["seconds"] > 0 and step.caution and step.effects[0].disturbs
     plan = plan_change(single, hardened.update("tron", image=NEW_IMAGE))
-    assert "outage" not in plan["kubernetes/tron-statefulset"].settings
+    assert predict_downtime(plan, hardened) == 0
     assert "chains/head-tron-1" in plan.ancestors("kubernetes/tron-statefulset")
 
 
@@ -84,7 +90,7 @@ def test_replicas_keep_their_names(hardened, before, after):
     new = list_names(plan)
     assert all(new[machine] == old[machine] for machine in old.keys() & new.keys())
     assert len(set(new.values())) == len(after)
-    assert not [step for step in plan if step.settings.get("interrupts")]
+    assert not [step for step in plan if step.operation == "chains.replica" and "outage" in step.settings]
 
 
 def test_a_move_syncs_the_new_replica_before_it_stops_the_old_one(hardened):
@@ -105,7 +111,7 @@ def test_removing_the_only_ready_replica_waits_for_a_move_or_needs_its_own_conse
     plan = plan_change(hardened, place(hardened, 3), unready=["worker-3"], unverified=unverified)
     assert ("chains/head-tron-0" in plan.ancestors("chains/stop-tron-1")) == is_syncing
     assert ("tron:last-copy" in plan.last_copies) != is_syncing
-    assert ("outage" in plan["chains/stop-tron-1"].settings) != is_syncing
+    assert (predict_downtime(plan, hardened) > 0) != is_syncing
     assert "PodDisruptionBudget chains/tron" in list_deleted(plan)
 
 

@@ -11,11 +11,12 @@ from meshlab.model.profiles import CHAINS
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.chains.deployed import DeployedReplica, DeployedVolume, get_deployed
 from meshlab.provision.systems.chains.replica_steps import (
+    STOP_DURATION,
     add_erase_step,
     add_stop_step,
     build_guard,
-    describe_outage,
     get_last_copy_name,
+    predict_outage,
 )
 from meshlab.provision.systems.kubernetes.steps import add_delete_step, refer_to
 
@@ -39,10 +40,11 @@ def add_replica_removals(
     for replica in departing:
         settings = build_guard(replica.name, list(remaining), int(replica.has_data))
         settings |= {"leaves": True, "last_copy": get_last_copy_name(workload)}
-        caution = ""
-        if replica.is_ready and not remaining and replica is departing[-1]:
-            settings |= describe_outage(workload, None)
-            caution = f"{workload} goes down: {replica.name} is its last replica that serves"
+        is_last = replica.is_ready and not remaining and replica is departing[-1]
+        seconds = STOP_DURATION.median if is_last else 0.0
+        if replica.is_ready:
+            settings |= predict_outage(workload, len(remaining) + len(departing), seconds, lasting=is_last)
+        caution = f"{workload} goes down: {replica.name} is its last replica that serves" if is_last else ""
         previous = (add_stop_step(builder, replica, settings, *previous, caution=caution),)
         previous = _add_volume_removals(builder, replica, replica.volumes, settings, remaining, *previous)
         previous = (*previous, *_add_shared_removals(builder, replica, departing, *previous))

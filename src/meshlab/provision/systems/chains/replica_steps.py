@@ -68,9 +68,24 @@ def build_guard(replica: str, spares: Sequence[str], needed: int) -> dict[str, A
     return {"replica": replica, "spares": list(spares), "needed": needed}
 
 
-def describe_outage(workload: str, seconds: float | None) -> dict[str, Any]:
-    """Return the setting that makes a step a predicted interruption. With None, the chain does not come back."""
-    return {"outage": {"workload": workload, "seconds": seconds}}
+def predict_outage(workload: str, replicas: int, seconds: float, *, lasting: bool = False) -> dict[str, Any]:
+    """Return the setting with a step's predicted interruption of a chain; 0 seconds if another replica serves."""
+    return {
+        "outage": {
+            "workload": workload,
+            "replicas": replicas,
+            "seconds": round(seconds, 1),
+            "lasting": lasting,
+        }
+    }
+
+
+def list_outage_effects(settings: Mapping[str, Any]) -> tuple[Effect, ...]:
+    """Return the effects of a step whose settings may include those of `predict_outage`."""
+    outage = settings.get("outage", {})
+    if not outage.get("seconds"):
+        return ()
+    return (Effect(outage["workload"], State.DOWN, State.DOWN if outage["lasting"] else None),)
 
 
 def add_stop_step(
@@ -81,7 +96,6 @@ def add_stop_step(
     caution: str = "",
 ) -> str:
     """Add the step that stops a replica. `settings` must include those of `build_guard`."""
-    outage = settings.get("outage")
     return builder.add(
         f"chains/stop-{replica.name}",
         "chains.scale",
@@ -90,7 +104,7 @@ def add_stop_step(
         STOP_DURATION,
         *prerequisites,
         settings={**settings, "machine": replica.machine, "count": 0},
-        effects=(Effect(outage["workload"], after=State.DOWN),) if outage else (),
+        effects=list_outage_effects(settings),
         caution=caution,
     )
 

@@ -23,8 +23,9 @@ from meshlab.provision.systems.chains.replica_steps import (
     STARTUP_DURATIONS,
     add_head_wait,
     build_guard,
-    describe_outage,
     estimate_time_to_head,
+    list_outage_effects,
+    predict_outage,
 )
 from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
 
@@ -126,7 +127,7 @@ def add_rollout_steps(
 
 def stops_serving_replica(step: Step) -> bool:
     """Return whether a step of a bring-up can take a Ready replica down. It must not overlap with a reboot."""
-    return bool(step.settings.get("interrupts")) or step.operation == "chains.scale"
+    return "outage" in step.settings or step.operation == "chains.scale"
 
 
 def _estimate_wait(change: ReplicaChange) -> StepDuration:
@@ -147,8 +148,8 @@ def _add_apply_step(builder: PlanBuilder, change: ReplicaChange, guard: dict[str
     if change.interrupts:
         seconds = _estimate_wait(change).for_target(builder.target).quantile(0.5)
         duration = f"about {humanize_duration(seconds)}"
+        outage = predict_outage(workload, replica.workload.replicas, 0.0 if guard["needed"] else seconds)
         if not guard["needed"]:
-            outage = describe_outage(workload, round(seconds, 1))
             cautions.append(
                 f"{workload} has one replica, so it is down for {duration} while {replica.name} restarts. To avoid"
                 " the outage, add a second replica"
@@ -164,10 +165,9 @@ def _add_apply_step(builder: PlanBuilder, change: ReplicaChange, guard: dict[str
         "Runs one replica, pinned to the machine that has its data. A change reaches one Ready replica at a time.",
         APPLY_DURATION,
         *needs,
-        settings={"manifest": change.manifest, **guard, **outage}
-        | ({"interrupts": True} if change.interrupts else {}),
+        settings={"manifest": change.manifest, "machine": replica.machine, **guard, **outage},
         natural_key=f"StatefulSet {change.manifest['metadata']['namespace']}/{replica.name}",
-        effects=(Effect(workload, during=State.DOWN),) if outage else (),
+        effects=list_outage_effects(outage),
         caution=". ".join(cautions),
     )
 
