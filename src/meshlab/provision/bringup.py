@@ -41,6 +41,7 @@ from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.aws.attribution import describe_last_change
 from meshlab.provision.systems.aws.reachability import require_reachable_machines
+from meshlab.provision.systems.aws.resizing import Resize, add_resize_turns, find_resize
 from meshlab.provision.systems.aws.steps import add_aws_removal_steps, add_leftover_check
 from meshlab.provision.systems.aws.unsupported import require_supported_design
 from meshlab.provision.systems.chains.deployed import load_deployed
@@ -129,7 +130,9 @@ def plan_bringup(
     """
     created_by_meshlab = not is_adopted(topology, target)
 
-    def add_steps(builder: PlanBuilder, observed: ObservedState, rollout: Rollout | None) -> None:
+    def add_steps(
+        builder: PlanBuilder, observed: ObservedState, rollout: Rollout | None, resize: Resize | None
+    ) -> None:
         if not created_by_meshlab:
             return (
                 add_bound_cluster_checks(builder)
@@ -162,16 +165,17 @@ def plan_bringup(
             require_connectivity(builder, compare_live=compare_live)
         if compare_live:
             add_rollout(builder, observed, rollout, drain)
+            add_resize_turns(builder, observed, resize, drain)
             add_vault_rollout(builder, observed.context, report_only=report_only)
         verify.SYSTEM.bring_up(builder)
         builder.steps = order_free_steps_first(builder, builder.completed_steps)
 
-    def build(rollout: Rollout | None) -> Plan:
+    def build(rollout: Rollout | None, resize: Resize | None = None) -> Plan:
         return build_plan(
             topology,
             target,
             f"Bring up {topology.name}",
-            lambda builder, observed: add_steps(builder, observed, rollout),
+            lambda builder, observed: add_steps(builder, observed, rollout, resize),
             purpose="bring-up",
             mode=mode,
             fresh=fresh,
@@ -180,9 +184,11 @@ def plan_bringup(
         )
 
     plan = build(None)
-    # Only the comparison shows which running machines get a new config, and so must take turns.
-    if not report_only and (rollout := find_rollout(plan, omni_rollout=omni_rollout)):
-        plan = mark_recovery_steps(build(rollout))
+    # Only the comparison shows which running machines get a new config or type, and so must take turns.
+    if not report_only:
+        rollout, resize = find_rollout(plan, omni_rollout=omni_rollout), find_resize(plan)
+        if rollout or resize:
+            plan = mark_recovery_steps(build(rollout, resize))
     if created_by_meshlab and plan.mode == "direct":
         require_reachable_machines(PlanBuilder(topology, target), plan)
     return plan

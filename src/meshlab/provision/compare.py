@@ -118,7 +118,7 @@ def compare_with_results(
 
 
 def _describe_as_update(step: Step) -> Step:
-    title = re.sub(r"^Create(?: and attach)? ", "Update ", step.title)
+    title = re.sub(r"^(?:Create and attach|Create|Launch) ", "Update ", step.title)
     return replace(step, title=title)
 
 

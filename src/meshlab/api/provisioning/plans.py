@@ -425,13 +425,10 @@ class ClusterPlan(Result):
         duration_p50_s and duration_p95_s (estimates), and cost_usd_per_month (the change; NaN if the price is unknown).
         """
         phase_by_step = phases(self.plan, self.topology)
-        changed_step_ids = {step.id for step in self.plan.changes}
         rows = []
         for step in self.plan:
-            cost = math.nan if step.cost.missing else step.cost.monthly
-            cost_change = 0.0
-            if cost and step.id in changed_step_ids:
-                cost_change = -cost if step.intent == "remove" else cost
+            cost = self.plan.get_cost_change(step)
+            cost_change = math.nan if cost.missing else cost.monthly or 0.0  # not -0.0
             verdict = self._verdicts.get(step.id)
             rows.append(
                 (

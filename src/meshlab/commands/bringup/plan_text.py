@@ -108,10 +108,9 @@ def _format_action(plan: Plan, row: dict[str, Any]) -> str:
 
 
 def _format_cost_change(row: dict[str, Any]) -> str:
-    if row["usd_per_month"] is None:
+    if (change := row["usd_per_month_change"]) is None:
         return "unknown"
-    sign = -1 if row["action"] == "delete" else 1
-    return f"{sign * row['usd_per_month']:+,.2f}" if row["usd_per_month"] else ""
+    return f"{change:+,.2f}" if change else ""
 
 
 def _format_risks(row: dict[str, Any]) -> str:

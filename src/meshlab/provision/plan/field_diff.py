@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from itertools import zip_longest
 from typing import Any
 
 from meshlab.live.secret import Secret
 from meshlab.model.sanitize import cut_at_difference
+from meshlab.provision.plan.step import Cost
 
 MAX_LINE_CHARS = 160
 """Longer diff lines are truncated."""
@@ -36,6 +37,8 @@ class FieldDiff:
         For a setting of a machine config, its `SettingEffect`.
     machines
         For a config patch in Omni whose change can harm running machines, the machines that it reaches.
+    cost
+        How much the change adds to the resource's cost. A saving is negative.
     """
 
     path: str
@@ -46,6 +49,7 @@ class FieldDiff:
     reboots: bool | None = None
     effect: str = ""
     machines: tuple[str, ...] = ()
+    cost: Cost = Cost()
 
     def __str__(self) -> str:
         if self.description:
@@ -86,6 +90,8 @@ class FieldDiff:
             plain["effect"] = str(self.effect)
         if self.machines:
             plain["machines"] = list(self.machines)
+        if self.cost != Cost():
+            plain["cost"] = asdict(self.cost)
         return {"place": self.path, **plain, "words": str(self)}
 
     @classmethod
@@ -101,6 +107,7 @@ class FieldDiff:
             data.get("reboots"),
             data.get("effect", ""),
             tuple(data.get("machines", ())),
+            Cost(**data.get("cost", {})),
         )
 
     def masked(self) -> FieldDiff:

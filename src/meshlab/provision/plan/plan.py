@@ -17,7 +17,7 @@ from meshlab.model.formats import VERSIONS, check_document, make_format_marker
 from meshlab.model.parsing import read_json
 from meshlab.provision.plan.data_loss import DataLoss, list_last_copies
 from meshlab.provision.plan.field_diff import FieldDiff
-from meshlab.provision.plan.step import Effect, Step
+from meshlab.provision.plan.step import Cost, Effect, Step
 
 Purpose = Literal["bring-up", "destroy", "maintenance", "recovery"]
 """The kind of plan. A recovery is exempt from the quorum guard, because its Raft groups have already lost quorum."""
@@ -177,7 +177,22 @@ class Plan:
     def monthly_cost(self) -> float:
         """The net change in USD per month. Removals count as negative."""
         confirmed = (step for step in self.changes if step not in self.unreachable_steps)
-        return sum(-step.cost.monthly if step.intent == "remove" else step.cost.monthly for step in confirmed)
+        return sum(self.get_cost_change(step).monthly for step in confirmed)
+
+    def get_cost_change(self, step: Step) -> Cost:
+        """Return what a step adds to the bill: its resource's cost, or only the difference if that exists."""
+        if self.actions.get(step.id) in (Action.UNCHANGED, Action.ADOPT):
+            return Cost()
+        if step.intent == "remove":
+            return replace(step.cost, per_hour=-step.cost.per_hour, per_month=-step.cost.per_month)
+        if step.id not in self.edits:
+            return step.cost
+        costs = [edit.cost for edit in self.edits[step.id]]
+        return Cost(
+            per_month=sum(cost.monthly for cost in costs),
+            source="change in list price",
+            missing="; ".join(cost.missing for cost in costs if cost.missing),
+        )
 
     @property
     def unreachable_cost(self) -> float:
@@ -188,7 +203,7 @@ class Plan:
     def unpriced(self) -> tuple[str, ...]:
         """Notes on the changed resources that have no known price, and how to supply one."""
         confirmed = (step for step in self.changes if step not in self.unreachable_steps)
-        return tuple(dict.fromkeys(step.cost.missing for step in confirmed if step.cost.missing))
+        return tuple(dict.fromkeys(filter(None, (self.get_cost_change(step).missing for step in confirmed))))
 
     @property
     def executable(self) -> bool:

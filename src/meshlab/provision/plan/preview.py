@@ -40,8 +40,8 @@ def preview(plan: Plan, step: Step | str, *, irreversible: bool = False) -> str:
     if selected.caution:
         lines.append(f"Caution: {selected.caution}")
     lines.append(f"Duration: {format_step_duration(selected)}")
-    if selected.cost.monthly or selected.cost.missing:
-        lines.append(f"Cost: {format_step_cost(selected)}")
+    if (cost := format_step_cost(selected, plan)) != "none":
+        lines.append(f"Cost: {cost}")
     return "\n".join(lines)
 
 
@@ -60,11 +60,16 @@ def format_diff(plan: Plan, step: Step) -> list[str]:
     return [f"--- {step.id} (current)", f"+++ {step.id} (planned)", *lines] if lines else []
 
 
-def format_step_cost(step: Step) -> str:
-    """Describe a step's monthly cost with its source, or the reason that it is unknown."""
-    if step.cost.missing:
-        return format_monthly_cost(step.cost.monthly, (step.cost.missing,), sign="")
-    return f"{step.cost.monthly:.2f} USD per month ({step.cost.source})" if step.cost.monthly else "none"
+def format_step_cost(step: Step, plan: Plan | None = None) -> str:
+    """Describe a step's monthly cost with its source, or the reason that it is unknown.
+
+    If the `plan` changes an existing resource, this is the difference.
+    """
+    cost = plan.get_cost_change(step) if plan and step.id in plan.edits else step.cost
+    sign: Literal["+", ""] = "" if cost is step.cost else "+"
+    if cost.missing:
+        return format_monthly_cost(cost.monthly, (cost.missing,), sign)
+    return f"{cost.monthly:{sign}.2f} USD per month ({cost.source})" if cost.monthly else "none"
 
 
 def format_monthly_cost(monthly: float, unpriced: Iterable[str], sign: Literal["+", ""] = "+") -> str:
@@ -126,6 +131,7 @@ def build_step_rows(
             "why": step.why,
             "duration_s": round(step.duration.mean, 2),
             "usd_per_month": None if step.cost.missing else round(step.cost.monthly, 2),
+            "usd_per_month_change": None if change.missing else round(change.monthly, 2),
             "irreversible": step.irreversible,
             "needs": list(step.needs),
         }
@@ -133,7 +139,7 @@ def build_step_rows(
         # "stands" is the JSON key for the step's state in the run.
         | ({"stands": states[step.id]} if states else {})
         | ({"guard": dict(verdict_by_step[step.id])} if step.id in verdict_by_step else {})
-        for step in plan
+        for step, change in zip(plan, map(plan.get_cost_change, plan), strict=True)
     ]
 
 

@@ -45,7 +45,9 @@ def format_changes(plan: Plan) -> list[str]:
         by_system.setdefault(step.system, []).append(step)
     width = max(map(len, by_system), default=0)
     for system, steps in by_system.items():
-        lines.append(f"  {system:{width}}  {_format_action_counts(plan, steps)}{_format_steps_cost(steps)}")
+        lines.append(
+            f"  {system:{width}}  {_format_action_counts(plan, steps)}{_format_steps_cost(plan, steps)}"
+        )
         titles = [
             step.title for step in steps if len(writes) <= MAX_LISTED_CHANGES or _affects_existing(plan, step)
         ]
@@ -126,7 +128,8 @@ def _label_action(plan: Plan, step: Step) -> str:
     return str(action)
 
 
-def _format_steps_cost(steps: list[Step]) -> str:
-    cost = sum(-step.cost.monthly if step.intent == "remove" else step.cost.monthly for step in steps)
-    unpriced = dict.fromkeys(step.cost.missing for step in steps if step.cost.missing)
+def _format_steps_cost(plan: Plan, steps: list[Step]) -> str:
+    changes = [plan.get_cost_change(step) for step in steps]
+    cost = sum(change.monthly for change in changes)
+    unpriced = dict.fromkeys(change.missing for change in changes if change.missing)
     return f", {format_monthly_cost(cost, unpriced)}" if cost or unpriced else ""

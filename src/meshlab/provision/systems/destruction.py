@@ -58,6 +58,7 @@ WHEN_PERFORMED = _index(
             talos.reboot talos.upgrade omni.version kubernetes.apply kubernetes.drain kubernetes.version
             kubernetes.proxy kubernetes.system-pods vault.restart vault.start-anew chains.end-pod
             vault.update vault.replace-stopped omni.config talos.restart-kubelets chains.replica chains.scale
+            aws.instance-type
         """,
         Destroys.KEYS: """
             strongbox.authority omni.authority omni.token-revoked vault.revoke-root vault.rekey chains.new-jwt

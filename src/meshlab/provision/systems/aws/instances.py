@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.step import Cost
 from meshlab.provision.state.connections import JOIN_CONFIG
 from meshlab.provision.systems.aws.access.keys import DISK_KEY_STEP_ID
 from meshlab.provision.systems.aws.addresses import find_cluster_zones
@@ -19,6 +21,8 @@ from meshlab.provision.systems.aws.calls import (
     find_cluster_resources,
     translate_aws_errors,
 )
+from meshlab.provision.systems.aws.costs import compute_monthly_cost, estimate_type_change
+from meshlab.provision.systems.aws.preflight import has_completed
 from meshlab.provision.systems.aws.scaling import suspend_instance_group
 from meshlab.provision.systems.aws.volume import parse_volume_settings
 from meshlab.provision.systems.context import OperationContext
@@ -29,6 +33,11 @@ if TYPE_CHECKING:
     from meshlab.live.aws.session import AwsSession
     from meshlab.live.aws.volumes import Volume
     from meshlab.provision.plan.step import Step
+
+CLUSTER_RUNS_STEP_ID = "talos/etcd-voters"
+"""Once this step has completed, stopping an instance disrupts a cluster."""
+TYPE_FIELD = "instance type"
+_STOPPED_STATES = ("stopping", "stopped")
 
 
 def find_live_instances(context: OperationContext) -> dict[str, str]:
@@ -134,7 +143,10 @@ class LaunchTemplate(AwsOperation):
 
 
 class Ec2Instance(AwsOperation):
-    """One instance, launched by its own RunInstances call and client token, so that no group replaces it."""
+    """One instance, launched by its own RunInstances call and client token, so that no group replaces it.
+
+    With the setting `keeps_type`, a later `InstanceType` step changes the type of the running instance.
+    """
 
     name = "aws.instance"
     kind = "instance"
@@ -173,10 +185,7 @@ class Ec2Instance(AwsOperation):
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         from meshlab.live.aws.compute import is_protected
 
-        if resource.state in ("stopping", "stopped"):
-            yield FieldDiff("state", resource.state, "running")
-        if resource.type != self.settings["instance_type"]:
-            yield FieldDiff("instance type", resource.type, self.settings["instance_type"])
+        yield from self._diff_state_and_type(resource, context)
         if resource.private_ip != self.settings["address"]:
             raise StepFailed(
                 f"{resource.id} has address {resource.private_ip}, but the spec has {self.settings['address']}; an etcd"
@@ -185,12 +194,28 @@ class Ec2Instance(AwsOperation):
             )
         disk = self._find_root_volume(resource, context)
         if disk is not None:
-            for name, value in disk[1].changes(parse_volume_settings(self.settings)).items():
-                yield FieldDiff(_VOLUME_LABELS[name], getattr(disk[1], name), value)
-        if not is_protected(context.connections.aws, resource.id):
-            yield FieldDiff(
-                _TEMPLATE_LABELS["DisableApiTermination"], False, True, "termination protection is off"
+            yield from _diff_volume(
+                disk[1], parse_volume_settings(self.settings), context.connections.aws.region
             )
+        if not is_protected(context.connections.aws, resource.id):
+            label = _TEMPLATE_LABELS["DisableApiTermination"]
+            yield FieldDiff(label, False, True, "termination protection is off", interrupts=())
+
+    def pending_edits(self, context: OperationContext) -> tuple[FieldDiff, ...]:
+        probe = self.probe(context)
+        return probe.differs if isinstance(probe, Found) else ()
+
+    def _diff_state_and_type(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
+        if resource.state in _STOPPED_STATES:
+            yield FieldDiff("state", resource.state, "running")
+        if self._changes_type(resource):
+            desired = self.settings["instance_type"]
+            cost = estimate_type_change(resource.type, desired, context.connections.aws.region)
+            yield FieldDiff(TYPE_FIELD, resource.type, desired, cost=cost)
+
+    def _changes_type(self, resource: Any) -> bool:
+        is_left_for_later = self.settings.get("keeps_type") and resource.state not in _STOPPED_STATES
+        return resource.type != self.settings["instance_type"] and not is_left_for_later
 
     def _find_root_volume(self, resource: Any, context: OperationContext) -> tuple[str, Volume] | None:
         """Return the root volume's id and settings; None if there is none yet, or an older plan does not specify it."""
@@ -228,19 +253,8 @@ class Ec2Instance(AwsOperation):
 
     def _update_instance(self, resource: Any, context: OperationContext, aws: AwsSession) -> None:
         """Update the volume, then the instance type (which requires a stop), and start the instance."""
-        from meshlab.live.aws.compute import (
-            change_type,
-            get_instance,
-            set_termination_protection,
-            start,
-            stop,
-        )
+        from meshlab.live.aws.compute import set_termination_protection
         from meshlab.live.aws.volumes import modify_volume
-
-        def check_stopped() -> Probe:
-            with translate_aws_errors(self.step.title):
-                current = get_instance(aws, resource.id).state
-            return Found() if current == "stopped" else Absent(f"{resource.id} is {current}")
 
         def check_volume_modified() -> Probe:
             with translate_aws_errors(self.step.title):
@@ -258,13 +272,28 @@ class Ec2Instance(AwsOperation):
             context.wait_until(
                 check_volume_modified, context.target.timeouts.instance_running, self.step.title
             )
-        desired_type = str(self.settings["instance_type"])
-        if resource.type != desired_type:
-            if resource.state not in ("stopping", "stopped"):
+        is_serving = resource.state not in _STOPPED_STATES and has_completed(context, CLUSTER_RUNS_STEP_ID)
+        if is_serving and self._changes_type(resource):
+            raise StepFailed(
+                f"{self.step.title}: {resource.id} needs another instance type, which this plan did not foresee."
+                " Plan again, so that the machines restart one at a time"
+            )
+        self._start_with_type(resource, context, aws)
+
+    def _start_with_type(self, resource: Any, context: OperationContext, aws: AwsSession) -> None:
+        from meshlab.live.aws.compute import change_type, get_instance, start, stop
+
+        def check_stopped() -> Probe:
+            with translate_aws_errors(self.step.title):
+                current = get_instance(aws, resource.id).state
+            return Found() if current == "stopped" else Absent(f"{resource.id} is {current}")
+
+        if self._changes_type(resource):
+            if resource.state not in _STOPPED_STATES:
                 suspend_instance_group(resource, context)
                 stop(aws, resource.id)
             context.wait_until(check_stopped, context.target.timeouts.instance_running, self.step.title)
-            change_type(aws, resource.id, desired_type)
+            change_type(aws, resource.id, str(self.settings["instance_type"]))
         start(aws, resource.id)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
@@ -286,6 +315,24 @@ class Ec2Instance(AwsOperation):
 
         context.wait_until(check_terminated, context.target.timeouts.deletion, self.step.title)
         return result
+
+
+class InstanceType(Ec2Instance):
+    """The type of an existing instance, which is stopped for the change. Its settings are those of `Ec2Instance`."""
+
+    name = "aws.instance-type"
+    marks_resources = False
+    create_actions = ()
+
+    def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
+        return self._diff_state_and_type(resource, context)
+
+    def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
+        resource = self.find(context)
+        if resource is None:
+            raise StepFailed(f"{self.step.title}: the instance no longer exists; plan again to replace it")
+        self._start_with_type(resource, context, aws)
+        return self.describe(resource)
 
 
 class InstancesRunning(AwsWaitOperation):
@@ -410,7 +457,7 @@ _VOLUME_LABELS = {
 }
 _TEMPLATE_LABELS = {
     "ImageId": "AMI",
-    "InstanceType": "instance type",
+    "InstanceType": TYPE_FIELD,
     "SecurityGroupIds": "security group list",
     "VolumeSize": _VOLUME_LABELS["gib"],
     "VolumeType": _VOLUME_LABELS["type"],
@@ -423,6 +470,15 @@ _TEMPLATE_LABELS = {
     "DisableApiTermination": "termination protection",
     "Name": "instance profile",
 }
+
+
+def _diff_volume(current: Volume, desired: Volume, region: str) -> Iterator[FieldDiff]:
+    """Yield the changes to a volume, which stays attached. Their prices interact, so the first carries the total."""
+    desired = replace(desired, gib=max(desired.gib, current.gib))  # a volume cannot shrink
+    cost = Cost(per_month=compute_monthly_cost(desired, region) - compute_monthly_cost(current, region))
+    for name, value in current.changes(desired).items():
+        yield FieldDiff(_VOLUME_LABELS[name], getattr(current, name), value, interrupts=(), cost=cost)
+        cost = Cost()
 
 
 def _diff_template(desired: Any, actual: Any, name: str = "") -> Iterator[FieldDiff]:
@@ -440,6 +496,7 @@ def _diff_template(desired: Any, actual: Any, name: str = "") -> Iterator[FieldD
 OPERATIONS = (
     LaunchTemplate,
     Ec2Instance,
+    InstanceType,
     InstancesRunning,
     CheckNoLeftovers,
 )

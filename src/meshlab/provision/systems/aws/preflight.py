@@ -187,7 +187,7 @@ class _AccountChecks:
             elif (
                 expected_id
                 and zone_ids[name] != expected_id
-                and not _has_completed(self.context, f"aws/subnet-{name}")
+                and not has_completed(self.context, f"aws/subnet-{name}")
             ):
                 local_name = next(
                     (zone_name for zone_name, zone_id in zone_ids.items() if zone_id == expected_id),
@@ -320,7 +320,7 @@ class _AccountChecks:
         return check_permissions(self.aws, self.identity, cluster, statements, launch)
 
 
-def _has_completed(context: OperationContext, step: str) -> bool:
+def has_completed(context: OperationContext, step: str) -> bool:
     """Whether a step has completed since the cluster was last destroyed."""
     journal = context.journal
     if journal is None:

@@ -7,13 +7,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from meshlab.live.aws.volumes import Volume
 from meshlab.model import Machine, Site, State, Zone
-from meshlab.planning.tables import DEFAULT_PRICE_REGION, load_prices, make_price_key
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.plan.step import Cost, Effect, Step
+from meshlab.provision.plan.step import Effect, Step
 from meshlab.provision.systems.aws import addresses, existing_network, instances, network, preflight, scaling
 from meshlab.provision.systems.aws.access import auto_unseal, keys
 from meshlab.provision.systems.aws.access.auto_unseal import add_auto_unseal_steps, get_unseal_resource_name
@@ -30,10 +28,10 @@ from meshlab.provision.systems.aws.addresses import (
     get_managed_dns_name,
 )
 from meshlab.provision.systems.aws.calls import AWS_CALL_DURATION, CLUSTER_TAG, REMOVE_PREFIX
+from meshlab.provision.systems.aws.costs import estimate_instance_cost
 from meshlab.provision.systems.aws.firewall import build_egress_rules, build_ingress_rules, uses_default_rules
 from meshlab.provision.systems.aws.volume import (
     build_volume_settings,
-    compute_monthly_cost,
     parse_volume_settings,
 )
 
@@ -298,8 +296,11 @@ def _add_machine_steps(builder: PlanBuilder) -> None:
             },
             natural_key=f"client token; tag meshlab:part={machine.name}",
             effects=(Effect(machine.name, after=State.BOOTING),),
-            cost=_estimate_instance_cost(
-                machine, _get_aws_site(builder).region, parse_volume_settings(volumes[machine.name])
+            cost=estimate_instance_cost(
+                machine.instance_type,
+                _get_aws_site(builder).region,
+                parse_volume_settings(volumes[machine.name]),
+                has_public_ip=machine.public_address,
             ),
         )
         for machine in machines
@@ -464,26 +465,3 @@ def _add_removal_step(builder: PlanBuilder, step: Step, duration: StepDuration, 
         else "",
     )
     return f"{REMOVE_PREFIX}{step.id}"
-
-
-def _estimate_instance_cost(machine: Machine, region: str, volume: Volume) -> Cost:
-    """Return the cost of an instance, its public IP and its root volume, at regional prices where available."""
-    table = load_prices()
-    instance_type = machine.instance_type
-    hourly = table["public-ipv4"].mid if machine.public_address else 0.0
-    monthly_storage = compute_monthly_cost(volume, region)
-    row = table.get(make_price_key(instance_type, region), table.get(instance_type))
-    if row is None:
-        return Cost(
-            hourly,
-            monthly_storage,
-            "storage and IP only",
-            f"{instance_type}: add its price to data/prices.csv",
-        )
-    uses_fallback_region = make_price_key(instance_type, region) not in table
-    source = (
-        f"{row.source}; {DEFAULT_PRICE_REGION} price used for {region}"
-        if uses_fallback_region
-        else row.source
-    )
-    return Cost(hourly + row.mid, monthly_storage, source)

@@ -1,13 +1,13 @@
-"""The settings and price of an instance's root EBS volume."""
+"""The settings of an instance's root EBS volume."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.live.aws.volumes import GP3_BASELINE, Volume
+from meshlab.live.aws.volumes import Volume
 from meshlab.model import Disk, Machine
-from meshlab.planning.tables import load_prices, make_price_key
+from meshlab.planning.tables import load_prices
 from meshlab.provision.plan.builder import CannotPlan
 
 GIB = 2**30
@@ -57,13 +57,3 @@ def parse_volume_settings(settings: Mapping[str, Any]) -> Volume:
     return Volume.with_defaults(
         int(settings["volume_gib"]), str(settings.get("volume_type", "gp3")), iops, throughput
     )
-
-
-def compute_monthly_cost(volume: Volume, region: str) -> float:
-    """Return the monthly cost of a volume in US dollars."""
-    table = load_prices()
-    storage_cost = table.get(make_price_key(volume.type, region), table[volume.type]).mid * volume.gib
-    if volume.type == "io2":
-        return float(storage_cost + table["io2-iops"].mid * volume.iops)
-    extras = {key: max(0, getattr(volume, key) - included) for key, included in GP3_BASELINE.items()}
-    return float(storage_cost + sum(table[f"gp3-{key}"].mid * amount for key, amount in extras.items()))

@@ -111,7 +111,7 @@ def render_step_preview(plan: Plan, step: Step, impacts: StepImpacts, topology: 
         ("Action", [action + (f" ({reason})" if reason else "")]),
         ("Changes", format_diff(plan, step)),
         ("Settings", describe_settings(plan, step)),
-        ("Cost", [format_step_cost(step)]),
+        ("Cost", [format_step_cost(step, plan)]),
         ("Duration", [format_step_duration(step)]),
         ("Simulated impact", _describe_impact(impacts, step, topology)),
         ("Pods", [str(drain) for drain in impacts.drains if step.id in drain.steps]),
