@@ -24,7 +24,7 @@ from meshlab.incident.collect.observe.samples import read_samples
 from meshlab.incident.pipeline import analyse_files, load_summary, read_incident
 from meshlab.incident.store.store import read_columns
 from meshlab.live.secret import Secret
-from meshlab.live.state_location import StateLocation
+from meshlab.live.state_location import PASSPHRASE_VARIABLE, StateLocation
 from meshlab.live.target import DialRule, Target
 from meshlab.model import InputError
 from meshlab.model.formats import VERSIONS, NewerFormat, make_format_marker
@@ -39,13 +39,16 @@ from meshlab.provision.run.stops import StopPoints
 from meshlab.provision.state.journal import Journal, JournalDamaged
 from meshlab.provision.state.journal_repair import repair_journal
 from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.revision import Revision, fingerprint_entries
 from meshlab.provision.state.seal import verify
 from meshlab.provision.state.secret_store import SecretStore
+from meshlab.provision.state.shared import archive
+from meshlab.provision.state.shared.encryption import Envelope
 from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.state.workspace import Workspace
 from meshlab.simulate import load_scenario
 from support.clock import retry_timeouts
-from support.s3_server import make_environment, run_s3_server
+from support.s3_server import PASSPHRASE, make_environment, run_s3_server
 
 DATA = Path(__file__).parent / "data"
 FIRST = "b71deb8"
@@ -53,10 +56,11 @@ SECOND = "440d48ed"
 THIRD = "eb32e012"
 FOURTH = "31ea663e"
 FIFTH = "d1f5e536"
+SIXTH = "b5073686"
 
 every_release = pytest.mark.parametrize("release", sorted(path.parent.name for path in DATA.glob("*/*.xz")))
 first_release = pytest.mark.parametrize("release", [FIRST])
-later_releases = pytest.mark.parametrize("release", [SECOND, THIRD, FOURTH, FIFTH])
+later_releases = pytest.mark.parametrize("release", [SECOND, THIRD, FOURTH, FIFTH, SIXTH])
 
 
 @pytest.fixture
@@ -66,9 +70,9 @@ def release() -> str:
 
 @pytest.fixture
 def state(release: str, tmp_path: Path) -> Path:
-    with tarfile.open(DATA / release / "state.tar.xz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # added in Python 3.11.4
-        archive.extractall(tmp_path / "state")
+    with tarfile.open(DATA / release / "state.tar.xz") as tar:
+        tar.extraction_filter = getattr(tarfile, "data_filter", None)  # added in Python 3.11.4
+        tar.extractall(tmp_path / "state")
     return tmp_path / "state"
 
 
@@ -120,6 +124,7 @@ def test_run_can_be_inspected(release: str, state: Path, plan_file: Path) -> Non
     assert run.outcome is (Outcome.RUNNING if release == FIRST else Outcome.DONE)
     assert run.steps()["talos/bootstrap"] == "done"
     assert run.timeline().events
+    assert any(change.startswith(run.plan["aws/vpc"].title) for change in run.read_status().changes)
 
 
 @first_release
@@ -146,7 +151,11 @@ def test_interrupted_run_is_resumed_despite_new_wording(
 
 @pytest.mark.parametrize(
     ("release", "first_stop", "next_step"),
-    [(THIRD, "aws/vpc", "aws/vpc-dns"), (FOURTH, "strongbox/talosconfig", "talos/master-1-waits")],
+    [
+        (THIRD, "aws/vpc", "aws/vpc-dns"),
+        (FOURTH, "strongbox/talosconfig", "talos/master-1-waits"),
+        (SIXTH, "aws/vpc", "aws/vpc-dns"),
+    ],
 )
 def test_paused_run_keeps_its_plan_and_stop_points(
     first_stop: str, next_step: str, state: Path, plan_file: Path
@@ -192,7 +201,7 @@ def test_killed_run_finishes_and_then_gets_the_current_vault_pods(state: Path, t
 @pytest.mark.long
 @pytest.mark.nightly
 @pytest.mark.embedded
-@pytest.mark.parametrize("release", [FIFTH])
+@pytest.mark.parametrize("release", [FIFTH, SIXTH])
 def test_killed_run_moves_to_a_bucket_and_another_operator_finishes_it(state, tmp_path, monkeypatch):
     cluster = meshlab.load(state / "interrupted/cluster.yaml")
     (run_folder,) = state.glob("interrupted/clusters/hybrid/runs/*")
@@ -314,6 +323,26 @@ def test_backup_and_snapshot_restore(state: Path, workspace: Workspace) -> None:
     for name in set(original.names()) - {"copies/key"}:  # the snapshot was taken after the backup
         assert restored.require(name).reveal_bytes() == original.require(name).reveal_bytes()
     assert list(EncryptedSnapshotStore(workspace, original).read("sample")) == [b"first", b"second"]
+
+
+@pytest.mark.parametrize("release", [SIXTH])
+def test_shared_state_decrypts_to_the_local_one(state, workspace, tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv(PASSPHRASE_VARIABLE, PASSPHRASE)
+    body = (state / "shared.state").read_bytes()
+    copy = Workspace(tmp_path / "copy")
+    copy.create()
+    store = SecretStore(copy.secret_store, copy.secret_store_key)
+
+    envelope = Envelope.open(body, StateLocation("s3://team-state/prod"), None, "hybrid")
+    archive.unpack(envelope.decrypt(body), copy, store)
+
+    original = SecretStore.for_workspace(workspace)
+    assert fingerprint_entries(store.read_all()) == fingerprint_entries(original.read_all())
+    assert Revision.read(store).includes(Revision.read(original))
+    with copy.open_journal() as journal, workspace.open_journal() as local_journal:
+        assert verify(journal, store) and journal.records() == local_journal.records()
+        (run,) = journal.runs()
+    assert Plan.load(copy.run(run.run).plan).hash == run.plan_hash
 
 
 READERS: dict[str, tuple[str, Callable[[Path], object]]] = {
