@@ -366,8 +366,10 @@ class InstanceManager:
     async def _become_stopped(self, record: _InstanceRecord) -> None:
         await self._backend.call("ec2", "StopInstances", InstanceIds=[record.instance.id])
         record.stopped_in_moto = True
-        self._set_state(record, "stopped")
+        # The machine is off before the state says so, or a start could overtake the end of its processes.
         await self._run_callback(self._hooks.on_stopped, record.instance)
+        if record.state == "stopping":
+            self._set_state(record, "stopped")
 
     async def _become_terminated(self, record: _InstanceRecord) -> None:
         """Terminate the instance in moto, first disassociating its Elastic IP, which moto would leave attached."""
