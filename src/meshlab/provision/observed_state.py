@@ -11,6 +11,9 @@ from typing import Any, Literal
 from meshlab.live.clients import describe_unbound
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
+from meshlab.provision.guard.live_membership import MembershipObserver
+from meshlab.provision.guard.membership import list_guarded_groups
+from meshlab.provision.guard.rule import describe_unread
 from meshlab.provision.manifests.vault import NAMESPACE
 from meshlab.provision.plan.builder import CannotPlan, Mode
 from meshlab.provision.run.status import read_run_status
@@ -80,9 +83,24 @@ class ObservedState:
 
     @cached_property
     def etcd(self) -> EtcdMembership | None:
-        """The etcd membership, or None without quorum. It may differ from the spec's control-plane nodes."""
+        """The etcd membership, or None if no node lists it. It may differ from the spec's control-plane nodes."""
         return read_etcd_membership(
             self.context, {node.name: node.address for node in self.topology.control_plane}
+        )
+
+    def require_etcd(self, action: str) -> EtcdMembership:
+        """Return `etcd`, or raise `CannotPlan` saying whether it has no quorum or only gave no answer."""
+        if self.etcd is not None:
+            return self.etcd
+        group = next(group for group in list_guarded_groups(self.topology) if group.engine == "etcd")
+        members = MembershipObserver(self.topology, self.context.connections).read_members(group)
+        recovery = "`--recover etcd` backs up the remaining data and rebuilds it"
+        if len(members.voters - members.idle | members.unread) < members.quorum:
+            raise CannotPlan(f"cannot {action} while etcd has no quorum: {recovery}")
+        advice = describe_unread(members) if members.unread else "Try again"
+        raise CannotPlan(
+            f"cannot {action} while the state of etcd is unknown. {advice}. Only if most of its members are"
+            f" permanently lost, {recovery}"
         )
 
     @cached_property

@@ -283,7 +283,7 @@ def test_down_node_is_unseen_and_blocks_peer_reboot(topology: Topology, embedded
     plan = plan_reboot(topology, embedded, ["master-2"])
     refused = run_cli(embedded, "apply", spec, *reboot, "--approve", format_approval_phrase(plan))
     assert refused.returncode == 2
-    assert "master-2 down while master-1 is already down" in " ".join(refused.stderr.split())
+    assert "No answer from master-1" in " ".join(refused.stderr.split())
     assert f"override {plan.short}" in refused.stderr
     control.call("/fault", {"fault": "heal", "component": "master-1"})
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
@@ -12,9 +14,12 @@ import pytest
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.talos.errors import TalosError
 from meshlab.model import Topology
-from meshlab.provision.guard.live_membership import MembershipObserver
+from meshlab.provision.guard.live_membership import MembershipObserver, create_guard
 from meshlab.provision.guard.membership import RaftMembers
+from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.state.connections import Connections
+from support.provision.guard_plans import make_reboot_step
 
 
 @pytest.mark.parametrize(
@@ -93,3 +98,58 @@ def test_pod_list_needs_etcd_quorum_or_ready_api(cluster, monkeypatch, down, idl
     observed.read_members(groups["etcd"])
     observed.read_members(groups["vault"])
     assert len(calls) == lists
+
+
+def connect_to_etcd(cluster: Topology, **conditions: str) -> Any:
+    """Return connections to nodes that are ``silent``, ``slow`` (etcd times out), ``unhealthy`` or else well."""
+    nodes = {node.address: node.name for node in cluster.control_plane}
+    members = [
+        SimpleNamespace(id=name, is_learner=False, peer_urls=[f"https://{address}:2380"])
+        for address, name in nodes.items()
+    ]
+
+    @contextmanager
+    def talos(address: str, **_: object) -> Iterator[object]:
+        condition = conditions.get(nodes[address].replace("-", "_"))
+
+        def list_members(**_: object) -> list[Any]:
+            if condition:
+                raise TalosError("DEADLINE_EXCEEDED", "timed out", "EtcdMemberList")
+            return members
+
+        service = SimpleNamespace(state="Running", health=SimpleNamespace(healthy=condition != "unhealthy"))
+        yield SimpleNamespace(
+            service_list=lambda: {"etcd": service}, etcd_member_list=list_members, etcd_alarms=list
+        )
+
+    silent = [name.replace("_", "-") for name, condition in conditions.items() if condition == "silent"]
+    return SimpleNamespace(talos=talos, find_unreachable_machines=lambda _: silent)
+
+
+@pytest.mark.parametrize(
+    ("conditions", "expected"),
+    [
+        ({"master_3": "slow"}, None),
+        ({"master_1": "silent", "master_2": "silent"}, "unknown"),
+        ({"master_1": "slow", "master_2": "slow"}, "unknown"),
+        ({"master_1": "slow", "master_2": "slow", "master_3": "slow"}, "unknown"),
+        ({"master_1": "silent", "master_3": "slow"}, "unknown"),
+        ({"master_1": "unhealthy", "master_2": "unhealthy"}, "lost quorum"),
+        ({"master_1": "silent", "master_2": "unhealthy", "master_3": "unhealthy"}, None),
+    ],
+)
+def test_only_answers_show_that_quorum_is_lost(cluster, conditions, expected):
+    step = replace(make_reboot_step(Path(), "master-3"), only="etcd")
+
+    refusal = create_guard(cluster, connect_to_etcd(cluster, **conditions)).check_step(step)
+
+    found = [word for word in ("unknown", "lost quorum") if refusal and word in refusal.reason]
+    assert (found, refusal is None) == ([expected] if expected else [], expected is None)
+
+
+@pytest.mark.parametrize(("condition", "expected"), [("slow", "unknown"), ("unhealthy", "no quorum")])
+def test_a_plan_tells_silence_from_quorum_loss(cluster, condition, expected):
+    connections = connect_to_etcd(cluster, master_1=condition, master_2=condition, master_3=condition)
+
+    with pytest.raises(CannotPlan, match=expected):
+        ObservedState(cluster, SimpleNamespace(connections=connections)).require_etcd("take a snapshot")

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from meshlab.live.errors import NoRouteError
@@ -34,7 +34,7 @@ CACHE_TTL_S = 1.0
 """Steps that are checked at about the same time share one reading."""
 PROBE_TIMEOUT_S = 3.0
 MAX_ATTEMPTS = 4
-"""A running member that fails to respond this many times counts as idle."""
+"""A running member that fails to respond this many times counts as unread, and so as idle."""
 
 T = TypeVar("T")
 
@@ -83,9 +83,13 @@ class MembershipObserver:
         """Merge the member lists of all reachable nodes. A voter on any list counts."""
         reachable_nodes = sorted(set(group.voters) - self.read_down_machines())
         reports = _query_concurrently(
-            lambda name: _query_with_retries(self._query_etcd_node, name) or _EtcdReport(), reachable_nodes
+            lambda name: _query_with_retries(self._query_etcd_node, name) or _EtcdReport(serves=None),
+            reachable_nodes,
         )
         responses = dict(zip(reachable_nodes, reports, strict=True))
+        unread = frozenset(
+            name for name in group.voters if name not in responses or responses[name].serves is None
+        )
         voters_by_id = {
             member.id: member
             for response in responses.values()
@@ -94,7 +98,7 @@ class MembershipObserver:
         }
         if not voters_by_id:
             # No node returned a member list: use the spec's voters, and count the reachable ones as idle.
-            return RaftMembers(frozenset(group.voters), frozenset(reachable_nodes))
+            return RaftMembers(frozenset(group.voters), frozenset(reachable_nodes), unread=unread)
         by_address = {self._topology.machine(name).address: name for name in group.voters}
         name_by_id = {
             member_id: _identify_member(member, by_address) for member_id, member in voters_by_id.items()
@@ -112,6 +116,7 @@ class MembershipObserver:
             voters & idle_members,
             frozenset(name_by_id.values()) - voters,
             tuple(sorted({_ALARM_NAMES.get(kind, str(kind)) for kind, _ in alarms})),
+            voters & unread,
         )
 
     def _query_etcd_node(self, name: str) -> _EtcdReport | None:
@@ -122,16 +127,17 @@ class MembershipObserver:
         from meshlab.live.talos.errors import TalosError
 
         address = self._topology.machine(name).address
+        serves = None
         try:
             with self._connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client:
                 service = client.service_list().get("etcd")
                 if service is None or service.state != "Running":
                     return _EtcdReport()
-                members = client.etcd_member_list(query_local=True)
                 serves = bool(service.health.healthy)
+                members = client.etcd_member_list(query_local=True)
                 return _EtcdReport(serves, members, client.etcd_alarms() if serves else [])
         except TalosError:
-            return None
+            return _EtcdReport() if serves is False else None
 
     def _read_vault_members(self, group: RaftGroup) -> RaftMembers:
         """Read Vault's voters. If its pods cannot be listed, assume that every running machine's voter serves."""
@@ -140,7 +146,7 @@ class MembershipObserver:
         spec_members = RaftMembers.from_spec(group)
         pod_records = self._list_vault_pods()
         if pod_records is None:
-            return spec_members
+            return replace(spec_members, unread=self.read_down_machines() & spec_members.voters)
         machine_by_pod = {
             pod.name: pod.node for pod in pod_records if pod.name.startswith(f"{STATEFUL_SET}-")
         }
@@ -159,10 +165,15 @@ class MembershipObserver:
             machine_by_pod[pod] for pod, serves in zip(reachable_pods, responses, strict=True) if serves
         }
         idle_voters = frozenset(group.voters) - self.read_down_machines() - serving_machines
+        # Kubernetes answers for a pod that is not Ready.
+        ready_pods = {pod.name for pod in pod_records if pod.condition("Ready").get("status") == "True"}
+        silent_pods = {pod for pod, serves in zip(reachable_pods, responses, strict=True) if serves is None}
+        unread = self.read_down_machines() | {machine_by_pod[pod] for pod in silent_pods & ready_pods}
         if autopilot is None or not autopilot.voters:
-            return RaftMembers(spec_members.voters, idle_voters)
+            return RaftMembers(spec_members.voters, idle_voters, unread=unread & spec_members.voters)
         voters = frozenset(machine_by_pod.get(pod, pod) for pod in autopilot.voters)
-        return RaftMembers(voters & spec_members.voters, idle_voters & voters, voters - spec_members.voters)
+        known = voters & spec_members.voters
+        return RaftMembers(known, idle_voters & voters, voters - known, unread=unread & known)
 
     def _list_vault_pods(self) -> list[Record] | None:
         """List Vault's pods, with retries so that one lost response cannot hide a sealed pod."""
@@ -246,7 +257,8 @@ class MembershipObserver:
 class _EtcdReport:
     """The etcd health, members and alarms that one control-plane node reports."""
 
-    serves: bool = False
+    serves: bool | None = False
+    """None if the node gave no answer."""
     members: list[Any] | tuple[()] = ()
     alarms: list[Any] | tuple[()] = ()
 

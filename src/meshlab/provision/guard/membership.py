@@ -39,12 +39,15 @@ class RaftMembers:
         the group's size, but never as serving.
     alarms
         The active alarms, such as ``NOSPACE``.
+    unread
+        The voters that gave no answer. They never count as serving, although they may be.
     """
 
     voters: frozenset[str]
     idle: frozenset[str] = frozenset()
     unknown_voters: frozenset[str] = frozenset()
     alarms: tuple[str, ...] = ()
+    unread: frozenset[str] = frozenset()
 
     @classmethod
     def from_spec(cls, group: RaftGroup) -> RaftMembers:

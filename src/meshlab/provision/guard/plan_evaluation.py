@@ -96,7 +96,8 @@ def find_uncreated_components(plan: Plan) -> frozenset[str]:
     if not any(step.operation == "omni.cluster" for step in creations):
         # The wait names every machine, although only one of them may be unready.
         creations = [step for step in creations if step.operation != "omni.running"]
-    return frozenset(effect.component for step in creations for effect in step.effects)
+    # A drain also "creates" its result, but has no lasting effect on the machine.
+    return frozenset(effect.component for step in creations for effect in step.effects if effect.after)
 
 
 def list_effective_changes(plan: Plan) -> tuple[Step, ...]:
@@ -209,7 +210,11 @@ class PlanEvaluator:
         """A group that is being destroyed is not contacted: it may be unreachable, and its state decides nothing."""
         if self._plan.purpose == "destroy" and group.name in self._teardown_groups:
             return QuorumImpact(self._membership, group, RaftMembers.from_spec(group), step, down_components)
-        return self._make_impact(step, down_components, group)
+        impact = self._make_impact(step, down_components, group)
+        # Earlier steps may bring a silent voter back, and wait for it.
+        return replace(
+            impact, members=replace(impact.members, unread=impact.members.unread - impact.serving_before)
+        )
 
     def _apply_earlier_unseals(self, step: Step, impact: QuorumImpact) -> QuorumImpact:
         """Count sealed voters as serving if an earlier step unseals them."""

@@ -11,7 +11,7 @@ from typing import Any, Literal
 
 from meshlab.model import MeshlabError
 from meshlab.model.sanitize import join_names, join_truncated
-from meshlab.provision.guard.membership import VoterPlacement, get_disrupted_components
+from meshlab.provision.guard.membership import RaftMembers, VoterPlacement, get_disrupted_components
 from meshlab.provision.guard.quorum_impact import QuorumImpact
 from meshlab.provision.guard.risk import QuorumMargin
 
@@ -63,8 +63,8 @@ def find_refusal(impact: QuorumImpact) -> QuorumRefusal | None:
     """Apply the safety rule to one step and one group. Return None if the step is safe.
 
     A serving voter may go down only while `RaftMembers.min_serving` others keep serving. An idle voter has no
-    such limit. A voter may be wiped only while the others form a quorum. The last running machine with the
-    group's data is never taken down.
+    such limit, unless it merely gave no answer. Such a voter may go down, and any voter may be wiped, only while the
+    others form a quorum. The last running machine with the group's data is never taken down.
     """
     reason = _describe_violation(impact)
     return QuorumRefusal(impact.step.id, impact.group.name, reason) if reason else None
@@ -74,6 +74,14 @@ def _describe_violation(impact: QuorumImpact) -> str:
     members = impact.members
     remaining = len(impact.serving_during)
     stopped_voters = impact.serving_before - impact.serving_during
+    stopped_holders = impact.data_holders - impact.membership.filter_up(
+        impact.data_holders, get_disrupted_components(impact.step)
+    )
+    # Only answers can show that there is, or would be, no quorum.
+    may_have_quorum = len(impact.serving_before | members.unread) >= members.quorum
+    may_matter = stopped_voters or stopped_holders & members.unread or impact.wiped_voters
+    if members.unread and may_have_quorum and may_matter and remaining < members.quorum:
+        return _describe_unknown_state(impact, stopped_holders | impact.wiped_voters)
     if stopped_voters and remaining < members.min_serving:
         if remaining >= members.quorum:
             return _describe_thin_margin(impact, stopped_voters)
@@ -84,12 +92,26 @@ def _describe_violation(impact: QuorumImpact) -> str:
             f" while {impact.group.name} has no quorum ({remaining} of"
             f" {members.size} voters, needs {members.quorum}): recovery may need that data"
         )
-    stopped_holders = impact.data_holders - impact.membership.filter_up(
-        impact.data_holders, get_disrupted_components(impact.step)
-    )
     if stopped_holders and stopped_holders == impact.data_holders:
         return f"{join_names(sorted(stopped_holders))} is the last running machine with the data of {impact.group.name}"
     return ""
+
+
+def _describe_unknown_state(impact: QuorumImpact, stopped_voters: Collection[str]) -> str:
+    members = impact.members
+    return (
+        f"the step takes {join_names(sorted(stopped_voters))} down while the state of {impact.group.name} is unknown:"
+        f" {len(impact.serving_during)} of {members.size} voters are known to keep serving, and it needs"
+        f" {members.quorum}. {describe_unread(members)}"
+    )
+
+
+def describe_unread(members: RaftMembers) -> str:
+    """Say which voters gave no answer, and what to do about that."""
+    return (
+        f"No answer from {join_names(sorted(members.unread))}: check the connection and `meshlab status`, start"
+        " what is down, and try again"
+    )
 
 
 def _describe_quorum_loss(impact: QuorumImpact, stopped_voters: Collection[str]) -> str:
@@ -117,8 +139,8 @@ def _describe_outages(impact: QuorumImpact, stopped_voters: Collection[str]) -> 
     """Describe the voters that the step takes down and those that are already unavailable."""
     group = impact.group.name
     members = impact.members
-    down_names = sorted(members.voters - impact.data_holders)
-    idle = sorted(impact.data_holders & members.idle)
+    down_names = sorted(members.voters - impact.data_holders - members.unread)
+    idle = sorted(impact.data_holders & members.idle - members.unread)
     non_voters = sorted(set(impact.group.voters) - members.voters)
     clauses = [f"{join_names(down_names)} {_choose_verb(down_names)} already down"] if down_names else []
     clauses += (
@@ -127,6 +149,8 @@ def _describe_outages(impact: QuorumImpact, stopped_voters: Collection[str]) -> 
     clauses += (
         [f"{join_names(non_voters)} {_choose_verb(non_voters)} not voting in {group}"] if non_voters else []
     )
+    if members.unread:
+        clauses.append(f"{join_names(sorted(members.unread))} did not answer")
     if members.unknown_voters:
         unknown = sorted(members.unknown_voters)
         clauses.append(

@@ -58,9 +58,7 @@ def is_member_repair_plan(plan: Plan) -> bool:
 
 
 def _add_steps(builder: PlanBuilder, observed: ObservedState, drain: bool | None) -> None:
-    membership = observed.etcd
-    if membership is None:
-        raise CannotPlan("cannot change etcd membership without quorum: use `--recover etcd`")
+    membership = observed.require_etcd("change etcd membership")
     non_voters = [node for node in builder.topology.control_plane if node.address not in membership.voters]
     _require_repairable(builder, observed, membership, non_voters)
     last_step = add_etcd_snapshot(builder, membership.source_address)

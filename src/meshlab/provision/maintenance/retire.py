@@ -125,9 +125,7 @@ def _validate_request(
 
 
 def _require_etcd_members(observed: ObservedState) -> tuple[str, ...]:
-    if observed.etcd is None:
-        raise CannotPlan("cannot retire a control-plane node while etcd has no quorum")
-    return observed.etcd.members
+    return observed.require_etcd("retire a control-plane node").members
 
 
 def _add_retirement(

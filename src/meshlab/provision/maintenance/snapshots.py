@@ -37,12 +37,8 @@ def plan_snapshot(topology: Topology, target: Target, subject: SnapshotSubject) 
     def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         if subject == "vault":
             add_vault_snapshot(builder, require_vault_access(builder, observed))
-        elif observed.etcd is None:  # without quorum, a member's data may be stale
-            raise CannotPlan(
-                "cannot snapshot etcd without quorum: `--recover etcd` backs up the remaining data first"
-            )
-        else:
-            add_etcd_snapshot(builder, observed.etcd.source_address)
+        else:  # without quorum, a member's data may be stale
+            add_etcd_snapshot(builder, observed.require_etcd("take a snapshot").source_address)
 
     return build_plan(topology, target, f"Snapshot {subject} in {topology.name}", add_steps)
 
