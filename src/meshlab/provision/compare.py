@@ -32,6 +32,7 @@ from meshlab.provision.systems.outcome import (
     Unclear,
     Unreachable,
 )
+from meshlab.provision.systems.verify import VERIFY_STEP_ID
 from meshlab.single_flight import SingleFlightCache
 
 _OMNI_KUBECONFIG = "omni/kubeconfig"
@@ -222,7 +223,7 @@ def _decide_action(
         raise StepFailed(
             f"{step.title}: the journal records this step as done, but its result is"
             f" missing{f' ({probe.reason})' if probe.reason else ''}. The step cannot be repeated: restore from a"
-            " snapshot, or destroy the cluster first",
+            f" snapshot{'' if VERIFY_STEP_ID in completed_steps else ', or destroy the unfinished cluster first'}",
             "needs-you",
         )
     if probe.hint and step.id in completed_steps:

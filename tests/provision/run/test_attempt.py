@@ -203,11 +203,10 @@ def test_retries_end_at_deadline_or_stop(
         is Outcome.FAILED
     )
     stop = threading.Event()
-    stop.set()
     after = ResponseScript()
     steps = harness.step("b", ResponseScript(call_errors=list(busy))), harness.step("c", after, "b")
-    assert harness.run(make_plan(*steps, serial=1), stop) is Outcome.FAILED
-    assert (harness.outcome_text, after.tokens) == ("the run was stopped", [])
+    executor = harness.executor(make_plan(*steps, serial=1), stop, boundary=lambda *_: stop.set())
+    assert (executor.run(), len(SCRIPTS["b"].tokens), after.tokens) == (Outcome.HELD, 1, [])
 
 
 def test_failure_blocks_only_dependents(harness: ExecutorHarness) -> None:
@@ -325,17 +324,15 @@ def test_fenced_runner_stops_without_writing(harness: ExecutorHarness) -> None:
 
 
 def test_stop_prevents_independent_steps(harness: ExecutorHarness) -> None:
-    (stop := threading.Event()).set()
-    plan = make_plan(
-        harness.step("a", ResponseScript(call_errors=[StepFailed("busy", "retry")])),
-        harness.step("b", later := ResponseScript()),
-    )
-    assert (harness.executor(plan, stop, workers=1).run(), later.tokens) == (Outcome.FAILED, [])
+    stop = threading.Event()
+    plan = make_plan(harness.step("a", ResponseScript()), harness.step("b", later := ResponseScript()))
+    executor = harness.executor(plan, stop, workers=1, boundary=lambda *_: stop.set())
+    assert (executor.run(), later.tokens) == (Outcome.HELD, [])
 
 
 @pytest.mark.parametrize(
     ("waits", "outcome", "message"),
-    [(False, Outcome.HELD, "held"), (True, Outcome.FAILED, "the runner was stopped while")],
+    [(False, Outcome.HELD, "held"), (True, Outcome.HELD, "paused")],
 )
 def test_held_run_starts_no_step(
     harness: ExecutorHarness, waits: bool, outcome: Outcome, message: str

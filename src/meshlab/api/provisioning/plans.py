@@ -470,7 +470,7 @@ class ClusterPlan(Result):
         approval = "" if self.empty else f". Approval phrase: {self.approval}"
         change_count = format_change_count(self.plan)
         place = get_server(self.plan) or self.target.name
-        return f"{self.plan.name} on {place} ({kind}{mode}): {change_count}{approval}"
+        return f"{self.plan.title} on {place} ({kind}{mode}): {change_count}{approval}"
 
     @property
     def notes(self) -> Sequence[str]:

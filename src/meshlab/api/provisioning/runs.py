@@ -91,7 +91,7 @@ class Run(Result):
 
     @property
     def billing(self) -> dict[str, Any] | None:
-        """The AWS charges that accrue while a bring-up or destroy is paused, failed or interrupted; otherwise None.
+        """The AWS charges while a first bring-up or a destroy is paused, failed or interrupted; otherwise None.
 
         The keys are ``usd_per_hour``, ``usd_per_month``, ``resources``, ``how_to_stop`` and ``emulated``. Rates are
         list prices for the resources in the journal, without data transfer.
@@ -300,7 +300,7 @@ class Run(Result):
     def title(self) -> str:
         """The plan, its target, the state and the number of finished steps."""
         status = self._handle.read_status()
-        return f"{status.plan.name} on {status.plan.target}: {status.state}, {status.progress_label} steps finished"
+        return f"{status.plan.title} on {status.plan.target}: {status.state}, {status.progress_label} steps finished"
 
     @property
     def notes(self) -> Sequence[str]:
@@ -308,6 +308,8 @@ class Run(Result):
         status = self._handle.read_status()
         notes = [
             *([status.text] if status.outcome.final and status.text else []),
+            *filter(None, [status.summarize_changes()]),
+            *(status.activities if status.alive else ()),
             *status.format_pause_notes(),
             *describe_remaining_resources(status.plan),
             *describe_kept_namespaces(self._handle.results()),

@@ -15,6 +15,8 @@ import typer
 from meshlab.commands.output import Json, Spec, TargetName, load_topology, print_result, resolve_target
 from meshlab.model.errors import CheckFailed, InputError
 
+MAX_LISTED_CHANGES = 8
+
 
 def journal(
     action: Annotated[
@@ -26,7 +28,7 @@ def journal(
 ) -> None:
     """Show, verify or repair the journal of a cluster's runs. Example: `meshlab journal verify cluster.yaml`
 
-    `show` lists who approved each run.
+    `show` lists what each run changed, and who approved it.
     `verify` reports the first altered, missing or reordered entry. `repair` archives a damaged journal and keeps its
     intact entries; the next plan reads the remaining state from the live systems.
     """
@@ -73,6 +75,8 @@ def journal(
 
 def _print_runs(directory: Path, as_json: bool) -> None:
     from meshlab.provision.plan.plan import Plan
+    from meshlab.provision.run.changes import list_changes
+    from meshlab.provision.run.status import compute_step_states
     from meshlab.provision.state.workspace import Workspace
 
     workspace = Workspace(directory)
@@ -80,7 +84,9 @@ def _print_runs(directory: Path, as_json: bool) -> None:
     lines = []
     with workspace.open_journal() as log:
         for run in log.runs():
-            name = Plan.load(workspace.run(run.run).plan).name
+            plan = Plan.load(workspace.run(run.run).plan)
+            records = log.records(run.run)
+            changes = list_changes(plan, compute_step_states(plan, records))
             approvals = [
                 {
                     "purpose": purpose,
@@ -89,17 +95,21 @@ def _print_runs(directory: Path, as_json: bool) -> None:
                 }
                 for purpose, person, time in log.list_approvals(run.run)
             ]
-            operators = [row.data["run_by"] for row in log.records(run.run) if "run_by" in row.data]
+            operators = [row.data["run_by"] for row in records if "run_by" in row.data]
             runs.append(
                 {
                     "run": run.run,
-                    "plan": name,
+                    "plan": plan.title,
+                    "changes": changes,
                     "outcome": run.outcome.value,
                     "approvals": approvals,
                     "run_by": operators,
                 }
             )
-            lines.append(f"{name}: {run.outcome} ({run.run})")
+            lines.append(f"{plan.title}: {run.outcome} ({run.run})")
+            lines += [f"  - {change}" for change in changes[:MAX_LISTED_CHANGES] or ["no changes"]]
+            if omitted := changes[MAX_LISTED_CHANGES:]:
+                lines.append(f"  - and {len(omitted)} more: --json lists them")
             lines += ["  {purpose}: approved by {by} at {time}".format_map(entry) for entry in approvals]
             lines += [f"  run by {', '.join(dict.fromkeys(operators))}"] if operators else []
     print_result({"runs": runs}, as_json, "\n".join(lines))

@@ -69,9 +69,9 @@ def pause(
     with suppress(InputError):  # pausing must work even if the stored plan is unreadable
         run_status = attach(live_target, topology.name, open_run_ids[-1]).read_status()
         is_paused, billing = run_status.paused, run_status.billing
-    message = f"Run {open_run_ids[-1]} is " + (
-        "resumed" if release else "paused: active steps finish, and no new steps start"
-    )
+    message = f"Run {open_run_ids[-1]} is {'resumed' if release else 'paused'}"
+    if runner_alive and not release:
+        message += ": active steps finish, and no new steps start"
     if release and runner_alive and is_paused:
         message += "; still paused at its stop point: `meshlab status` shows how to continue"
     if runner_alive and not release:

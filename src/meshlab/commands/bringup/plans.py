@@ -251,7 +251,7 @@ def apply(
         notices,
     )
     verification = format_verdict(run.results())
-    message = f"{run.plan.name}: done, {len(run.plan)} steps"
+    message = f"{run.plan.title}: done, {len(run.plan)} steps"
     if verification:
         message += f", {verification}"
     if request.retire:

@@ -64,6 +64,17 @@ class FieldDiff:
         current, desired = cut_at_difference(values, _MAX_VALUE_CHARS)
         return f"{self.path} is {current}, not {desired}"
 
+    def describe_change(self) -> str:
+        """Describe the difference as a change, such as ``spec.replicas: 1 to 2``."""
+        values = [
+            "unset" if value is None else " ".join(_format_value(value).split())
+            for value in (self.current, self.desired)
+        ]
+        if values[0] == values[1]:  # Secrets are masked, and some differences have only a description.
+            return self.path
+        current, desired = cut_at_difference(values, _MAX_VALUE_CHARS)
+        return f"{self.path}: {current} to {desired}"
+
     def lines(self) -> list[str]:
         """Return unified diff lines, removals first."""
         # A long path must not hide the value.

@@ -120,6 +120,15 @@ class Plan:
         return len(self.steps)
 
     @property
+    def title(self) -> str:
+        """The name to show. A bring-up that changes a cluster which it finds bootstrapped is an update."""
+        bootstrap = self.actions.get("omni/cluster") or self.actions.get("talos/bootstrap")
+        is_update = (
+            self.purpose == "bring-up" and bootstrap in (Action.UNCHANGED, Action.CHANGE) and self.changes
+        )
+        return f"Update {self.cluster}" if is_update else self.name
+
+    @property
     def remains(self) -> tuple[str, ...]:
         """The resources that an AWS-only destroy leaves outside AWS; empty for every other plan."""
         check = self._by_id.get("verify/nothing-left")

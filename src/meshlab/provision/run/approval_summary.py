@@ -38,7 +38,7 @@ def format_changes(plan: Plan) -> list[str]:
     cost = (
         f"; {format_plan_cost(plan)}" if plan.monthly_cost or plan.unpriced or plan.unreachable_cost else ""
     )
-    lines = [f"{plan.name} on {place}: {format_change_count(plan)}; about {duration}{cost}"]
+    lines = [f"{plan.title} on {place}: {format_change_count(plan)}; about {duration}{cost}"]
     by_system: dict[str, list[Step]] = {}
     writes = list_writes(plan)
     for step in writes:

@@ -77,6 +77,8 @@ class StepAttempt:
         try:
             return self._execute()
         except (StepFailed, Fenced, JournalError) as error:
+            if self._was_stopped(error):
+                raise StepStopped(str(error)) from None
             self._record_failure(error)
             raise
         except (SecretStoreError, LiveError) as error:  # meshlab's own errors already mask secrets
@@ -88,6 +90,14 @@ class StepAttempt:
             failure = StepFailed(f"{self._step.title}: {_describe_unexpected_error(error)}")
             self._record_failure(failure)
             raise failure from None
+
+    def _was_stopped(self, error: Exception) -> bool:
+        """Return whether the step ended because the run was stopped. Its intent then stays open, as after a crash."""
+        if not (isinstance(error, StepFailed) and self._context.stop.is_set()):
+            return False
+        # The next attempt must know of a spent token, and of an irreversible call that had no effect.
+        must_record = error.spent or (self._step.irreversible and error.reaction == "retry")
+        return error.reaction in ("retry", "stop") and not must_record
 
     def try_adopt_early(self) -> Result | None:
         """Adopt a resource that already matches, before the step's dependencies finish. Otherwise return None."""
@@ -192,7 +202,7 @@ class StepAttempt:
             raise StepFailed(
                 f"{self._step.title}: the journal records this step as done at {timestamp} (run {completions[-1].run}),"
                 " but its result is missing. The step cannot be repeated. Restore a snapshot with --recover and"
-                " --snapshot. If there is none and the cluster is lost, destroy it first",
+                " --snapshot",
                 "needs-you",
             )
 
@@ -209,7 +219,8 @@ class StepAttempt:
                     guard_data(self._step, self._make_context(), attempted=self._attempts > 0)
                     return self._perform_once()
             except StepFailed as error:
-                if error.reaction not in ("retry", "unknown") or time.monotonic() >= deadline:
+                is_final = error.reaction not in ("retry", "unknown") or time.monotonic() >= deadline
+                if is_final or self._was_stopped(error):
                     raise
                 self._record_failure(error)
                 if error.reaction == "unknown":
@@ -319,6 +330,10 @@ class StepAttempt:
         if self._context.stop.wait(backoff_s * random.uniform(0.5, 1.0)):
             raise StepFailed("the run was stopped", "stop")
         return min(backoff_s * 2, BACKOFF_CEILING_S)
+
+
+class StepStopped(StepFailed):
+    """The run was stopped during the step. This is no failure, and resuming continues the step."""
 
 
 class VerificationFailed(StepFailed):

@@ -17,7 +17,7 @@ from meshlab.provision.guard.guard import Guard
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.protection.gate import ApplicationGate
-from meshlab.provision.run.attempt import BoundaryHook, StepAttempt, VerificationFailed
+from meshlab.provision.run.attempt import BoundaryHook, StepAttempt, StepStopped, VerificationFailed
 from meshlab.provision.run.stops import StopPoints
 from meshlab.provision.state.journal import Fenced, Journal, JournalError
 from meshlab.provision.state.records import Outcome, RecordKind
@@ -30,6 +30,7 @@ from meshlab.provision.systems.talos.stale_peers import with_discovery_delay
 HOLD_POLL_S = 0.2
 STOPS_POLL_S = 1.0
 """How soon a moved stop point is noticed while a long step is running."""
+STOPPED_MESSAGE = "the runner was stopped"
 
 
 def ignore_boundary(boundary: str, step: str) -> None:
@@ -130,7 +131,9 @@ class Executor:
         """Start as many steps as possible, and return whether any is in flight."""
         while not self._halted and len(self._in_flight) < self._workers:
             step = self._pick_next_step()
-            if step is not None:
+            if step is not None and self._context.stop.is_set():
+                self._halt(Outcome.HELD, STOPPED_MESSAGE)
+            elif step is not None:
                 self._in_flight[pool.submit(self._execute_step, step)] = step
             elif self._in_flight or self._failed_steps or not self._list_ready_steps():
                 break
@@ -155,10 +158,7 @@ class Executor:
         while self._pick_next_step() is None:
             self._ensure_lease()
             if self._context.stop.wait(HOLD_POLL_S):
-                if on_hold:
-                    self._halt(Outcome.FAILED, "the runner was stopped while the run was paused")
-                else:
-                    self._halt(Outcome.HELD, text)
+                self._halt(Outcome.HELD, text)
                 return
         if self._plan.purpose != "bring-up":
             # A voter lost during the pause must cause a refusal, not be awaited as if this run had restarted it.
@@ -181,8 +181,6 @@ class Executor:
     def _pick_next_step(self) -> Step | None:
         # The flag is read first: `RunHandle` moves the stop point before it clears the flag.
         on_hold = self._journal.held
-        if on_hold and self._context.stop.is_set():
-            return None
         allowed = self._read_stop_points().allowed_steps(self._plan, self._results, on_hold=on_hold)
         return next((step for step in self._list_ready_steps() if step.id in allowed), None)
 
@@ -244,6 +242,8 @@ class Executor:
             except (Fenced, JournalError):
                 self._context.stop.set()
                 raise
+            except StepStopped:
+                self._halt(Outcome.HELD, STOPPED_MESSAGE)
             except VerificationFailed as error:
                 self._fail(step, Outcome.CHECK_FAILED, error)
             except StepRefused as error:
@@ -257,7 +257,7 @@ class Executor:
     def _fail(self, step: Step, outcome: Outcome, error: MeshlabError) -> None:
         """Record a failed step. Only its dependents are blocked."""
         self._failed_steps.append(step.id)
-        if self._outcome is Outcome.DONE:
+        if self._outcome in (Outcome.DONE, Outcome.HELD):
             self._outcome, self._outcome_message = outcome, str(error)
         if self._context.stop.is_set():
             self._halted = True

@@ -9,9 +9,11 @@ from typing import Any
 
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError
+from meshlab.model.sanitize import join_truncated
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.billing import Billing, compute_billing
+from meshlab.provision.run.changes import list_changes
 from meshlab.provision.run.handover import download_state
 from meshlab.provision.run.stops import StopPoints, format_pause_warnings, is_irreversible, next_steps
 from meshlab.provision.state.journal import Journal, JournalRun
@@ -23,6 +25,8 @@ CLOSED_OUTCOMES = (Outcome.DONE, Outcome.SUPERSEDED)
 COMPLETED_STATES = ("done", "adopted")
 MAX_LEASE_TITLES = 3
 """The number of step titles in the lease, whose AWS parameter is limited to 4 KB."""
+MAX_SUMMARY_CHANGES = 3
+ROLLBACK_HINT = "To roll back, restore the previous spec and apply it."
 _STATE_BY_KIND = {
     RecordKind.INTENT: "working",
     RecordKind.RESULT: "done",
@@ -51,6 +55,10 @@ class RunStatus:
         The run's stop points.
     in_process
         Whether it uses the user's own clients, and so can only be continued from Python.
+    progress
+        The latest message of each step that has begun and has neither completed nor failed.
+    is_update
+        Whether this is a bring-up of a cluster that an earlier one has completed.
     """
 
     plan: Plan
@@ -67,6 +75,8 @@ class RunStatus:
     remote_runner: str = ""
     """With shared state, the operator whose computer has the active runner."""
     approved_by: str = ""
+    progress: dict[str, str] = field(default_factory=dict)
+    is_update: bool = False
 
     @classmethod
     def read(cls, workspace: Workspace, plan: Plan) -> RunStatus:
@@ -79,12 +89,17 @@ class RunStatus:
             held_by = journal.held_by
             stops = StopPoints.load(directory, plan)
             approvers = dict.fromkeys(person for _, person, _ in journal.list_approvals(plan.run))
-            steps, run = _read_progress(plan, journal)
+            records, run = _read_run(plan, journal)
+            is_update = plan.purpose == "bring-up" and any(
+                other.run.startswith(f"bring-up-{plan.life}-") and other.serial < plan.serial
+                for other in journal.runs()
+                if other.outcome is Outcome.DONE
+            )
         outcome, text = (run.outcome, run.text) if run else (Outcome.PENDING, "")
         return cls(
             plan,
             outcome,
-            steps,
+            compute_step_states(plan, records),
             text,
             alive,
             on_hold,
@@ -93,6 +108,8 @@ class RunStatus:
             directory.in_process.exists(),
             workspace,
             approved_by=", ".join(approvers),
+            progress=_find_latest_progress(records),
+            is_update=is_update,
         )
 
     @property
@@ -132,13 +149,40 @@ class RunStatus:
         """Warnings about anything that stays degraded or exposed during the current pause."""
         return format_pause_warnings(self.plan, self.completed_steps) if self.paused else []
 
+    @property
+    def activities(self) -> list[str]:
+        """The title of each step in `progress`, with its latest message. Steps that have one come first."""
+        steps = sorted(
+            (step for step in self.plan if step.id in self.progress),
+            key=lambda step: not self.progress[step.id],
+        )
+        return [": ".join(filter(None, (step.title, self.progress[step.id]))) for step in steps]
+
+    @property
+    def changes(self) -> list[str]:
+        """What the run has changed so far, one line for each step."""
+        return list_changes(self.plan, self.steps)
+
+    def summarize_changes(self) -> str:
+        """Name the first `changes` of an update; empty for other runs, whose name says what they do."""
+        if not self.is_update:
+            return ""
+        return f"changed: {join_truncated(self.changes, MAX_SUMMARY_CHANGES) or 'nothing'}"
+
+    @property
+    def rollback_hint(self) -> str:
+        """How to undo an update that has failed; otherwise empty."""
+        return (
+            ROLLBACK_HINT if self.is_update and self.open and self.outcome.final and self.plan.changes else ""
+        )
+
     @cached_property
     def billing(self) -> Billing | None:
-        """The AWS charges of a stopped, unfinished bring-up or destroy. None for any other run."""
+        """The AWS charges of a stopped, unfinished first bring-up or destroy. None for any other run."""
         plan = self.plan
         workspace = self.workspace
         on_aws = plan.purpose in ("bring-up", "destroy") and any(step.system == "aws" for step in plan)
-        if workspace is None or not on_aws or not self.open or self.state == "running":
+        if workspace is None or not on_aws or self.is_update or not self.open or self.state == "running":
             return None
 
         @cache
@@ -156,14 +200,16 @@ class RunStatus:
         return self.billing.lines() if self.billing else []
 
     def format_pause_notes(self) -> list[str]:
-        """Describe the next step and the warnings of a paused run, and the charges of any stopped run."""
+        """Describe the next step and the warnings of a paused run, and the charges or rollback of any stopped run."""
         if not self.paused:
-            return self.format_billing_notes()
+            return [self.rollback_hint] if self.rollback_hint else self.format_billing_notes()
         first_step, *later_steps = next_steps(self.plan, self.completed_steps)
         irreversible = is_irreversible(self.plan, first_step)
         line = f"next step: {first_step.id} ({first_step.title})" + (", irreversible" if irreversible else "")
         if later_steps:
             line += f"; time-critical, continues without a pause through {later_steps[-1].id}"
+        if message := self.progress.get(first_step.id):
+            line += f"; last status: {message}"
         return [line, *(f"warning: {text}" for text in self.warnings), *self.format_billing_notes()]
 
     @property
@@ -184,22 +230,23 @@ class RunStatus:
         """Describe the status in one line."""
         run = f"run {self.plan.run}"
         user_suffix = f" by {self.held_by}" if self.held_by else ""
+        now = (
+            f"; now: {'; '.join(self.activities)}"
+            if self.activities and (self.alive or self.remote_runner)
+            else ""
+        )
         if not self.open:
-            return f"{run} is {self.outcome}: {self.progress_label} steps"
+            summary = f"{run} is {self.outcome}: {self.progress_label} steps"
+            return "; ".join(filter(None, (summary, self.summarize_changes())))
         if self.held:
             runner_state = (
                 "its runner is waiting" if self.alive or self.remote_runner else "no runner is active"
             )
-            return f"{run} is paused at {self.progress_label}{user_suffix}; {runner_state}"
+            return f"{run} is paused at {self.progress_label}{user_suffix}; {runner_state}{now}"
         if self.paused:
             return f"{run} is paused after {self.progress_label} steps"
         if self.alive or self.remote_runner:
-            active_titles = [
-                self.plan[step].title for step, state in self.steps.items() if state == "working"
-            ]
-            return f"{run} is running, {self.progress_label} done" + (
-                f"; now: {', '.join(active_titles)}" if active_titles else ""
-            )
+            return f"{run} is running, {self.progress_label} done{now}"
         if self.outcome.final:
             return f"{run} stopped at {self.progress_label} ({self.outcome})" + (
                 f": {self.text}" if self.text else ""
@@ -214,6 +261,8 @@ class RunStatus:
             "done": len(self.completed_steps),
             "of": len(self.plan),
             "working": [step for step, state in self.steps.items() if state == "working"],
+            "progress": self.progress,
+            "changes": self.changes,
             "held": self.held,
             "held_by": self.held_by,
             "runner_alive": self.alive,
@@ -241,16 +290,26 @@ def compute_step_states(plan: Plan, records: Iterable[Record]) -> dict[str, str]
     return states
 
 
-def _read_progress(plan: Plan, journal: Journal) -> tuple[dict[str, str], JournalRun | None]:
+def _find_latest_progress(records: Iterable[Record]) -> dict[str, str]:
+    latest = {record.step: record for record in records if record.step}
+    return {
+        step: record.text if record.kind is RecordKind.PROGRESS else ""
+        for step, record in latest.items()
+        if record.kind in (RecordKind.INTENT, RecordKind.PROGRESS)
+    }
+
+
+def _read_run(plan: Plan, journal: Journal) -> tuple[list[Record], JournalRun | None]:
     with journal.snapshot():
-        return compute_step_states(plan, journal.records(plan.run)), journal.run(plan.run)
+        return journal.records(plan.run), journal.run(plan.run)
 
 
 def format_lease_status(plan: Plan, journal: Journal) -> str:
     """Summarize a run for operators on other computers. Failed steps are named without their error text."""
-    steps, run = _read_progress(plan, journal)
+    records, run = _read_run(plan, journal)
+    steps = compute_step_states(plan, records)
     progress = (
-        f"{plan.name} ({sum(state in COMPLETED_STATES for state in steps.values())} of {len(plan)} steps)"
+        f"{plan.title} ({sum(state in COMPLETED_STATES for state in steps.values())} of {len(plan)} steps)"
     )
     titles = [
         plan[step].title for step, state in steps.items() if state not in (*COMPLETED_STATES, "waiting")

@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 MAX_DELAY_S = 1800.0
 """How long a wait can be extended: the lifetime of a record in the discovery service."""
+REPORT_INTERVAL_S = 30.0
+"""A wait that has lasted this long reports at most once per interval, so that hours of it do not flood the journal."""
 
 
 def _discard_progress(text: str) -> None:
@@ -113,14 +115,17 @@ class OperationContext:
         deadline = time.monotonic() + deadline_s
         last_extension = deadline + MAX_DELAY_S
         last_reason = ""
+        started_at = next_report_at = time.monotonic()
         while True:
             probe = check()
             if isinstance(probe, Found) and not probe.differs:
                 return probe.result
-            if probe.reason and probe.reason != last_reason:
+            now = time.monotonic()
+            if probe.reason and probe.reason != last_reason and now >= next_report_at:
                 self.report_progress(probe.reason)
                 last_reason = probe.reason
-            now = time.monotonic()
+                if now - started_at >= REPORT_INTERVAL_S:
+                    next_report_at = now + REPORT_INTERVAL_S
             if (
                 deadline <= now < last_extension
                 and self.explain_delay

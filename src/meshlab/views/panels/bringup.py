@@ -224,8 +224,10 @@ class BringUpPanel(Panel):
         MeshlabError
             The runner has not exited yet.
         """
-        if self.run is not None and not self.run.end():
-            raise MeshlabError("the runner is in an API call and will exit when it returns")
+        if self.run is not None:
+            self.run.pause()
+            if not self.run.end():
+                raise MeshlabError("the runner is in an API call and will exit when it returns")
         self._read_journal()
 
     def result(self, timeout_s: float = 600.0) -> RunHandle:
@@ -361,7 +363,7 @@ class BringUpPanel(Panel):
     def html(self) -> str:
         """Return the static view that a saved notebook shows."""
         heading = (
-            f"{self.plan.name}, {len(self.plan)} steps: {format_state_counts(self._build_step_labels())}"
+            f"{self.plan.title}, {len(self.plan)} steps: {format_state_counts(self._build_step_labels())}"
         )
         states = compute_expected_states(self.plan, self.topology, self._step_states)
         figure = plot_topology(self.topology, timeline_state=states, compact=True)

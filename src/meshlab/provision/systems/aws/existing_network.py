@@ -142,7 +142,7 @@ def check_network(context: OperationContext, network: Mapping[str, Any], *, need
     for group in find_cluster_resources(context, "security-group"):
         if group.vpc != vpc:
             detail = f"the cluster is in {group.vpc}, and cannot move to {vpc}"
-            return CheckResult(CHECK_ID, "fail", detail, "restore `vpc-id`, or destroy the cluster first")
+            return CheckResult(CHECK_ID, "fail", detail, "restore `vpc-id`")
     subnets = {subnet.id: subnet for subnet in find_by(aws, "subnet", vpc_id=vpc)}
     if mismatches := list(_iter_mismatches(network, subnets)):
         return CheckResult(CHECK_ID, "fail", *_join(mismatches))

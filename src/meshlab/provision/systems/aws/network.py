@@ -50,7 +50,7 @@ class VpcOperation(AwsOperation):
             if results and results[-1].get("existing") and self._has_security_group(context):
                 raise StepFailed(
                     f"the cluster is in the existing VPC {results[-1]['id']}, and cannot move to a new one: restore"
-                    " `vpc-id`, or destroy the cluster first",
+                    " `vpc-id`",
                     "needs-you",
                 )
         return super().probe(context)

@@ -218,7 +218,7 @@ class InitializeVault(WaitsOnVault):
         if has_keys:
             return Unclear(
                 "the secret store has Vault keys, but no pod is initialised: Vault's volumes were wiped or replaced."
-                " Restore a snapshot with `--recover vault --snapshot NAME`, or destroy the cluster"
+                " Restore a snapshot with `--recover vault --snapshot NAME`"
             )
         return Absent("no Vault pod is initialised")
 

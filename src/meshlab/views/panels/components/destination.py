@@ -32,7 +32,7 @@ def describe_aws_account(plan: Plan, topology: Topology, target: Target) -> str:
 def render_destination(plan: Plan, target: Target, account: str) -> str:
     """Render the plan's name and destination. A real target is highlighted."""
     rows = {
-        "Plan": plan.name if plan.name.endswith(f" {plan.cluster}") else f"{plan.name} ({plan.cluster})",
+        "Plan": plan.title if plan.title.endswith(f" {plan.cluster}") else f"{plan.title} ({plan.cluster})",
         "Target": f"{target.name} ({'▲ real infrastructure' if target.real else 'emulated, nothing is billed'})",
     }
     if server := get_server(plan):

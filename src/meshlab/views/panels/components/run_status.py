@@ -56,11 +56,12 @@ def describe_status(status: RunStatus) -> list[str]:
     if status.state in ("running", "pausing"):
         if (remaining_s := estimate_remaining_s(status.plan, status.completed_steps)) >= 1:
             headline += f", about {format_seconds(remaining_s)} left"
-        titles = [status.plan[name].title for name, state in status.steps.items() if state == "working"]
+        titles = status.activities
         suffix = f" (and {len(titles) - 1} more)" if len(titles) > 1 else ""
         return [headline, f"Now: {titles[0]}{suffix}"] if titles else [headline]
     if status.state in FAILURE_HEADLINES:
-        return [headline, status.text, "Next step or Run all retries from here."]
+        hints = ("Next step or Run all retries from here.", status.rollback_hint)
+        return [headline, status.text, *filter(None, hints)]
     if status.state == "done":
         reminder = describe_outdated_backup(status.workspace) if status.workspace else ""
         return [headline, *describe_remaining_resources(status.plan), *filter(None, [reminder])]
@@ -68,6 +69,7 @@ def describe_status(status: RunStatus) -> list[str]:
         return [headline]
     return [
         headline,
+        *(f"Stopped during: {activity}" for activity in status.activities[:1]),
         *describe_next_step(status.plan, status.completed_steps),
         *(f"Warning: {text}" for text in status.warnings),
     ]
