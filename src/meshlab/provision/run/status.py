@@ -90,11 +90,7 @@ class RunStatus:
             stops = StopPoints.load(directory, plan)
             approvers = dict.fromkeys(person for _, person, _ in journal.list_approvals(plan.run))
             records, run = _read_run(plan, journal)
-            is_update = plan.purpose == "bring-up" and any(
-                other.run.startswith(f"bring-up-{plan.life}-") and other.serial < plan.serial
-                for other in journal.runs()
-                if other.outcome is Outcome.DONE
-            )
+            is_update = _is_update(plan, journal.runs())
         outcome, text = (run.outcome, run.text) if run else (Outcome.PENDING, "")
         return cls(
             plan,
@@ -288,6 +284,13 @@ def compute_step_states(plan: Plan, records: Iterable[Record]) -> dict[str, str]
         if record.step in states and record.kind in _STATE_BY_KIND:
             states[record.step] = _STATE_BY_KIND[record.kind]
     return states
+
+
+def _is_update(plan: Plan, runs: Iterable[JournalRun]) -> bool:
+    """Return whether a bring-up follows a completed one, with no completed destroy between them."""
+    completed = [run for run in runs if run.outcome is Outcome.DONE and run.serial < plan.serial]
+    purposes = [run.purpose for run in completed if run.purpose in ("bring-up", "destroy")]
+    return plan.purpose == "bring-up" and purposes[-1:] == ["bring-up"]
 
 
 def _find_latest_progress(records: Iterable[Record]) -> dict[str, str]:

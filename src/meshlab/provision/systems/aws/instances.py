@@ -26,6 +26,7 @@ from meshlab.provision.systems.aws.preflight import has_completed
 from meshlab.provision.systems.aws.scaling import suspend_instance_group
 from meshlab.provision.systems.aws.volume import parse_volume_settings
 from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 if TYPE_CHECKING:
@@ -323,6 +324,7 @@ class InstanceType(Ec2Instance):
     name = "aws.instance-type"
     marks_resources = False
     create_actions = ()
+    undo = Operation.undo
 
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         return self._diff_state_and_type(resource, context)
