@@ -28,6 +28,7 @@ from meshlab.provision.maintenance.config_rollout import (
     find_rollout,
     mark_recovery_steps,
 )
+from meshlab.provision.maintenance.resize import Resize, add_resize_turns, find_resize
 from meshlab.provision.notices import AWS_ONLY_HINT
 from meshlab.provision.observed_state import ObservedState, observe_cluster
 from meshlab.provision.ordering import order_free_steps_first
@@ -41,7 +42,6 @@ from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.aws.attribution import describe_last_change
 from meshlab.provision.systems.aws.reachability import require_reachable_machines
-from meshlab.provision.systems.aws.resizing import Resize, add_resize_turns, find_resize
 from meshlab.provision.systems.aws.steps import add_aws_removal_steps, add_leftover_check
 from meshlab.provision.systems.aws.unsupported import require_supported_design
 from meshlab.provision.systems.chains.deployed import load_deployed

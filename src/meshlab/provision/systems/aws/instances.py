@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.step import Cost
@@ -153,7 +153,7 @@ class Ec2Instance(AwsOperation):
     kind = "instance"
     repeatable = True
     read_actions = ("ec2:DescribeInstances", "ec2:DescribeInstanceAttribute", "ec2:DescribeVolumes")
-    create_actions = (
+    create_actions: ClassVar[tuple[str, ...]] = (
         "ec2:RunInstances",
         "ec2:CreateTags",
         "ec2:GetConsoleOutput",  # identifies the machine before it is sent its configuration
