@@ -20,7 +20,6 @@ from typer.testing import CliRunner
 import meshlab
 from fakes import fake_operations
 from fakes.fake_operations import FakeCloud, make_fast_target, make_plan, make_step
-from meshlab.api.live import managed_state
 from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.cli import app
 from meshlab.live.clients import Clients
@@ -323,7 +322,6 @@ def test_the_command_line_pauses_and_status_shows_the_next_step(
     command: str, plan_factory: Planner, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(PlanRequest, "plan", lambda *_, **__: plan_factory("a", "b", "c").plan)
-    monkeypatch.setattr(managed_state, "_read_chain_sync", lambda *_: {})
     monkeypatch.setattr("meshlab.commands.bringup.options.resolve_target", lambda *_, **__: target)
 
     def call(verb: str, *options: str) -> Any:

@@ -23,6 +23,8 @@ Pod = dict[str, Any]
 RpcSender = Callable[[str, str, "dict[str, Any] | None"], Any]
 """Takes an HTTP method, path and JSON body for a replica's RPC port, and returns the decoded reply."""
 _MAX_ATTEMPTS = 3
+_TRANSIENT_STATUSES = (429, 500, 502, 503)
+"""A timeout is not retried: the client has already tried every API server."""
 _MALFORMED_REPLY_ERRORS = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 
 
@@ -53,8 +55,11 @@ def read_head(api: KubernetesApi, role: str, pod: str) -> ChainHead:
         return api.request(method, proxy + path, body=body)
 
     for _ in range(_MAX_ATTEMPTS):
-        with suppress(LiveError):
+        try:
             return fetch_head(role, send)
+        except LiveError as error:
+            if getattr(error, "code", 0) not in _TRANSIENT_STATUSES:
+                break
     return ChainHead()
 
 

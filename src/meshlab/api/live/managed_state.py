@@ -5,7 +5,7 @@ A "run" is the execution of a provisioning plan.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TypeVar
@@ -32,7 +32,6 @@ from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport, read_node_health
 
 ValueT = TypeVar("ValueT")
-_CHAINS_SUBJECT = "The lag of the blockchain nodes"
 
 
 @dataclass(frozen=True)
@@ -93,7 +92,7 @@ def read_managed_state(
 
     machines = [machine for machine in topology.machines if snapshot.covers("TalosMachine", machine.name)]
     node_read = BackgroundRead(partial(_read_nodes, topology, target, machines), timeout_s)
-    chain_read = BackgroundRead(partial(_read_chain_sync, topology, target, snapshot), timeout_s)
+    chain_reads = _start_chain_reads(topology, target, snapshot, timeout_s)
     revision_read = BackgroundRead(partial(_find_state_problem, topology, target), timeout_s)
     try:
         has_state = is_managed(topology, target)
@@ -106,7 +105,6 @@ def read_managed_state(
         backup_read = BackgroundRead(partial(read_backup_status, topology, target), timeout_s)
         backups = finish("The backups", backup_read)
         remote_run = finish("Runs on other computers", lease_read)
-    chain_sync = finish(_CHAINS_SUBJECT, chain_read)
     node_health = finish("Clocks and volumes", node_read) or {}
     unread_machines = [machine.name for machine in machines if machine.name not in node_health]
     if unread_machines and not node_read.failure:
@@ -115,7 +113,7 @@ def read_managed_state(
     state = ManagedState(
         remote_run=remote_run or "",
         node_health=node_health,
-        chain_sync=chain_sync or {},
+        chain_sync=_finish_chain_reads(chain_reads),
         notes=tuple(notes),
         state_problem=state_problem or "",
         backups=backups,
@@ -139,10 +137,7 @@ def read_chain_state(
     topology: Topology, target: Target, snapshot: Snapshot, timeout_s: float
 ) -> ManagedState | None:
     """Read only the chains' lag, which needs no stored state. None if the cluster has no chain replica."""
-    read = BackgroundRead(partial(_read_chain_sync, topology, target, snapshot), timeout_s)
-    chain_sync = read.wait()
-    if read.failure:
-        return ManagedState(notes=(f"{_CHAINS_SUBJECT} could not be read: {read.failure}",))
+    chain_sync = _finish_chain_reads(_start_chain_reads(topology, target, snapshot, timeout_s))
     return ManagedState(chain_sync=chain_sync) if chain_sync else None
 
 
@@ -177,14 +172,24 @@ def _read_nodes(
     }
 
 
-def _read_chain_sync(topology: Topology, target: Target, snapshot: Snapshot) -> dict[str, ChainSyncStatus]:
-    """Return the lag of each live replica by pod, whether or not the spec lists it."""
+def _start_chain_reads(
+    topology: Topology, target: Target, snapshot: Snapshot, timeout_s: float
+) -> dict[str, BackgroundRead[ChainSyncStatus]]:
+    """Read each live replica by pod, whether or not the spec lists it. One that hangs does not delay the others."""
+    down_nodes = {node.name for node in snapshot.get_records("Node") if node.health.state == "down"}
+
+    def read(pod: str, role: str, node: str) -> ChainSyncStatus:
+        if node in down_nodes:
+            return ChainSyncStatus(None)
+        with Connections.read_only(target, topology.name) as connections:
+            return measure_sync_status(connections.kubernetes, {pod: role})[pod]
+
     pods = index_replica_pods(pod.data for pod in snapshot.get_records("Pod") if pod.namespace == NAMESPACE)
-    ready_nodes = {node.name for node in snapshot.get_records("Node") if node.health.state != "down"}
-    statuses = {pod["metadata"]["name"]: ChainSyncStatus(None) for pod in pods.values()}
-    # A request to a machine that is down would use up the deadline for all replicas.
-    roles = {pod["metadata"]["name"]: role for (role, node), pod in pods.items() if node in ready_nodes}
-    if not roles:
-        return statuses
-    with Connections.read_only(target, topology.name) as connections:
-        return statuses | measure_sync_status(connections.kubernetes, roles)
+    return {
+        pod["metadata"]["name"]: BackgroundRead(partial(read, pod["metadata"]["name"], role, node), timeout_s)
+        for (role, node), pod in pods.items()
+    }
+
+
+def _finish_chain_reads(reads: Mapping[str, BackgroundRead[ChainSyncStatus]]) -> dict[str, ChainSyncStatus]:
+    return {pod: read.wait() or ChainSyncStatus(None) for pod, read in reads.items()}

@@ -1,0 +1,44 @@
+"""A status report has the lag of every live chain replica, also without stored credentials."""
+
+from __future__ import annotations
+
+import threading
+import time
+from types import SimpleNamespace
+
+import meshlab
+from meshlab.api.live.cluster_status import ClusterStatus
+from meshlab.api.live.managed_state import read_chain_state
+from meshlab.live.target import Target
+from meshlab.model.snapshot import Snapshot
+from meshlab.model.snapshot.records import kubernetes_record
+from meshlab.provision.manifests.chains import build_labels
+from meshlab.provision.state.connections import Connections
+
+
+def test_replica_that_hangs_does_not_hide_the_others(tmp_path, monkeypatch):
+    released = threading.Event()
+
+    def request(method, path, body):
+        if ":hung-0:" in path:
+            released.wait()
+        header = {"raw_data": {"number": 7, "timestamp": time.time() * 1000}}
+        return {"block_header": header, "currentConnectCount": 4}
+
+    monkeypatch.setattr(Connections, "kubernetes", SimpleNamespace(request=request))
+    pods = [
+        {
+            "metadata": {"name": name, "namespace": "chains", "labels": build_labels("tron")},
+            "spec": {"nodeName": node},
+        }
+        for name, node in (("hung-0", "worker-3"), ("synced-0", "worker-6"))
+    ]
+    snapshot = Snapshot(kubernetes_record("Pod", pod, "test") for pod in pods)
+    topology = meshlab.load("hardened").topology
+    try:
+        state = read_chain_state(topology, Target("live", tmp_path), snapshot, 1.0)
+    finally:
+        released.set()
+    chains = ClusterStatus(topology, snapshot, state).to_dict()["chains"]
+    heads = {pod: (chain["height"], chain["peers"]) for pod, chain in chains.items()}
+    assert heads == {"hung-0": (None, None), "synced-0": (7, 4)}
