@@ -9,17 +9,15 @@ from meshlab.model import Machine, State, Topology, Workload
 from meshlab.model.spec.talos_options import resolve_talos_options
 from meshlab.provision.maintenance.installers import InstallerChoice, add_extension_check
 from meshlab.provision.maintenance.rejoin_waits import (
+    add_replica_waits,
     add_workload_baseline,
     add_workload_wait,
-    build_chain_wait_settings,
 )
 from meshlab.provision.manifests import vault
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.protection.prediction import FORCED_DRAIN_SETTING, count_parallel_workers
-from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
-from meshlab.provision.systems.chains.replica_steps import STARTUP_DURATIONS
 from meshlab.provision.systems.chains.steps import add_budget_step
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.steps import API_DURATION, add_apply_step
@@ -285,15 +283,4 @@ def _add_health_waits(builder: PlanBuilder, prerequisites: Sequence[str]) -> Non
         *prerequisites,
         settings=settings,
     )
-    for chain in builder.list_chain_workloads():
-        for chain_node, machine in get_machines_by_stateful_set(chain).items():
-            builder.add(
-                f"chains/{chain_node}",
-                "chains.serves",
-                f"Wait for {chain_node} to serve RPC again",
-                "The chain node restarts with its existing data, then catches up on missed blocks.",
-                STARTUP_DURATIONS[chain.role],
-                *prerequisites,
-                intent="check",
-                settings=build_chain_wait_settings(builder, chain_node, machine),
-            )
+    add_replica_waits(builder, builder.topology.machines, *prerequisites)

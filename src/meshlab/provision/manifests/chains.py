@@ -7,10 +7,15 @@ from collections.abc import Sequence
 from meshlab.model import Workload, profiles
 from meshlab.model.chain_replicas import DATA_VOLUME, NAMESPACE, ChainReplica, ReplicaVolume
 from meshlab.model.constraints import Container, parse_taint
-from meshlab.model.profiles.deployment import KIND_LABELS, ROLE_LABEL, ChainContainer, build_readiness_script
+from meshlab.model.profiles.deployment import (
+    KIND_LABELS,
+    ROLE_LABEL,
+    WORKLOAD_LABEL,
+    ChainContainer,
+    build_readiness_script,
+)
 from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 
-WORKLOAD_LABEL = "meshlab/workload"
 REPLICA_LABEL = "meshlab/replica"
 _MIB = 2**20
 _STARTUP_TIMEOUT_S = 7 * 86400
