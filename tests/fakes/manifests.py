@@ -104,3 +104,11 @@ def build_chain_stateful_set(role, *, name, machine, image, storage, cores, memo
     workload = Workload(name=name, role=role, machines=(machine,), image=image, **sizes)
     [replica] = list_replicas(Topology("test", (workload,)), workload)
     return chains.build_stateful_set(replica)
+
+
+def build_chain_affinity(machine):
+    """Return the affinity that pins a chain replica's pod to a machine."""
+    manifest = build_chain_stateful_set(
+        "tron", name="tron", machine=machine, image="", storage=1, cores=1, memory=1
+    )
+    return manifest["spec"]["template"]["spec"]["affinity"]

@@ -8,11 +8,12 @@ from typing import Any
 
 import pytest
 
+from fakes.manifests import build_chain_affinity
 from meshlab.live.chains import ChainHead, find_replica_pods, read_head
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.model.chain_replicas import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
-from meshlab.provision.manifests.chains import build_affinity, build_labels
+from meshlab.provision.manifests.chains import build_labels
 
 
 def serve(height: int, age_s: float, syncing: object = False) -> Any:
@@ -86,7 +87,7 @@ def test_pods_are_found_by_role_and_machine() -> None:
     def build_pod(name: str, machine: str, labels: dict[str, str], **spec: str) -> dict[str, Any]:
         return {
             "metadata": {"name": name, "labels": labels},
-            "spec": {"affinity": build_affinity(machine), **spec},
+            "spec": {"affinity": build_chain_affinity(machine), **spec},
         }
 
     pods = [

@@ -15,6 +15,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from fakes.manifests import build_chain_affinity
 from fakes.racks import HOSTS, start_bare_metal_site
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.talos.errors import TalosError
@@ -22,7 +23,7 @@ from meshlab.model.constraints import Volume
 from meshlab.provision.bringup import destroy
 from meshlab.provision.guard.data import guard_data, with_data_losses
 from meshlab.provision.maintenance.recovery import etcd
-from meshlab.provision.manifests.chains import build_affinity, build_labels
+from meshlab.provision.manifests.chains import build_labels
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.data_loss import format_data_losses
 from meshlab.provision.plan.plan import Plan
@@ -73,7 +74,10 @@ def render(copy):
         status = {"conditions": [{"type": "Ready", "status": str(not copy.failed)}]}
         labels = build_labels("tron") | {"meshlab/workload": "trx"}
         pod = {"name": copy.name, "namespace": "chains", "labels": labels}
-        yield "Pod", {"metadata": pod, "spec": {"affinity": build_affinity(copy.node)}, "status": status}
+        yield (
+            "Pod",
+            {"metadata": pod, "spec": {"affinity": build_chain_affinity(copy.node)}, "status": status},
+        )
     if copy.kind in ("local", "chain"):
         rule = {"key": HOSTNAME, "operator": "In", "values": [copy.node]}
         affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [rule]}]}}

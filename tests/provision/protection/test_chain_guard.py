@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 import meshlab
+from fakes.manifests import build_chain_affinity
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.target import TargetTimeouts
 from meshlab.model.components import Orchestrator
@@ -17,7 +18,7 @@ from meshlab.model.constraints import DisruptionBudget
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.retire import plan_retirement
 from meshlab.provision.maintenance.upgrade import plan_upgrade
-from meshlab.provision.manifests.chains import build_affinity, build_labels
+from meshlab.provision.manifests.chains import build_labels
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.protection.applications import RunningApplications
@@ -58,7 +59,10 @@ class TronCluster:
 
     def _add_replica(self, name, machine, mark):
         metadata = {"name": name, "namespace": "chains", "labels": build_labels("tron")}
-        spec = {"affinity": build_affinity(machine), "containers": [{"name": "tron", "image": "java-tron"}]}
+        spec = {
+            "affinity": build_chain_affinity(machine),
+            "containers": [{"name": "tron", "image": "java-tron"}],
+        }
         self.objects["statefulsets"].append(
             {"metadata": metadata, "spec": {"replicas": 1, "template": {"spec": spec}}}
         )
