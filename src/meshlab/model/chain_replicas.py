@@ -10,8 +10,9 @@ import csv
 import hashlib
 import re
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
+from typing import Any
 
 from meshlab.model.components import Disk, Workload
 from meshlab.model.constraints import Container, DisruptionBudget
@@ -54,7 +55,7 @@ class ReplicaVolume:
 
 @dataclass(frozen=True)
 class ChainReplica:
-    """One replica of a chain workload. `name` is that of its StatefulSet."""
+    """One replica of a chain workload, as meshlab deploys it. `name` is that of its StatefulSet."""
 
     workload: Workload
     name: str
@@ -80,12 +81,12 @@ class ChainReplica:
 
     @property
     def tolerations(self) -> tuple[str, ...]:
-        return self.workload.pod_tolerations
+        return as_designed(self.workload).pod_tolerations
 
     @property
     def budget(self) -> DisruptionBudget | None:
         """The disruption budget that it shares with the other replicas."""
-        return self.workload.budget
+        return as_designed(self.workload).budget
 
     @property
     def max_head_age_s(self) -> int:
@@ -94,11 +95,16 @@ class ChainReplica:
     @property
     def grace_s(self) -> int:
         """The termination grace period."""
-        return int(self.workload.grace_period) or self.deployment.grace_s
+        return get_grace_s(self.workload)
 
     def get_claim(self, volume: ReplicaVolume) -> str:
         """Return the name of a volume's PersistentVolumeClaim."""
         return f"{volume.name}-{self.pod}"
+
+
+def as_designed(workload: Workload) -> Workload:
+    """Return a chain as meshlab deploys it, even if it was imported with other pods."""
+    return replace(workload, object="")
 
 
 def list_replicas(
@@ -143,6 +149,35 @@ def list_containers(workload: Workload) -> tuple[Container, ...]:
         memory = int(memory_mib * client.resource_fraction) * _MIB
         containers.append(Container(client.name, cores, memory, cpu_limit=cores, memory_limit=memory))
     return tuple(containers)
+
+
+def get_pod_limit(workload: Workload, resource: str) -> float:
+    """Return a chain pod's limit on ``cores`` or ``memory``; 0 if it has none, or if the spec does not size it."""
+    if not workload.is_blockchain or not getattr(workload, resource):
+        return 0.0
+    containers = list_containers(workload) if workload.is_designed_chain else workload.containers
+    limits = [container.get_limit(resource) for container in containers if container.type == "app"]
+    return round(sum(limits), 3) if all(limits) else 0.0
+
+
+def resize_pod(workload: Workload, resource: str, amount: float) -> Workload:
+    """Return a chain whose pods request `amount` of ``cores`` or ``memory``. Imported limits follow."""
+    limit = get_pod_limit(workload, resource)
+    limit_field = "cpu_limit" if resource == "cores" else "memory_limit"
+    containers = []
+    for container in workload.containers:
+        if limit and container.type == "app":
+            share = amount * container.get_limit(resource) / limit
+            sizes: dict[str, Any] = dict.fromkeys((resource, limit_field), round(share, 3))
+            container = replace(container, **sizes)
+        containers.append(container)
+    request: dict[str, Any] = {resource: amount}
+    return replace(workload, containers=tuple(containers), **request)
+
+
+def get_grace_s(workload: Workload) -> int:
+    """Return the termination grace period of a chain's pods."""
+    return int(workload.grace_period) or CHAINS[workload.role].deployment.grace_s
 
 
 @cache

@@ -43,6 +43,7 @@ def _list_software_assumptions(platform: Platform, group: ServingGroup) -> list[
     main = group.members[0]
     profile = group.profile
     if profile is None:
+        # One replica of a chain is known to be enough, and Vault has a Raft group.
         is_stateful = main.controller == "statefulset" and main.claims and not main.is_managed
         if is_stateful and group.replicas > 1 and group.min_ready == 1 and main.software != NO_SOFTWARE:
             return ["any one pod is assumed to be enough; set `software` or `min-ready` if it is not"]

@@ -123,6 +123,11 @@ class Workload(Component):
         return is_managed_role(self.role)
 
     @property
+    def is_designed_chain(self) -> bool:
+        """Whether its pods are those of meshlab's chain manifests. An imported `object` has only what it states."""
+        return self.is_blockchain and not self.object
+
+    @property
     def bound(self) -> tuple[str, ...]:
         """The stated machine of each pod; an empty string leaves the pod to the scheduler.
 
@@ -206,14 +211,14 @@ class Workload(Component):
     @property
     def pod_tolerations(self) -> tuple[str, ...]:
         """The tolerations of its pods. A chain replica cannot move, so it also tolerates a lost node."""
-        if not self.is_blockchain:
+        if not self.is_designed_chain:
             return self.tolerations
         return tuple(dict.fromkeys((*self.tolerations, *LOST_NODE_TAINTS)))
 
     @property
     def budget(self) -> DisruptionBudget | None:
         """The disruption budget of its pods: the stated one, or the one with which meshlab deploys a chain."""
-        if not self.is_blockchain:
+        if not self.is_designed_chain:
             return self.disruption_budget
         return build_chain_budget(len(self.machines), self.disruption_budget)
 
@@ -225,7 +230,7 @@ class Workload(Component):
     @property
     def tolerates_lost_node(self) -> bool:
         """Whether kube-scheduler may bind new pods to an unreachable node, where they never start."""
-        return tolerates(self.tolerations, "node.kubernetes.io/unreachable:NoSchedule")
+        return tolerates(self.pod_tolerations, "node.kubernetes.io/unreachable:NoSchedule")
 
     @property
     def volumes(self) -> dict[str, float]:

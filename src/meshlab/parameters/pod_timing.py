@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from meshlab.model.chain_replicas import get_grace_s
 from meshlab.model.components import Workload
 from meshlab.model.distribution import Distribution
 from meshlab.model.profiles import PROFILES
@@ -26,6 +27,8 @@ class PodTiming:
         return self.draw(self.parameters.distribution(parameter), f"{workload.name}/{stream}")
 
     def get_grace_period(self, workload: Workload) -> float:
+        if workload.is_designed_chain:
+            return get_grace_s(workload)
         default_s = (
             PROFILES[workload.role].shutdown if workload.is_managed else self.parameters.value("pod.grace")
         )

@@ -21,7 +21,7 @@ from meshlab.review.interface import Finding, is_specified, join_names, review_r
 def check_budget_allows_outage(topology: Topology) -> Iterator[Finding]:
     """Flag disruption budgets that keep fewer pods than the workload needs to serve."""
     for workload in topology.all_workloads:
-        budget = workload.disruption_budget
+        budget = workload.budget
         group = topology.platform.get_group(workload)
         if workload.name != group.name or len(topology.platform.list_budget_members(workload)) != len(
             group.members
@@ -59,8 +59,9 @@ def check_budget_blocks_drain(topology: Topology) -> Iterator[Finding]:
     from meshlab.model.scheduling import place
 
     for workload in topology.all_workloads:
-        budget = workload.disruption_budget
-        if not budget or workload.controller in ("daemonset", "static"):
+        budget = workload.budget
+        # Only a stated budget can be relaxed. That of a chain blocks a drain only while a replica is down.
+        if not (budget and workload.disruption_budget) or workload.controller in ("daemonset", "static"):
             continue
         members = topology.platform.list_budget_members(workload)
         if workload is not members[0]:
@@ -75,7 +76,7 @@ def check_budget_blocks_drain(topology: Topology) -> Iterator[Finding]:
                 f"the disruption budget of {workload.name} allows no eviction with {running} of {replicas} pods ready",
                 "Draining its nodes for an upgrade or reboot waits until it times out.",
                 f"workloads {workload.name}: disruption-budget, replicas {replicas}",
-                _suggest_drain_fix(budget, replicas, running),
+                _suggest_drain_fix(workload.disruption_budget, replicas, running),
             )
 
 
@@ -210,6 +211,7 @@ def check_tolerates_lost_node(topology: Topology) -> Iterator[Finding]:
     for workload in topology.all_workloads:
         if (
             workload.mobility == "none"
+            or workload.is_designed_chain  # It is pinned to its machine.
             or not workload.replicas
             or (workload.evictable and not workload.tolerates_lost_node)
         ):

@@ -69,12 +69,12 @@ class _FormulaBuilder(Conditions[Formula]):
         )
 
     def nodes_of(self, component: Component) -> Sequence[str]:
-        if isinstance(component, Workload) and not component.is_managed:
+        if isinstance(component, Workload) and not component.is_managed:  # Only these pods can move.
             return self._rescheduling.nodes[component.name]
         return super().nodes_of(component)
 
     def pods_ready(self, workload: Workload, count: int) -> Formula:
-        if workload.is_managed:
+        if workload.is_managed:  # Its pods are never rescheduled.
             return super().pods_ready(workload, count)
         return self._rescheduling.pods_ready(workload, count)
 

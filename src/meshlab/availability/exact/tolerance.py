@@ -65,7 +65,7 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
     application_statuses = {
         status.name: status
         for status in compute_workload_states(topology, failed_components)
-        if not topology.workload(status.name).is_managed
+        if not topology.workload(status.name).is_managed  # Pinned pods have exact formulas below.
     }
     formulas = structure(
         topology, complete=True, only=(s for s in topology.service_names if s not in application_statuses)

@@ -84,7 +84,9 @@ def _iter_recoveries(
         name, reliability = min(reliabilities.items(), key=lambda item: item[1].repair.mean)
         overlap = 1 / sum(reliability.repair.mean / other.repair.mean for other in reliabilities.values())
         failures = PermanentFailures(topology, reliabilities, [])
-        evicts = not node_ready(failures, machine.name) and control_plane_available(failures)
+        evicts = (
+            chain.evictable and not node_ready(failures, machine.name) and control_plane_available(failures)
+        )
         yield (
             name,
             reliability,

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from meshlab.model.chain_replicas import NAMESPACE as CHAIN_NAMESPACE
 from meshlab.model.components import Workload
 from meshlab.model.constraints import DisruptionBudget
 from meshlab.model.platform.platform import Platform
@@ -57,12 +58,13 @@ class Budget:
 
 def find_budget(platform: Platform, workload: Workload) -> Budget | None:
     """Return the budget that selects a workload's pods. One without a name is named after the workload."""
-    limit = workload.disruption_budget or (VAULT_BUDGET if workload.role == "vault" else None)
+    limit = workload.budget or (VAULT_BUDGET if workload.role == "vault" else None)
     if limit is None:
         return None
+    namespace = CHAIN_NAMESPACE if workload.is_designed_chain else workload.namespace
     profile = platform.get_group(workload).profile
     return Budget(
-        f"{workload.namespace}/{limit.name or workload.name}",
+        f"{namespace}/{limit.name or workload.name}",
         limit,
         tuple(platform.list_budget_members(workload)),
         is_literal=not (profile and profile.budget_per_node),

@@ -43,7 +43,7 @@ class ServingGroup:
         quorum = self.profile.count_required_pods(self.replicas)
         if self.profile.name == UNKNOWN_STATEFUL and stated > 1:
             return stated
-        if self.profile.name == UNKNOWN_STATEFUL and (budget := self.members[0].disruption_budget):
+        if self.profile.name == UNKNOWN_STATEFUL and (budget := self.members[0].budget):
             # The owner's budget shows how many pods the software can do without.
             quorum = min(quorum, self.replicas - budget.count_allowed_evictions(self.replicas))
         return max(stated, quorum)
@@ -194,7 +194,7 @@ class Platform:
         profile = self.get_group(workload).profile
         return (
             workload.cluster_dns
-            and not workload.is_managed
+            and not workload.is_managed  # A running chain node keeps its peers without DNS.
             and workload.controller not in ("daemonset", "static")
             and workload.namespace != "kube-system"
             and not (profile and profile.system)
@@ -202,15 +202,15 @@ class Platform:
 
     def list_budget_members(self, workload: Workload) -> Sequence[Workload]:
         """Return the workloads whose pods count towards this one's disruption budget, itself included."""
-        name = workload.disruption_budget.name if workload.disruption_budget else ""
+        name = workload.budget.name if workload.budget else ""
         return self._budget_members[workload.namespace, name] if name else (workload,)
 
     @cached_property
     def _budget_members(self) -> dict[tuple[str, str], list[Workload]]:
         members: dict[tuple[str, str], list[Workload]] = {}
         for workload in self._workloads:
-            if workload.disruption_budget:
-                members.setdefault((workload.namespace, workload.disruption_budget.name), []).append(workload)
+            if workload.budget:
+                members.setdefault((workload.namespace, workload.budget.name), []).append(workload)
         return members
 
     @cached_property

@@ -39,6 +39,6 @@ def find_failover_blocker(workload: Workload) -> str:
         return "local-volume"
     if not workload.evictable:
         return "not-evicted"
-    if workload.controller == "statefulset" or workload.is_managed:
+    if workload.controller == "statefulset" or workload.is_managed:  # meshlab deploys StatefulSets.
         return "statefulset"
     return "attached-volume" if workload.has_attached_volume else ""

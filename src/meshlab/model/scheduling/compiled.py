@@ -255,7 +255,7 @@ class CompiledCluster:
             selected = selected & np.any(
                 [self._match_node_selector(term) for term in workload.node_affinity], axis=0
             )
-        tolerations = workload.tolerations
+        tolerations = workload.pod_tolerations
         if workload.controller == "daemonset":
             tolerations += _DAEMON_TOLERATIONS
         # Specs often omit the toleration of pods that they place on the control plane.

@@ -129,7 +129,7 @@ class _Loss:
                 running = surviving
             ready += running
         main = group.members[0]
-        return ready >= (topology.pods_needed(main) if main.is_managed else group.count_required_pods(total))
+        return ready >= (topology.pods_needed(main) if main.group else group.count_required_pods(total))
 
     def _admits(self, servers: Iterable[str], waiting: frozenset[str]) -> bool:
         for group in map(self.finder.topology.platform.get_group, servers):

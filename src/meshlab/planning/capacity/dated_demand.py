@@ -29,6 +29,7 @@ def list_planned(topology: Topology, day: date) -> list[Workload]:
 
 def scales_by_replicas(workload: Workload) -> bool:
     """Return whether more demand means more pods of a workload, rather than larger ones."""
+    # Another replica of Vault or a chain needs a machine of its own.
     return workload.controller in ("deployment", "statefulset") and not workload.is_managed
 
 

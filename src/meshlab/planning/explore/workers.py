@@ -235,6 +235,7 @@ def with_worker_count(topology: Topology, value: str, like: Sequence[Machine] = 
     ]
     topology, _ = add_workers(topology, templates)
     topology, _ = add_workers(topology, pick_least_crowded(topology, pool, delta - len(like)))
+    # Vault and chain pods are pinned to their machines, whatever their volumes.
     stateful_workloads = (
         w for w in topology.all_workloads if w.is_managed or any(c.type == "local" for c in w.claims)
     )

@@ -134,6 +134,7 @@ class SimulatedState(ClusterState):
         return network.get_paths(self._now_s)
 
     def place_pods(self, workload: Workload) -> Iterable[tuple[str, str]]:
+        # The pod layer does not simulate Vault and the chains, whose pods never move.
         if workload.is_managed or self._layers.pods is None:
             for machine in replica_hosts(self.topology, workload):
                 evictions = self._layers.faults.get_evictions(workload.name, machine)

@@ -25,7 +25,7 @@ def get_controller(workload: Workload) -> tuple[str, str]:
 
 def explain_missing_patch(workload: Workload) -> str:
     """Return why a patch cannot change a workload's pods; empty if it can."""
-    if workload.is_managed:
+    if workload.is_managed:  # The next apply would undo a patch.
         return "its requests belong in the spec or its chart"
     if get_controller(workload)[0] not in _PATCHED_KINDS:
         return "not a Deployment, StatefulSet or DaemonSet"

@@ -197,6 +197,7 @@ def _list_protected_nodes(demand: ClusterDemand) -> set[str]:
         is_tied = (
             workload.mobility == "none" or selects_by_hostname(template) or workload.name in irreplaceable
         )
+        # Vault and chain pods are pinned to their machines, whatever their volumes.
         if workload.controller not in ("daemonset", "static") and (is_tied or workload.is_managed):
             names.update(workload.machines, demand.placement.nodes[workload.name])
         names.update(workload.not_ready, workload.not_started)

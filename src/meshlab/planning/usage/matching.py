@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from meshlab.model import Component, Machine, RaftGroup, Topology, Workload
+from meshlab.model.chain_replicas import list_replicas
 from meshlab.model.suggestions import suggest_names
 from meshlab.planning.usage.series import Series
 from meshlab.prometheus.clusters import is_cluster_label
@@ -123,6 +124,12 @@ class SeriesMatcher:
         self._etcd = next((group for group in topology.raft_groups if group.engine == "etcd"), None)
         self._workloads = {_slugify(w.name): w for w in topology.all_workloads}
         self._vault_names = [_slugify(w.name) for w in topology.all_workloads if w.role == "vault"]
+        self._chains_by_pod = {
+            replica.pod: workload
+            for workload in topology.workloads
+            if workload.is_blockchain
+            for replica in list_replicas(topology, workload)
+        }
         self._machines = {
             _slugify(name): m
             for m in topology.machines
@@ -234,9 +241,11 @@ class SeriesMatcher:
         """Return Vault or a blockchain workload, whose StatefulSets are not named exactly like the workload."""
         if _VAULT_POD_PATTERN.fullmatch(pod_or_claim):
             return self._find_workload(self._vault_names, namespace)
-        # A blockchain workload on several machines has one StatefulSet per machine, with pods like solana-1-0.
-        workload = self._find_workload([re.sub(r"-\d+-0$", "", pod_or_claim)], namespace)
-        return workload if workload and workload.is_managed else None
+        chain = self._chains_by_pod.get(pod_or_claim)
+        # The history may have pods of replicas that are gone, such as solana-1-0.
+        name = _slugify(chain.name) if chain else re.sub(r"-\d+-0$", "", pod_or_claim)
+        workload = self._find_workload([name], namespace)
+        return workload if workload and workload.is_blockchain else None
 
     def _find_workload(self, names: Iterable[str], namespace: str) -> Workload | None:
         for name in names:

@@ -81,6 +81,7 @@ def apply_dependencies(intervals: Sequence[Interval], network: PodNetwork, horiz
     for workload in topology.all_workloads:
         if workload.name in services:
             edges = list_dependency_edges(topology, workload)
+            # The layers of Vault and the chains already account for the network.
             if edges or platform.list_storage(workload) or not (workload.is_managed or network.is_intact):
                 dependents[workload.name] = list(dict.fromkeys(server for _, server in edges))
     states: dict[str, Track[State]] = {}

@@ -106,7 +106,7 @@ def simulate_node_lifecycle(
             outage.tainted_at + parameters.value("node.toleration"), controller, api_up
         )
         if deleted_at < min(outage.end, horizon):
-            text = f"pods on {outage.machine} are evicted; those with local volumes cannot move"
+            text = f"pods on {outage.machine} are evicted unless they tolerate it; those with local volumes cannot move"
             lifecycle.events.append(Event(deleted_at, outage.machine, text, "eviction"))
             lifecycle.evictions.setdefault(outage.machine, []).append((deleted_at, outage.end))
     return lifecycle

@@ -77,6 +77,7 @@ class PodNetwork:
         component = topology[name]
         times: set[float] = set()
         machines = set(serving_machines(topology, component))
+        # The pod layer does not simulate Vault and the chains, whose pods never move.
         if self.groups and isinstance(component, Workload) and not component.is_managed:
             group = topology.platform.get_group(component)
             times.update(self.groups.primaries.get(group.name, Track(0)).times)
@@ -159,7 +160,7 @@ class _ClusterInstant(BooleanConditions):
 
     def list_pods(self, workload: Workload) -> list[Instance[bool]]:
         groups = self._network.groups
-        if groups is None or workload.is_managed:
+        if groups is None or workload.is_managed:  # See `collect_change_times`.
             return super().list_pods(workload)
         return [
             Instance((workload.name, replica), period.machine, True, period.start)

@@ -127,6 +127,7 @@ class PodSimulation(PodHistory):
         """Yield the ordinary pods on a machine, except for static pods and those that have been deleted."""
         for pod in self._state.pods[self._cluster.node_index[machine]]:
             workload = self._cluster.workloads[pod[0]]
+            # `EvictionApi` lists the pods of Vault and the chains, which have layers of their own.
             if not workload.is_managed and workload.controller != "static":
                 yield pod, workload
 
@@ -306,7 +307,7 @@ class PodSimulation(PodHistory):
         tolerant_pods = [
             pod
             for pod in (attempts if cordoned_nodes else ())
-            if pod in state.homes and tolerates(cluster.workloads[pod[0]].tolerations, _CORDON_TAINT)
+            if pod in state.homes and tolerates(cluster.workloads[pod[0]].pod_tolerations, _CORDON_TAINT)
         ]
         if tolerant_pods:
             state.open[:] = self._initially_schedulable

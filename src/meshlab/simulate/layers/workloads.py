@@ -5,8 +5,8 @@ its lag is within the chain's health limit. A crashed container restarts with th
 40 s and so on up to 300 s), so a fix takes effect at the next attempt.
 
 A worker that is partitioned from the control plane keeps its pods, and chain traffic does not use the mesh. The
-chain therefore stays `up` while the machine is `unreachable`. Without a route to the internet, the node is stale and
-counts as `down`. It is then `syncing` until it has caught up.
+chain therefore stays `up` while the machine is `unreachable`. A pod that does not tolerate this restarts afterwards.
+Without a route to the internet, the node is stale and counts as `down`. It is then `syncing` until it has caught up.
 
 During a network-wide halt the node is healthy but has no new blocks, which counts as `degraded`. Nothing
 restarts it, and a restart would not help.
@@ -202,7 +202,10 @@ def _list_outages(
     stream = f"{workload.name}/disk"
     if workload.volume == "local":
         spans += [(*window, "empty") for window in faults.no_disk.get(machine, ())]
-    for _, evicted_at in control_plane.evictions.get(machine, ()):
+    for deleted_at, evicted_at in control_plane.evictions.get(machine, ()):
+        # No toleration protects the pods of a deleted Node.
+        if not workload.evictable and (deleted_at, machine) not in control_plane.orphaned:
+            continue
         if evicted_at < FOREVER and faults.get_power(machine).at(evicted_at) is State.UP:
             restart_s = float(parameters.distribution("pod.restart").sample(streams.get(stream)))
             reason = f"the kubelet on {machine} stopped the evicted pod, which restarts on its local volume"

@@ -297,7 +297,7 @@ def _explain_workload(
         return "", ""
     bound_nodes = (
         failures.get_initial_nodes(workload)
-        if workload.is_managed
+        if workload.is_managed  # Its pods are never rescheduled.
         else failures.placement.nodes[workload.name]
     )
     if lost_node := next((node for node in bound_nodes if node and not failures.running(node)), ""):
@@ -403,7 +403,7 @@ class PermanentFailures(BooleanConditions):
 
     def get_initial_nodes(self, workload: Workload) -> Sequence[str]:
         """Return the machine of each pod before the failures."""
-        if not workload.is_managed:
+        if not workload.is_managed:  # Only these are placed by the scheduler.
             return self._failover.initial.nodes[workload.name]
         joined_nodes = replica_hosts(self.topology, workload)
         return [name if name in joined_nodes else "" for name in workload.machines[: workload.replicas]]
@@ -415,7 +415,7 @@ class PermanentFailures(BooleanConditions):
         if not isinstance(component, Workload):
             return super().nodes_of(component)
         nodes = list(self.get_initial_nodes(component))
-        if not component.is_managed:
+        if not component.is_managed:  # Vault and chain pods are never rescheduled.
             # A node that is only cut off does not learn of the eviction, so its pod keeps running.
             pods = zip(self.placement.nodes[component.name], nodes, strict=True)
             nodes = [node or (initial if initial in self._unreachable else "") for node, initial in pods]
@@ -425,6 +425,7 @@ class PermanentFailures(BooleanConditions):
 
     def find_unready_replicas(self, workload: Workload) -> set[int]:
         """Return the pods that are not Ready, according to the spec or to an observation."""
+        # `_evaluate_with_stopped` accounts for the stopped pods of Vault and the chains.
         stopped = () if workload.is_managed else self.unready_pods.get(workload.name, ())
         stated = workload.unready_replicas
         if not (stopped or stated):

@@ -39,7 +39,7 @@ def _list_machines(component: Component, topology: Topology) -> tuple[str, ...]:
             return component.voters
         case Service(role="api"):
             return component.members
-        case Workload(is_managed=False):
+        case Workload(is_managed=False):  # Only these are placed by the scheduler.
             return tuple(dict.fromkeys(filter(None, initial_placement(topology).nodes[component.name])))
         case Workload():
             return component.machines[: component.replicas]
