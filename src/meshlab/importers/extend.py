@@ -25,7 +25,16 @@ from meshlab.model.topology import Topology
 
 _USER_FIELDS = ("optional_needs", "min_ready", "startup", "starts", "reliability", "source")
 """Workload fields that no Kubernetes object states."""
-_PROFILE_FIELDS = ("role", "audit_storage", "snapshot_storage", "snapshot_every", "chain_network")
+_PROFILE_FIELDS = (
+    "role",
+    "audit_storage",
+    "snapshot_storage",
+    "snapshot_every",
+    "chain_network",
+    "mode",
+    "consensus_image",
+    "replica_names",
+)
 _NODE_FIELDS = ("not_ready", "unschedulable", "max_pods", "ephemeral_storage", "extended_resources")
 _HARDWARE = ("cores", "memory", "disks", "instance_type", "monthly_cost")
 

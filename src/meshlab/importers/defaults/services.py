@@ -175,6 +175,10 @@ def map_nodes_to_machines(partial: PartialComponent, names: Mapping[str, str]) -
     nodes = partial.get("machines", ())
     machines = tuple(names[node] for node in nodes if node in names)
     fields = {**partial.fields, "machines": machines}
+    if "replica_names" in fields:
+        fields["replica_names"] = tuple(
+            sorted((names.get(node, node), name) for node, name in fields["replica_names"])
+        )
     if "leader" in fields:
         fields["leader"] = names.get(fields["leader"], "")
     for key in fields.keys() & {"not_ready", "not_started"}:
@@ -192,6 +196,9 @@ def map_nodes_to_machines(partial: PartialComponent, names: Mapping[str, str]) -
         "snapshot_storage",
         "snapshot_every",
         "chain_network",
+        "mode",
+        "consensus_image",
+        "replica_names",
     ):  # a profile needs every node
         fields.pop(key, None)
     gap = "machines: some pods run on nodes that are not in the spec"

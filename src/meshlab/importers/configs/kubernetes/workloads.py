@@ -14,6 +14,7 @@ from typing import Any
 
 from meshlab.importers.configs.kubernetes import pod_spec
 from meshlab.importers.configs.kubernetes.budgets import apply_budgets
+from meshlab.importers.configs.kubernetes.chain_replicas import apply_pinned_machine, merge_replicas
 from meshlab.importers.configs.kubernetes.controllers import PodSet
 from meshlab.importers.configs.kubernetes.dependencies import apply_dependencies
 from meshlab.importers.configs.kubernetes.drafts import UNRESOLVED_REASON, WorkloadDraft
@@ -59,6 +60,7 @@ def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponen
     for group in groups:
         with report_malformed(group.source):
             drafts += converter.build_drafts(group)
+    drafts = merge_replicas(drafts)
     apply_budgets(index, drafts)
     apply_webhooks(index, drafts)
     names = list(_generate_unique_names(drafts))
@@ -186,6 +188,7 @@ class _Converter:
             if not from_template:
                 _apply_newer_template(draft, template)
             apply_readiness(self.index.snapshot, draft)
+            apply_pinned_machine(draft)
             self._apply_profile(draft)
             self._apply_volumes(draft, from_template)
         apply_software(drafts, self.registry)
