@@ -1,40 +1,80 @@
-"""Settings in the spec that a bring-up does not apply."""
+"""Settings in the spec that a bring-up does not apply, and the answers of analyses that rely on them."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import fields
 
-from meshlab.model import Topology
+from meshlab.model import Component, Topology, Workload
+from meshlab.model.chain_replicas import as_designed, list_client_volumes
 from meshlab.model.observed import without_observed_values
+from meshlab.model.platform.budgets import VAULT_BUDGET
+from meshlab.model.profiles import MAIN_NETWORKS
 from meshlab.provision.systems.talos.node_metadata import select_labels, select_taints
 from meshlab.provision.systems.talos.sizes import format_size_notices
 
-# Space-separated field names by component kind.
-_UNAPPLIED_FIELDS = {
-    "machine": "unschedulable reserved_cores reserved_memory max_pods spot",
-    "workload": "ephemeral_storage extended_resources controller namespace labels node_selector node_affinity "
-    "tolerations affinity anti_affinity spread host_ports priority preempts disruption_budget extra_volumes "
-    "eviction_delay storage_driver storage_replicas chain_network cluster_dns webhooks storage_medium starts",
+_PLACEMENT = "where pods fit (capacity, fail)"
+_DRAINS = "what a drain or a lost node interrupts (simulate, availability)"
+_STORAGE = "disk space, storage cost and recovery from a lost disk (capacity, cost, simulate)"
+_ANSWERS = {
+    "machine": {
+        _PLACEMENT: "unschedulable reserved_cores reserved_memory max_pods",
+        "its price (cost)": "spot",
+    },
+    "workload": {
+        _PLACEMENT: "ephemeral_storage extended_resources namespace labels node_selector node_affinity tolerations "
+        "affinity anti_affinity spread host_ports priority preempts",
+        _DRAINS: "controller tolerations disruption_budget eviction_delay min_ready startup "
+        "cluster_dns webhooks object",
+        _STORAGE: "volume extra_volumes storage_driver storage_replicas storage_medium",
+        "its data size and needs, because mainnet is deployed (capacity)": "chain_network",
+        "when it needs capacity, because it is deployed now (capacity)": "starts",
+    },
 }
+"""By component kind, each answer that no longer holds, and the space-separated fields that it relies on."""
+
+
+def _is_applied(component: Component, field: str) -> bool:
+    """Return whether the stated value of a field in `_ANSWERS` is deployed after all."""
+    if not isinstance(component, Workload):
+        return False
+    if field == "min_ready":
+        budget = as_designed(component).budget if component.is_blockchain else VAULT_BUDGET
+        return bool(budget and budget.count_desired_pods(component.replicas) >= component.min_ready)
+    if not component.is_blockchain:
+        return field == "object"
+    used_volumes = [volume for volume in list_client_volumes(as_designed(component)) if not volume.shared]
+    return {
+        "tolerations": True,
+        "disruption_budget": not ((stated := component.disruption_budget) and stated.blocked),
+        "extra_volumes": len(used_volumes) == len(component.extra_volumes),
+        "chain_network": component.chain_network in MAIN_NETWORKS,
+        "starts": not component.machines,
+    }.get(field, False)
 
 
 def describe_unapplied_settings(topology: Topology) -> Iterator[str]:
     """Yield a notice for each set of components that state such settings, and one for undeployed workloads."""
     from meshlab.model.scheduling.redundancy import first_few
 
-    components: dict[str, list[str]] = {}
+    components: dict[tuple[str, str], list[str]] = {}
     for component in topology:
-        names = _UNAPPLIED_FIELDS.get(component.kind, "").split()
-        customized = [
+        names = {answer: text.split() for answer, text in _ANSWERS.get(component.kind, {}).items()}
+        unapplied = [
             field.name
             for field in fields(component)
-            if field.name in names and getattr(component, field.name) != field.default
+            if any(field.name in listed for listed in names.values())
+            and getattr(component, field.name) != field.default
+            and not _is_applied(component, field.name)
         ]
-        if customized:
-            components.setdefault(", ".join(customized).replace("_", "-"), []).append(component.name)
-    for keys, names in components.items():
-        yield f"this plan does not apply these settings of {first_few(names)}: {keys}"
+        if answers := [answer for answer, listed in names.items() if set(listed) & set(unapplied)]:
+            keys = ", ".join(unapplied).replace("_", "-")
+            components.setdefault((keys, "; ".join(answers)), []).append(component.name)
+    for (keys, lost_answers), owners in components.items():
+        yield (
+            f"this plan does not apply these settings of {first_few(owners)}: {keys}. "
+            f"These answers no longer hold: {lost_answers}"
+        )
     if topology.networks.pod_mtu and not topology.versions.applies_pod_mtu:
         reason = topology.versions.pod_mtu_limitation or "set it in the CNI's own configuration"
         yield f"this plan does not apply `pod-mtu`: {reason}"

@@ -9,6 +9,7 @@ from uuid import uuid4
 
 import pytest
 
+import meshlab
 from fakes.talos_site import shared_bundle
 from meshlab.commands.bringup.plan_text import format_approval_notices
 from meshlab.emulate.kubernetes.objects import schemas
@@ -371,3 +372,24 @@ def test_unsupported_aws_layout_can_only_be_destroyed(cluster: Topology, target:
         "control-plane will be standalone instances"
         in format_approval_notices(plan_bringup(cluster, target, compare_live=False), cluster)[-1]
     )
+
+
+@pytest.mark.parametrize(
+    ("name", "stated", "answer"),
+    [
+        ("solana", {"tolerations": ["a:NoSchedule"], "disruption_budget": {"max-unavailable": 1}}, ""),
+        ("solana", {"extra_volumes": [{"name": "accounts", "size": "1TB"}], "chain_network": "mainnet"}, ""),
+        ("solana", {"extra_volumes": [{"name": "accounts", "size": "1TB", "type": "zonal"}]}, "cost"),
+        ("solana", {"extra_volumes": [{"name": "accounts", "size": "1TB", "shared": True}]}, "cost"),
+        ("tron", {"extra_volumes": [{"name": "accounts", "size": "1TB"}]}, "cost"),
+        ("tron", {"volume": "zonal"}, "cost"),
+        ("tron", {"priority": 10}, "fail"),
+        ("tron", {"min_ready": 2}, "availability"),
+        ("tron", {"object": "StatefulSet/tron"}, "availability"),
+        ("vault-server", {"min_ready": 2}, ""),
+        ("vault-server", {"disruption_budget": {"max-unavailable": 2}}, "availability"),
+    ],
+)
+def test_a_notice_names_the_analysis_that_no_longer_holds(name: str, stated: Any, answer: str) -> None:
+    notices = list(describe_unapplied_settings(meshlab.load("hardened").update(name, **stated)))
+    assert [f"{answer})" in notice or f"{answer}," in notice for notice in notices] == [True] * bool(answer)
