@@ -22,21 +22,21 @@ def compute_mean(median: float, sigma: float) -> float:
     return median * math.exp(sigma**2 / 2)
 
 
-def test_ethereum_downtime_matches_arithmetic() -> None:
-    """All times are in minutes."""
+@pytest.mark.parametrize(("controller", "evicted"), [("", 0.0), ("StatefulSet/geth", 0.914)])
+def test_ethereum_downtime_matches_arithmetic(controller: str, evicted: float) -> None:
+    """All times are in minutes. The uplink outages that exceed 350 s evict an imported pod without tolerations."""
     uplink, site, machine = compute_mean(30, 1.2), compute_mean(120, 1), compute_mean(480, 1)
     boot, warm_up, resync = compute_mean(4, 0.4), compute_mean(3, 0.6), compute_mean(360, 0.25)
     replay = (1 / 12) / (
         21 - 1 / 12
     )  # per minute of lag; 21 blocks/s is the harmonic mean of the replay rate
-    evicted = 0.914  # the share of uplink outages that exceed 350 s
     recovery = (
         3 * (evicted * (53 / 60 + warm_up) + replay * uplink)
         + 0.3 * (boot + warm_up + replay * site)
         + (0.08 - 0.008) * (boot + warm_up + replay * machine)
         + 0.008 * (boot + resync)
     )
-    row = REFERENCE.availability().to_frame().loc["ethereum"]
+    row = REFERENCE.update("ethereum", object=controller).availability().to_frame().loc["ethereum"]
     assert row.recovery_min_per_year == pytest.approx(recovery, rel=0.01)
     assert row.downtime_min_per_year == pytest.approx(
         3 * uplink + 0.3 * site + 0.08 * machine + recovery, rel=0.002
@@ -116,7 +116,7 @@ def sample_downtime(cluster, role: str, years: int, rng) -> tuple[float, float]:
         for (start, end, kind), *speed in zip(outages, *speeds, strict=True):
             warm_up_s, rate, resync_s = draws.setdefault(start, speed)
             if kind == OFFLINE:
-                ready_at = end + (53 + warm_up_s if end - start > 350 else 0)
+                ready_at = end + (53 + warm_up_s if cluster[role].object and end - start > 350 else 0)
             else:
                 ready_at = end + machine.boot.mean + (0 if kind == DISK_LOST else warm_up_s)
             lag = math.inf if kind == DISK_LOST else max(0, (ready_at - start) / block_s - limit)
@@ -147,6 +147,7 @@ def test_exact_downtime_matches_sampled_histories(seed: int) -> None:
     cluster = REFERENCE.update("dc-1", uplinks=uplinks, **draw_rates(1, 2))
     cluster = cluster.update(role, machines=["worker-1", "worker-2"][: 1 + seed // 2 % 2])
     cluster = cluster.update("worker-1", **draw_rates(1, 4))
+    cluster = cluster.update(role, object="StatefulSet/node" if seed % 4 in (1, 2) else "")
     exact = availability(cluster, role)[role]
     stopped, stale = sample_downtime(cluster, role, 2_000, rng)
     print(role, exact.unavailability / stale, exact.recovery_unavailability / (stale - stopped))

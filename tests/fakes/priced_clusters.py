@@ -2,6 +2,8 @@
 
 from datetime import date
 
+import pandas as pd
+
 import meshlab
 
 DAY = date(2027, 1, 1)
@@ -20,3 +22,9 @@ def make_cloud(workers=3, **fields):
         zone = f"us-east-1{'abc'[n % 3]}"
         cluster = cluster.add_machine(f"node-{n}", like="master-1", role="worker", zone=zone, **fields)
     return cluster
+
+
+def make_busy_reference():
+    """Return the reference with a Solana node that needs all of its 384 GiB. It outgrows worker-1 in two years."""
+    needs = pd.DataFrame([{"workload": "solana", "quantity": "memory", "minimum": 384, "unit": "GiB"}])
+    return meshlab.reference().with_inputs(requirements=needs)

@@ -10,6 +10,7 @@ from datetime import date
 import numpy as np
 import pytest
 
+from fakes.priced_clusters import make_busy_reference
 from meshlab.model import Disk, Distribution, Topology
 from meshlab.model.spec import reference
 from meshlab.parameters import Parameters
@@ -149,7 +150,7 @@ def test_new_row_does_not_change_other_samples() -> None:
 
 
 def test_memory_runs_out_when_growth_fills_headroom() -> None:
-    cluster = reference()
+    cluster = make_busy_reference()
     memory = find_resource(forecast(cluster), "worker-1", "memory")
     headroom = (512 - 384 - 0.375) / 384
     fast, slow = (

@@ -10,7 +10,7 @@ import pandas as pd
 import pytest
 
 import meshlab
-from fakes.priced_clusters import DAY, make_cloud, make_lab
+from fakes.priced_clusters import DAY, make_busy_reference, make_cloud, make_lab
 from meshlab.api.editor.purchases import render_purchases
 from meshlab.model.instances import find_smallest_aws_instance, instance_types
 from meshlab.planning.capacity import fits, forecast
@@ -46,7 +46,8 @@ def get_bill(topology):
 
 @pytest.fixture(scope="module")
 def small_disks():
-    cluster = meshlab.reference().update("ethereum", storage="1.9TB").update("tron", storage="3.8TB")
+    cluster = make_busy_reference().update("solana", cores=30).update("ethereum", cores=12)
+    cluster = cluster.update("ethereum", storage="1.9TB").update("tron", storage="3.8TB")
     return with_disk(with_disk(cluster, "worker-2", "1.92TB"), "worker-3", "3.84TB")
 
 
@@ -63,6 +64,8 @@ def test_dates_orders_and_total_follow_from_the_bundled_rates(small_disks):
         cluster = cluster.update(name, monthly_cost=usd)
     result = cluster.with_inputs(prices=prices).size_workers(budget=2_660, on=DAY)
     orders = result.schedule()
+    assert orders["purchase_usd"][2] == 0  # Solana's limit is first raised to what its machine has.
+    orders = orders.drop(2)
     days = [(day - DAY).days for day in orders["needed_by"].dt.date]
 
     def draw(low, mode, high):
@@ -73,8 +76,8 @@ def test_dates_orders_and_total_follow_from_the_bundled_rates(small_disks):
     tron = draw(2_200, 2_300, 2_420) + draw(1.61, 1.79, 3.2) * (DAY - date(2024, 11, 1)).days
     rate = draw(1.07, 1.15, 1.6) + draw(0, 0.05, 0.1)
     ethereum = draw(1_260, 1_320, 1_370) + draw(20, 50, 90) + rate * (DAY - date(2026, 4, 15)).days
-    # Solana requests 384 of 511.5 allocatable GiB. That grows by 0 to 22 % a year, most likely by 10 %.
-    solana_days = 365.25 * (511.5 / 384 - 1) / (0.22 - sqrt(0.1 * 0.22 * 0.12))
+    # Solana needs 384 GiB, and a pod can get 496 of the 512. That grows by 0 to 22 % a year, most likely by 10 %.
+    solana_days = 365.25 * (496 / 384 - 1) / (0.22 - sqrt(0.1 * 0.22 * 0.12))
     assert np.median(tron) > 3_840 and (result.status, result.date) == ("lost", DAY)
     assert days == pytest.approx([0, np.quantile((1_920 - ethereum) / rate, 0.1), solana_days], abs=2)
     assert (orders["needed_by"] - orders["order_by"]).dt.days.tolist() == [0, 42, 42]
@@ -175,14 +178,16 @@ def test_the_first_page_is_short_and_has_the_total_one_plot_and_three_risks(smal
 
 
 def test_a_pinned_node_is_plotted_against_its_own_machine():
-    totals = compute_pool_totals(size_workers(meshlab.reference(), horizon=HORIZON_S, day=DAY))
+    totals = compute_pool_totals(size_workers(make_busy_reference(), horizon=HORIZON_S, day=DAY))
     assert (totals.machine, totals.resource) == ("worker-1", "memory")
     assert totals.capacity / 2**30 == pytest.approx(511.5, abs=0.1)
     assert totals.demand["requests"][1, 0] == 384 * 2**30
 
 
 def test_a_worn_disk_and_a_full_quota_are_ordered():
-    cluster = with_disk(meshlab.reference().remove("solana"), "worker-3", "7.68TB", endurance="100.5TB")
+    cluster = with_disk(
+        meshlab.reference().remove("solana", "ethereum"), "worker-3", "7.68TB", endurance="100.5TB"
+    )
     growth = state_growth(("tron", "writes", "1000 GB/day"), ("etcd", "growth", "0.005 GB/day"))
     result = cluster.update("etcd", database_size="1GB").with_inputs(growth=growth).size_workers(on=DAY)
     days = [(day - DAY).days for day in result.schedule()["needed_by"].dt.date]
@@ -193,7 +198,7 @@ def test_a_worn_disk_and_a_full_quota_are_ordered():
 
 @pytest.mark.parametrize(
     ("fields", "kinds"),
-    [({}, ["volume", "disk"]), ({"volume": "zonal", "storage_medium": "gp3"}, ["volume"])],
+    [({}, ["disk", "volume"]), ({"volume": "zonal", "storage_medium": "gp3"}, ["volume"])],
 )
 def test_a_measured_volume_is_expanded_and_so_is_its_disk(fields, kinds):
     cluster = with_disk(make_lab(1), "worker-1", "960GB").add_workload(

@@ -12,6 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from fakes.priced_clusters import make_busy_reference
 from meshlab.availability import availability
 from meshlab.model import Distribution, InputError, MachineGroup, Reliability, Topology, UnknownComponent
 from meshlab.model.spec import reference
@@ -338,13 +339,14 @@ def test_faster_uplink_allows_second_replicas() -> None:
 
 
 def test_more_memory_meets_horizon_at_extra_cost() -> None:
-    """In the reference spec, worker-1's memory may run out within two years. The rejection suggests a fix."""
-    result = explore(reference(), ["worker-memory=1x,1.5x"], samples=2_000)
+    """worker-1's memory may run out within two years. The rejection suggests a fix."""
+    result = explore(make_busy_reference(), ["worker-memory=1x,1.5x"], samples=2_000)
     today = result.today
     larger = result["worker-memory=1.5x"]
     assert today.rejected is not None and today.rejected.constraint == "horizon"
     assert "worker-1's memory" in today.rejected.reason and "--vary worker-memory=" in today.rejected.reason
     assert larger.rejected is None
+    assert larger.design.topology.workload("solana").memory == 576 * 2**30
     # The bill adds 256 GiB, plus 64 GiB beyond the memory included in worker-2's server size.
     extra_cost = larger.measures.cost_mid - today.measures.cost_mid
     assert 320 * 4 / 60 < extra_cost < 320 * 20 / 36
@@ -354,9 +356,9 @@ def test_more_memory_meets_horizon_at_extra_cost() -> None:
 @pytest.mark.long
 @pytest.mark.nightly
 def test_default_search_varies_exhausted_resource() -> None:
-    lasting = explore(reference(), (), limits=Limits(horizon=12), samples=300)
+    lasting = explore(make_busy_reference(), (), limits=Limits(horizon=12), samples=300)
     assert not any("worker-memory" in candidate.design.choices for candidate in lasting.designs)
-    result = explore(reference(), (), limits=Limits(horizon=26), samples=1_000)
+    result = explore(make_busy_reference(), (), limits=Limits(horizon=26), samples=1_000)
     assert any(candidate.design.choices.get("worker-memory") == "1.5x" for candidate in result.designs)
     # A single zone would be cheaper, but has more downtime.
     assert result.recommendation.design == "worker-memory=1.5x, tor=shared"
@@ -380,8 +382,10 @@ def test_first_exhaustion_matches_independent_sampling() -> None:
 
     The medians have standard errors below 1 %. The tolerance allows 4 %, plus the effect of the omitted resources.
     """
-    measures = DesignMeasurer(20_000, 0)(reference())
-    rows = forecast(reference())
+    measures = DesignMeasurer(20_000, 0)(make_busy_reference())
+    rows = [
+        row for row in forecast(make_busy_reference()) if row.subject not in ("solana", "ethereum", "tron")
+    ]
     assert measures.exhaustion_quantile(0.5) <= min(resource.days_left.mid for resource in rows) / 30.4375
     rng = np.random.default_rng(6)
     draw = lambda low, mid, high: rng.triangular(low, mid, high, 20_000)  # noqa: E731
@@ -389,7 +393,7 @@ def test_first_exhaustion_matches_independent_sampling() -> None:
     daily = draw(1.61, 1.79, 3.2) / 1000
     since = (today() - date(2024, 11, 1)).days
     disk = (7.68 - draw(2.2, 2.3, 2.42) - since * daily) / daily / 30.4375
-    cores = (16 - 12.5) / 12 / draw(0, 0, 0.15) * 12
+    cores = (16 - 8.15) / 8 / draw(0, 0, 0.15) * 12
     quota = (2.147 - draw(0.05, 0.2, 1)) / draw(0, 0.00012, 0.0012) / 30.4375
     chains = (
         (draw(268, 456, 669), draw(0, 0.14, 0.31)),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from fakes.priced_clusters import make_busy_reference
 from meshlab.model.spec import reference
 from meshlab.planning.explore import Exploration, explore, parse_limits
 from meshlab.planning.explore.formatting import count_rejections, format_recommendation, format_rejections
@@ -16,7 +17,9 @@ MAX_LINE_LENGTH = 200
 @pytest.fixture(scope="module")
 def infeasible() -> Exploration:
     constraints = parse_limits(24, 2_385, [], [], [])
-    return explore(reference(), ["masters=3,5", "spare-workers=0,1"], limits=constraints, samples=400)
+    return explore(
+        make_busy_reference(), ["masters=3,5", "spare-workers=0,1"], limits=constraints, samples=400
+    )
 
 
 @pytest.fixture(scope="module")

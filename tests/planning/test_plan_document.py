@@ -69,7 +69,7 @@ def test_summary_leads_with_fix_gain_and_cost(
     answer, fix = plan.sections[0].blocks[:2]
     assert isinstance(fix, Sentence) and fix.lead
     assert to_plain_text(answer.line) == f"{analysis.sizing.headroom.answer}."
-    assert f"{analysis.sizing.fix.description} ({analysis.sizing.fix.price})" in to_plain_text(fix.line)
+    assert analysis.schedule.next_order in to_plain_text(fix.line)
     [row] = [row for row in plan.sections[2].blocks[0].rows if "spare-workers=1" in to_plain_text(row[1])]
     assert "123 min" in to_plain_text(row[2])
     assert to_plain_text(row[3]) == f"{exploration.recommendation.comparison.costs.mid:+,.0f}"

@@ -36,7 +36,7 @@ def test_no_machine_zone_or_uplink_stops_a_service(hardened):
 
 
 def test_nothing_must_be_bought_for_two_years(hardened):
-    assert hardened.size_workers("24mo").schedule().empty
+    assert not hardened.size_workers("24mo").schedule()["purchase_usd"].any()
 
 
 @pytest.mark.parametrize("mode", ["omni", "direct"])

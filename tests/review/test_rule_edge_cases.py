@@ -131,6 +131,9 @@ ASSUMABLE_FIELDS = {
 
 
 UNAFFECTED_RULES = {
+    "chain-machine-repeated",
+    "chain-pods-unprotected",
+    "chain-volume-name",
     "control-plane-without-vote",
     "etcd-shares-its-disk",
     "single-replica-local-disk",

@@ -49,13 +49,15 @@ def list_manual_restores(prediction) -> set[str]:
 
 @pytest.mark.parametrize("cluster", [REFERENCE, STATED, VIA], ids=["assumed", "stated", "via"])
 def test_six_hours_without_an_uplink_match_arithmetic(cluster) -> None:
-    prediction = run(cluster, fail("dc-1-uplink", "1m", "6h"))
-    stopped_s = 6 * 3600 + 30 + 180  # The pod is evicted meanwhile, so it restarts and warms up.
+    # An imported pod has no tolerations, so it is evicted meanwhile, restarts and warms up.
+    prediction = run(cluster.update("tron", object="StatefulSet/tron"), fail("dc-1-uplink", "1m", "6h"))
+    stale_s = 6 * 3600
+    stopped_s = stale_s + 30 + 180
     assert {name: prediction.services[name].mean for name in ("ethereum", "tron", "solana")} == pytest.approx(
         {
-            "ethereum": stopped_s + (stopped_s / 12 - 3) / (20 - 1 / 12),
+            "ethereum": stale_s + (stale_s / 12 - 3) / (20 - 1 / 12),
             "tron": stopped_s + (stopped_s / 3 - 20) / (4 - 1 / 3),
-            "solana": 6 * 3600 + 30 + 600 + 2_700,
+            "solana": stale_s + 2_700,
         }
     )
     assert list_manual_restores(prediction) == {"solana"}

@@ -255,7 +255,10 @@ def test_no_evictions_when_all_zones_are_down() -> None:
 
 def test_evicted_pod_restarts_after_partition_heals() -> None:
     scenario = Scenario("x", 3600.0, (Fault.partition(("worker-1",), ("us-east-1",), at=100, lasts=900),))
-    for timeline in simulate(reference(), scenario, replicates=5).timelines:
+    imported = reference().with_component(
+        replace(reference().workload("solana"), object="StatefulSet/solana")
+    )
+    for timeline in simulate(imported, scenario, replicates=5).timelines:
         assert timeline.state_at("solana", 999.0) is State.UP
         assert "down" in [str(i.state) for i in timeline.get_intervals("solana")]
 

@@ -43,6 +43,7 @@ def place_volumes(machine: Machine, workloads: Iterable[Workload]) -> dict[str, 
     volumes = [
         PlacedVolume(workload, name, size, None, False)
         for workload in workloads
+        # meshlab creates no volumes for other workloads.
         if workload.is_managed and workload.volume == "local" and machine.name in workload.machines
         for name, size in workload.volumes.items()
     ]
@@ -51,8 +52,9 @@ def place_volumes(machine: Machine, workloads: Iterable[Workload]) -> dict[str, 
     if not disks:
         return placed
     largest_first = sorted(placed.values(), key=lambda volume: -volume.size)
-    # Extra volumes choose last, so that adding one to a running node does not move its data.
-    extras_last = sorted(largest_first, key=_is_extra)
+    # Extra volumes choose last, so that adding one to a running node does not move its data. They choose in
+    # the order of their names, so that growing one does not move another.
+    extras_last = sorted(largest_first, key=lambda volume: volume.name if _is_extra(volume) else "")
     attempts = (_place_in_order(order, disks) for order in (extras_last, largest_first))
     return placed | max(attempts, key=lambda attempt: sum(volume.fits for volume in attempt.values()))
 

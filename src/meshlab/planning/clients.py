@@ -9,10 +9,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from meshlab.model import Topology, Workload
+from meshlab.model.chain_replicas import DATA_VOLUME, list_data_volumes
 from meshlab.model.profiles import MAIN_NETWORKS
+from meshlab.planning.table_validation import RELATIVE_GROWTH_UNIT
 from meshlab.planning.tables import ClientSoftware, RangeRow, WorkloadRowKey, load_clients
 
 _VERSION_TAG_PATTERN = re.compile(r"v?(\d+(?:\.\d+)*)")
@@ -53,6 +55,20 @@ class RowSelector:
     user_rows_only: bool = False
     """Ignore the tables bundled with meshlab."""
     excluded_parts: tuple[str, ...] = ()
+    volume: str = DATA_VOLUME
+    volumes: tuple[str, ...] = ()
+    """If there are any, only the parts on `volume` count. The data volume has all without a volume of their name."""
+
+    def on_volume(self, workload: Workload, volume: str) -> RowSelector:
+        """Return the selector for the data on one of the workload's volumes."""
+        volumes = list_data_volumes(workload)
+        return replace(self, volume=volume, volumes=volumes) if len(volumes) > 1 else self
+
+    def _is_on_volume(self, key: WorkloadRowKey, row: RangeRow) -> bool:
+        part = key.workload.partition("/")[2]
+        if not self.volumes or (not part and row.unit == RELATIVE_GROWTH_UNIT):
+            return True
+        return self.volume == (part if part in self.volumes else DATA_VOLUME)
 
     def select_rows(
         self, table: Mapping[WorkloadRowKey, RangeRow], quantity: str
@@ -80,7 +96,9 @@ class RowSelector:
                 _find_most_specific_key(part, keys, programs) for part, keys in matching_parts.items()
             ]
             if any(best_keys):
-                return tuple((key, table[key]) for key in best_keys if key)
+                return tuple(
+                    (key, table[key]) for key in best_keys if key and self._is_on_volume(key, table[key])
+                )
         default_key = WorkloadRowKey(EVERY_WORKLOAD, quantity)
         return (
             ((default_key, table[default_key]),)

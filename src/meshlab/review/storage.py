@@ -8,7 +8,7 @@ from meshlab.model.profiles import PROFILES
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
 from meshlab.model.units import humanize_bytes, humanize_duration
-from meshlab.review.disks import find_data_disks
+from meshlab.review.disks import find_data_disks, list_disk_loads
 from meshlab.review.interface import Finding, Severity, is_specified, join_names, review_rule
 from meshlab.review.raft_groups import find_etcd_groups
 
@@ -52,27 +52,29 @@ def check_disk_endurance_unknown(topology: Topology) -> Iterator[Finding]:
     "disk-too-small", sources=["https://geth.ethereum.org/docs/getting-started/hardware-requirements"]
 )
 def check_disk_too_small(topology: Topology) -> Iterator[Finding]:
-    """Flag local volumes that fill more than 85 % of a machine's data disks."""
+    """Flag local volumes that fill more than 85 % of the disk that holds them."""
     from meshlab.model.scheduling import place
 
     for machine in topology.machines:
         pods = place(topology).pods_on(machine.name)
-        workloads = [w for w in map(topology.workload, pods) if w.local_storage()]
-        disks = find_data_disks(machine)
-        required_bytes = sum(w.local_storage(pods[w.name]) for w in workloads)
-        capacity_bytes = sum(disk.size for disk in disks)
-        if capacity_bytes and required_bytes > 0.85 * capacity_bytes:
+        counts = [(topology.workload(name), count) for name, count in pods.items()]
+        for load in list_disk_loads(topology, machine, counts):
+            names = [name for name, size in load.claimed.items() if size]
+            required_bytes = sum(load.claimed.values())
+            if not load.size or required_bytes <= 0.85 * load.size:
+                continue
+            is_one_of_several = len(find_data_disks(machine)) > 1 and load.size == load.disk.size
             yield Finding(
                 "disk-too-small",
-                "error" if required_bytes > capacity_bytes else "warning",
-                (machine.name, *(w.name for w in workloads)),
-                f"the volumes of {join_names([w.name for w in workloads])} need {humanize_bytes(required_bytes)} "
-                f"on {machine.name}, {required_bytes / capacity_bytes:.0%} of its "
-                f"{humanize_bytes(capacity_bytes)} for data",
+                "error" if required_bytes > load.size else "warning",
+                (machine.name, *names),
+                f"the volumes of {join_names(names)} need {humanize_bytes(required_bytes)} "
+                f"on {machine.name}, {required_bytes / load.size:.0%} of its {humanize_bytes(load.size)} "
+                + (f"disk {load.disk.name}; a volume cannot span disks" if is_one_of_several else "for data"),
                 "A full disk stops the pods that write to it, and some databases do not recover.",
                 f"machines {machine.name}: disks; workloads: storage",
                 "Use a larger disk, or prune the data.",
-            ).downgrade_if_assumed((machine, "disks"), *((workload, "storage") for workload in workloads))
+            ).downgrade_if_assumed((machine, "disks"), *((topology[name], "storage") for name in names))
 
 
 @review_rule(
@@ -310,7 +312,7 @@ def check_single_replica_local_disk(topology: Topology) -> Iterator[Finding]:
         machine = workload.bound[0] or "its node"
         recovery = (
             f"resync: {PROFILES[workload.role].resync_effort}"
-            if workload.is_managed
+            if workload.is_blockchain
             else "be restored from a backup"
         )
         yield Finding(
@@ -323,4 +325,4 @@ def check_single_replica_local_disk(topology: Topology) -> Iterator[Finding]:
             f"workloads {workload.name}: replicas 1, volume local on {machine}",
             "Add a replica on another node with its own disk, behind one Service. Otherwise keep a recent snapshot "
             "and a spare machine on site, and document the recovery time.",
-        ).downgrade_if_assumed(*([] if workload.is_managed else [(workload, "volume")]))
+        ).downgrade_if_assumed(*([] if workload.is_designed_chain else [(workload, "volume")]))

@@ -11,6 +11,7 @@ from meshlab.model.gaps import drop_stale_gaps
 from meshlab.model.topology import Topology
 from meshlab.review import (
     addresses,
+    chains,
     coverage,
     endpoint,
     firewall,
@@ -76,6 +77,10 @@ RULES: tuple[Rule, ...] = (
     machines.check_machine_overcommitted,
     machines.check_solana_sysctls,
     machines.check_single_time_server,
+    chains.check_chain_volume_names,
+    chains.check_chain_machine_repeated,
+    chains.check_chain_data_on_one_disk,
+    chains.check_chain_pods_unprotected,
     vault.check_autopilot_removes_too_soon,
     vault.check_manual_unseal,
     vault.check_kms_seal_placement,

@@ -30,7 +30,7 @@ from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.end_dates import format_amount
 from meshlab.planning.capacity.exhaustion import find_first_limit
 from meshlab.planning.capacity.forecast import iter_sampled_forecasts
-from meshlab.planning.capacity.projection import SINGLE_NODE
+from meshlab.planning.capacity.projection import SINGLE_NODE, count_horizon_days
 from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.report.dates import Runout
 from meshlab.planning.report.formatting import DAYS, MOST_YEARS, years
@@ -117,9 +117,12 @@ class Capacity(Result):
     @cached_property
     def _sizing(self) -> Sizing | None:
         """The fix for each pool; None if no pool needs one, or if the cluster is too large."""
+        from meshlab.planning.explore.pod_limits import list_due_limits
+
         headroom = self.headroom
         needs_fix = (
             self._demand.dated.workloads
+            or list_due_limits(self._demand, count_horizon_days(self._horizon_s, self._day))
             or headroom.exhaustions
             or any(pool.earliest or pool.autoscaler or pool.status == SINGLE_NODE for pool in headroom.pools)
         )

@@ -9,10 +9,12 @@ from datetime import date
 import numpy as np
 
 from meshlab.model import Disk, Machine, Topology, Workload
+from meshlab.model.chain_replicas import list_data_volumes
 from meshlab.model.instances import find_smallest_aws_instance, instance_type
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.demand import REQUESTS
-from meshlab.planning.capacity.requirements import RequirementCalculator
+from meshlab.planning.capacity.requirements import RequirementCalculator, get_claim_bytes
+from meshlab.planning.capacity.volume_limits import resize_claim
 from meshlab.planning.clients import build_row_selector
 from meshlab.planning.cost.line import GIB, get_billing_category
 from meshlab.planning.sampling import GrowthSampler
@@ -40,33 +42,46 @@ def size_chain_machine(
     """
     topology = demand.design
     requirements = RequirementCalculator(topology, end)
-    cores, memory, iops, throughput, bandwidth, disk = (
+    cores, memory, iops, throughput, bandwidth = (
         requirements.for_workload(workload, resource).effective
-        for resource in ("cores", "memory", "iops", "throughput", "bandwidth", "disk")
+        for resource in ("cores", "memory", "iops", "throughput", "bandwidth")
     )
     sizes = demand.get_check().get_sizes(REQUESTS, quantile, (end - demand.day).days)
     index = demand.placement.cluster.workload_index[workload.name]
     growth = GrowthSampler(load_growth_table(topology), 2_000, 0, end)
     selector = build_row_selector(workload, topology)
-    data_bytes = (
-        float(np.quantile(growth(selector, "size"), quantile)) if growth.has_rows(selector, "size") else 0.0
-    )
-    storage = max(workload.storage, math.ceil(max(data_bytes, disk) / 1e11) * 1e11)
-    data_disk = Disk("data", max(math.ceil(storage / NEARLY_FULL_FRACTION / _TB), 1) * _TB)
+    for volume in list_data_volumes(workload):
+        rows = selector.on_volume(workload, volume)
+        data_bytes = (
+            float(np.quantile(growth(rows, "size"), quantile)) if growth.has_rows(rows, "size") else 0.0
+        )
+        claim = get_claim_bytes(workload, volume)
+        needed = max(data_bytes, claim + requirements.get_unclaimed_bytes(workload, volume))
+        if needed > claim:
+            workload = resize_claim(workload, volume, math.ceil(needed / 1e11) * 1e11)
+    disk_tb = math.ceil(sum(workload.volumes.values()) / NEARLY_FULL_FRACTION / _TB)
+    data_disk = Disk("data", max(disk_tb, 1) * _TB)
     template = max(topology.workers or topology.machines, key=lambda machine: machine.memory)
-    needed_cores = max(sizes.cores[index], cores) + _SYSTEM_CORES
-    needed_memory = max(sizes.memory[index], memory) + _SYSTEM_MEMORY_BYTES
+    # The pod cannot exceed its requests, so they must last as long as the machine.
+    cores = float(math.ceil(max(sizes.cores[index], cores)))
+    memory = math.ceil(max(sizes.memory[index], memory) / GIB) * GIB
+    needed_cores, needed_memory = cores + _SYSTEM_CORES, memory + _SYSTEM_MEMORY_BYTES
+    system_disk = next((d for d in template.disks if d.system), Disk("system", 100 * GIB, system=True))
+    disks: tuple[Disk, ...] = (system_disk, data_disk)
     instance = None
     if get_billing_category(template, topology) == "rack":  # no smaller server has a bundled price
         needed_cores, needed_memory = max(needed_cores, 16), max(needed_memory, 64 * GIB)
     if get_billing_category(template, topology) == "aws":
         instance = instance_type(find_smallest_aws_instance(math.ceil(needed_cores), needed_memory))
-        data_disk = replace(
-            data_disk,
+        # A plan gives an EC2 instance only one EBS volume.
+        root_disk = replace(
+            system_disk,
+            size=data_disk.size + system_disk.size,
             medium="gp3" if iops <= _GP3_MAX_IOPS else "io2",
             iops=int(max(iops, 3_000)),
             throughput=throughput,
         )
+        disks = (root_disk,)
     taint = f"dedicated={workload.role}:NoSchedule"
     machine = replace(
         template,
@@ -74,10 +89,7 @@ def size_chain_machine(
         cores=instance.cores if instance else _round_up_to_stock_size(needed_cores),
         memory=instance.memory if instance else _round_up_to_stock_size(needed_memory / GIB) * GIB,
         network_rate=max(template.network_rate, 10e9 if bandwidth else 0.0),
-        disks=(
-            next((d for d in template.disks if d.system), Disk("system", 100 * GIB, system=True)),
-            data_disk,
-        ),
+        disks=disks,
         taints=(taint,),
         labels=(),
         observed=(),
@@ -91,9 +103,7 @@ def size_chain_machine(
             if not gap.startswith(("cores:", "memory:", "disks:", "instance-type:"))
         ),
     )
-    return replace(
-        workload, cores=cores, memory=memory, storage=storage, tolerations=(*workload.tolerations, taint)
-    ), machine
+    return replace(workload, cores=cores, memory=memory, tolerations=(*workload.tolerations, taint)), machine
 
 
 def _round_up_to_stock_size(amount: float) -> int:

@@ -196,6 +196,11 @@ class CapacityCheck:
 
     def get_sizes(self, basis: str, quantile: float, days: float) -> WorkloadSizes:
         """Return the workloads' sizes after some days. At measured use, an unmeasured workload uses its request."""
+        needs = self.get_needs(basis, quantile, days)
+        return needs.as_requests(self.topology) if basis == REQUESTS else needs
+
+    def get_needs(self, basis: str, quantile: float, days: float) -> WorkloadSizes:
+        """Return the same as `get_sizes`, except that a chain may need less than it requests."""
         if (basis, quantile) not in self._projections:
             growth = self._demand.get_growth(quantile)
             demands = (*growth.requests, *(growth.pod_use if basis == MEASURED_USE else ()))

@@ -10,15 +10,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import product
 from statistics import fmean
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
+from meshlab.model.chain_replicas import DATA_VOLUME, get_pod_limit, list_data_volumes
 from meshlab.model.inputs import Measurement
 from meshlab.model.internet import get_internet_routes
-from meshlab.model.profiles import is_managed_role
-from meshlab.planning.capacity.fits import find_data_disk, get_data_disk_bytes
-from meshlab.planning.capacity.requirements import ETCD_ROW_SELECTOR, RequirementCalculator
+from meshlab.model.profiles import CHAINS
+from meshlab.planning.capacity.requirements import (
+    ETCD_ROW_SELECTOR,
+    RequirementCalculator,
+    get_claim_bytes,
+)
 from meshlab.planning.capacity.volume_limits import fills_disk
 from meshlab.planning.clients import RowSelector, build_row_selector
 from meshlab.planning.sampling import GrowthSampler
@@ -32,6 +37,7 @@ from meshlab.planning.usage.limits import (
     list_measurements,
 )
 from meshlab.planning.usage.sampling import evaluate_trend, sample_measurement
+from meshlab.review.disks import find_data_disk, find_volume_disk, name_disk_resource
 from meshlab.review.interface import is_specified
 
 if TYPE_CHECKING:
@@ -51,6 +57,10 @@ _NODE_FULL_CONSEQUENCES = {
     "cores": "pods compete for CPU",
     "memory": "pods are evicted or OOM-killed",
     "storage": "writes fail; on the system disk, evictions start at 90 %",
+}
+_CHAIN_CONSEQUENCES = {
+    "cores": "the chain node falls behind",
+    "memory": "the chain node is OOM-killed and must catch up",
 }
 WIREGUARD_RATE_BPS = 3e9
 """Bits per second of one kernel WireGuard tunnel on one core (estimate; range 1.5 to 5 Gbit/s)."""
@@ -137,16 +147,16 @@ def sample_consumption(
             for _ in range(pod_count)
         ]
         consumers = [consumers_by_name[workload.name] for workload in pods if not workload.group]
-        local_volume_consumers = [
-            consumers_by_name[workload.name]
-            for workload in pods
-            if not workload.group and workload.volume == "local"
-        ]
-        yield from _sample_disk_space(machine, local_volume_consumers, sampler, measurements_by_resource)
-        writers = [workload for workload in consumers if sampler.has_rows(workload.selector, "writes")]
-        disk = find_data_disk(machine)
-        if writers and disk is not None and disk.endurance:
-            yield _sample_disk_endurance(machine, disk, writers, sampler)
+        local_pods = [workload for workload in pods if not workload.group and workload.volume == "local"]
+        for disk, on_disk in _group_by_disk(topology, machine, local_pods, consumers_by_name).items():
+            yield from _sample_disk_space(machine, disk, on_disk, sampler, measurements_by_resource)
+            writers = [
+                consumers_by_name[consumer.name]
+                for consumer in on_disk
+                if consumer.selector.volume == DATA_VOLUME and sampler.has_rows(consumer.selector, "writes")
+            ]
+            if writers and disk.endurance:
+                yield _sample_disk_endurance(machine, disk, writers, sampler)
         senders = [workload for workload in consumers if sampler.has_rows(workload.selector, "traffic")]
         if senders and machine.network_rate:
             yield _sample_traffic(machine.name, "network", machine.network_rate, senders, sampler)
@@ -175,12 +185,32 @@ def sample_consumption(
     yield from _sample_uplinks(topology, sampler, consumers_by_name)
     if traffic_sampler:
         yield from _sample_wireguard_load(topology, sampler, traffic_sampler)
-    for consumption in _sample_databases_and_volumes(topology, sampler, consumers_by_name):
+        yield from _sample_pod_limits(topology, sampler, calculator, measurements_by_resource)
+    for volume, consumption in _sample_databases_and_volumes(topology, sampler, consumers_by_name):
         if not any(
-            measurement.part in ("", "data")
+            (measurement.part or DATA_VOLUME) == volume
             for measurement in measurements_by_resource.get((consumption.subject, "storage"), ())
         ):
             yield consumption
+
+
+def _group_by_disk(
+    topology: Topology,
+    machine: Machine,
+    pods: Sequence[Workload],
+    consumers_by_name: Mapping[str, ResourceConsumer],
+) -> dict[Disk, list[ResourceConsumer]]:
+    """Return a consumer for each volume that holds data, by disk. The largest data disk is always listed."""
+    largest = find_data_disk(machine)
+    if largest is None:
+        return {}
+    by_disk: dict[Disk, list[ResourceConsumer]] = {largest: []}
+    for workload in pods:
+        for volume in list_data_volumes(workload):
+            selector = consumers_by_name[workload.name].selector.on_volume(workload, volume)
+            disk = find_volume_disk(topology, machine, workload, volume) or largest
+            by_disk.setdefault(disk, []).append(ResourceConsumer(workload.name, selector))
+    return by_disk
 
 
 def _sample_data_size(
@@ -242,13 +272,13 @@ def _sample_measured_resource(
 
 def _sample_disk_space(
     machine: Machine,
+    disk: Disk,
     consumers: Sequence[ResourceConsumer],
     sampler: GrowthSampler,
     measurements_by_resource: Mapping[tuple[str, str], list[Measurement]],
 ) -> Iterator[ResourceConsumption]:
-    """Yield the data disk unless it is measured: from the machine's own rows, or as the sum of its local volumes."""
-    disk = find_data_disk(machine)
-    if disk is None or not disk.size or not is_specified(machine, "disks"):
+    """Yield a data disk unless it is measured: from the machine's own rows, or as the sum of its local volumes."""
+    if not disk.size or not is_specified(machine, "disks"):
         return
     # The data disk is already measured. `/` and `/var` count only if it is also the system disk.
     if any(
@@ -262,11 +292,13 @@ def _sample_disk_space(
             measurement
             for measurement in measurements_by_resource.get((consumer.name, "storage"), ())
             if measurement.part != SHARED_FILE_SYSTEM
+            and (not consumer.selector.volumes or measurement.part == consumer.selector.volume)
         )
         largest_volume = max(volumes, key=lambda measurement: measurement.trend.level, default=None)
         if usage := _sample_data_size(consumer.selector, sampler, largest_volume):
             usage_by_consumer.append((consumer.name, usage))
-    if machine_use := _sample_data_size(RowSelector(machine.name, user_rows_only=True), sampler):
+    machine_use = _sample_data_size(RowSelector(machine.name, user_rows_only=True), sampler)
+    if machine_use and disk is find_data_disk(machine):
         usage_by_consumer = [(machine.name, machine_use)]
     if usage_by_consumer:
         first_usage, *other_usages = usages = [usage for _, usage in usage_by_consumer]
@@ -277,7 +309,7 @@ def _sample_disk_space(
             tuple(dict.fromkeys(text for usage in usages for text in usage.growth_sources)),
             all(usage.measured for usage in usages),
         )
-        has_blockchain_node = any(is_managed_role(consumer.selector.role) for consumer in consumers)
+        has_blockchain_node = any(consumer.selector.role in CHAINS for consumer in consumers)
         consequence = (
             "the chain node stops and must be resynced on a larger disk"
             if has_blockchain_node
@@ -285,8 +317,8 @@ def _sample_disk_space(
         )
         yield total.to_consumption(
             machine.name,
-            "disk space",
-            get_data_disk_bytes(machine),
+            name_disk_resource("disk space", machine, disk),
+            disk.size,
             consequence,
             list(dict(usage_by_consumer)),
         )
@@ -333,8 +365,13 @@ def _sample_requests(
     if not growing_consumers or not limit or not is_specified(machine, resource):
         return
     requirements = {workload.name: calculator.for_workload(workload, resource) for workload in pods}
+    needs = {workload.name: calculator.get_need(workload, resource) for workload in pods}
+    # A chain first grows into its own request, but other pods cannot.
+    levels = {name: requirement.effective for name, requirement in requirements.items()}
+    if len(growing_consumers) == 1 and levels[name := growing_consumers[0].name] <= limit:
+        levels[name] = needs[name]
     used = calculator.for_system(machine, resource).effective + sum(
-        requirements[workload.name].effective for workload in pods
+        levels[workload.name] for workload in pods
     )
     # Pods that share their rows grow as that many pods of their mean size.
     consumers_by_rows: dict[object, list[ResourceConsumer]] = {}
@@ -344,7 +381,7 @@ def _sample_requests(
     rates = (
         len(entries)
         * sampler.sample_daily_growth(
-            entries[0].selector, quantity, fmean(requirements[entry.name].effective for entry in entries)
+            entries[0].selector, quantity, fmean(needs[entry.name] for entry in entries)
         )
         for entries in consumers_by_rows.values()
     )
@@ -352,21 +389,52 @@ def _sample_requests(
         text for entry in requirements.values() if entry.least > entry.asked for text in entry.sources
     ]
     sources = _collect_sources(sampler, growing_consumers, quantity)
-    blockchain_consequences = {
-        "cores": "the chain node falls behind",
-        "memory": "the chain node is OOM-killed and must catch up",
-    }
     has_blockchain_node = any(workload.is_blockchain for workload in pods)
     consequence = (
-        blockchain_consequences[resource]
-        if has_blockchain_node
-        else "pods move to another node or stay Pending"
+        _CHAIN_CONSEQUENCES[resource] if has_blockchain_node else "pods move to another node or stay Pending"
     )
     daily_growth = sum(rates, start=np.zeros(sampler.count))
     source = "; ".join(dict.fromkeys([*minimum_sources, *sources]))
     yield _UsageSamples(np.full(sampler.count, used), daily_growth, source, sources).to_consumption(
         machine.name, resource, limit, consequence, list(requirements)
     )
+
+
+def _sample_pod_limits(
+    topology: Topology,
+    sampler: GrowthSampler,
+    calculator: RequirementCalculator,
+    measurements_by_resource: Mapping[tuple[str, str], list[Measurement]],
+) -> Iterator[ResourceConsumption]:
+    """Yield the CPU and memory of each chain pod against its limit. Without measurements, it needs the minimum."""
+    import numpy as np
+
+    for workload, resource in product(topology.workloads, _CHAIN_CONSEQUENCES):
+        limit = get_pod_limit(workload, resource)
+        measurement = next(iter(measurements_by_resource.get((workload.name, resource), ())), None)
+        if not limit or (measurement and measurement.limit):
+            continue
+        pods = (measurement and measurement.pod_count) or workload.replicas
+        if measurement and measurement.trend.fitted:
+            used, daily = (samples / pods for samples in sample_measurement(measurement, sampler))
+            usage = _UsageSamples(
+                used.clip(max=limit), daily, measurement.source, (measurement.source,), True
+            )
+        else:
+            minimum = calculator.for_workload(workload, resource)
+            level = calculator.get_used_share(workload, resource) * minimum.least
+            level = measurement.trend.level / pods if measurement else level
+            if not 0 < level <= limit:  # `fits` reports a limit that is too low already.
+                continue
+            selector, quantity = build_row_selector(workload, topology), f"{resource}-growth"
+            usage = _UsageSamples(
+                np.full(sampler.count, level),
+                sampler.sample_daily_growth(selector, quantity, level),
+                measurement.source if measurement else "; ".join(minimum.sources),
+                sampler.list_sources(selector, quantity),
+            )
+        consequence = f"{_CHAIN_CONSEQUENCES[resource]}, unless you raise its `{resource}`"
+        yield usage.to_consumption(workload.name, resource, limit, consequence)
 
 
 def _sample_traffic(
@@ -390,7 +458,7 @@ def _sample_traffic(
         daily_growth,
         limit,
         "the chain nodes fall behind"
-        if any(is_managed_role(consumer.selector.role) for consumer in consumers)
+        if any(consumer.selector.role in CHAINS for consumer in consumers)
         else "the link is saturated",
         tuple(dict.fromkeys(consumer.name for consumer in consumers)),
         "; ".join(sampler.format_sources(consumer.selector, "traffic") for consumer in consumers),
@@ -457,7 +525,8 @@ def _sample_wireguard_load(
 
 def _sample_databases_and_volumes(
     topology: Topology, sampler: GrowthSampler, consumers_by_name: Mapping[str, ResourceConsumer]
-) -> Iterator[ResourceConsumption]:
+) -> Iterator[tuple[str, ResourceConsumption]]:
+    """Yield each database, and each volume that its claim limits, with the volume's name."""
     import numpy as np
 
     for group in topology.raft_groups:
@@ -469,24 +538,28 @@ def _sample_databases_and_volumes(
                 )
             quota_source = "configured quota [T]" if group.quota else "A.etcd quota_backend_bytes_default [S]"
             usage = usage._replace(source=f"{usage.source}; {quota_source}")
-            yield usage.to_consumption(
-                group.name, "database quota", group.quota or ETCD_QUOTA_BYTES, _NOSPACE_CONSEQUENCE
+            yield (
+                DATA_VOLUME,
+                usage.to_consumption(
+                    group.name, "database quota", group.quota or ETCD_QUOTA_BYTES, _NOSPACE_CONSEQUENCE
+                ),
             )
     for workload in topology.all_workloads:
-        # `_sample_disk_space` covers a volume that fills its disk.
-        is_limited_by_claim = not fills_disk(topology, workload)
-        limit = workload.claims[0].size if workload.claims else 0.0
-        if (
-            is_limited_by_claim
-            and limit
-            and (usage := _sample_data_size(consumers_by_name[workload.name].selector, sampler))
-        ):
-            consequence = (
-                "writes fail because Raft cannot append to its log"
-                if workload.group
-                else _VOLUME_FULL_CONSEQUENCE
-            )
-            yield usage.to_consumption(workload.name, "volume", limit, consequence)
+        consequence = (
+            "writes fail because Raft cannot append to its log"
+            if workload.group
+            else _VOLUME_FULL_CONSEQUENCE
+        )
+        for volume in list_data_volumes(workload):
+            # `_sample_disk_space` covers a volume that fills its disk.
+            if not workload.claims or fills_disk(topology, workload, volume):
+                continue
+            is_main = volume == DATA_VOLUME
+            limit = workload.claims[0].size if is_main else get_claim_bytes(workload, volume)
+            selector = consumers_by_name[workload.name].selector.on_volume(workload, volume)
+            if limit and (usage := _sample_data_size(selector, sampler)):
+                resource = "volume" if is_main else f"volume {volume}"
+                yield volume, usage.to_consumption(workload.name, resource, limit, consequence)
 
 
 def _sum_quantity(sampler: GrowthSampler, consumers: Sequence[ResourceConsumer], quantity: str) -> Samples:

@@ -111,9 +111,7 @@ class DatedDemand:
             if planned:
                 sizes.added_replicas[index] += 0 if planned.controller == "daemonset" else len(planned.bound)
                 for resource, amounts in (("cores", sizes.cores), ("memory", sizes.memory)):
-                    amounts[index] = max(
-                        amounts[index], self._requirements.for_workload(planned, resource).effective
-                    )
+                    amounts[index] = max(amounts[index], self._requirements.get_need(planned, resource))
             scale = self._get_scale(workload, days)
             if scales_by_replicas(workload):
                 replicas = math.ceil(round(scale * (workload.replicas + sizes.added_replicas[index]), 6))

@@ -72,7 +72,7 @@ class DemandSources:
                     level = (
                         workload.replicas
                         if resource == "replicas"
-                        else calculator.for_workload(workload, resource).effective
+                        else calculator.get_need(workload, resource)
                     )
                     self._rows[workload.name, resource] = (level, rows)
 

@@ -23,13 +23,14 @@ from meshlab.planning.capacity.dated_demand import (
     without_planned,
     without_workloads,
 )
-from meshlab.planning.capacity.fits import find_data_disk, fits
+from meshlab.planning.capacity.fits import fits
 from meshlab.planning.capacity.forecast import compute_days_left, pick_quantiles
 from meshlab.planning.capacity.headroom import GROWTH, Exhaustion, Headroom, PoolHeadroom
 from meshlab.planning.capacity.projection import count_horizon_days, find_headroom
 from meshlab.planning.progress import Progress
 from meshlab.planning.sampling import CONFIDENCE, DEFAULT_SAMPLE_COUNT, GrowthSampler
 from meshlab.planning.tables import load_growth_table
+from meshlab.review.disks import find_volume_disk
 
 _HOLDING = ("holds", "no-growth-data")
 _INTERVAL = (0.05, MEDIAN, 0.95)
@@ -204,8 +205,10 @@ def _iter_omissions(design: Topology, exhaustions: Sequence[Exhaustion]) -> Iter
     if names := [item.name for item in exhaustions if not item.is_measured]:
         yield f"Forecast from the growth table, not from measurements: {first_few(names)}"
     unknown: dict[str, list[str]] = {}
-    for name in dict.fromkeys(name for w in chains if w.volume == "local" for name in w.machines if name):
-        disk = find_data_disk(design.machine(name))
+    for name, chain in {
+        name: w for w in chains if w.volume == "local" for name in w.machines if name
+    }.items():
+        disk = find_volume_disk(design, design.machine(name), chain)
         if not (disk and disk.size and is_specified(design.machine(name), "disks")):
             unknown.setdefault("size", []).append(name)
         elif disk.medium in ("nvme", "ssd") and not disk.endurance:

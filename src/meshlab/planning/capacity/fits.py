@@ -9,6 +9,7 @@ from datetime import date
 from ipaddress import ip_network
 
 from meshlab.model import Disk, Machine, Topology, Workload
+from meshlab.model.chain_replicas import DATA_VOLUME, get_pod_limit, list_containers, list_data_volumes
 from meshlab.model.internet import get_internet_routes
 from meshlab.model.profiles import PROFILES
 from meshlab.model.scheduling import Placement
@@ -20,7 +21,14 @@ from meshlab.model.units import humanize_bandwidth, humanize_bytes
 from meshlab.planning.capacity.requirements import RequirementCalculator, ResourceRequirement
 from meshlab.planning.capacity.volume_replicas import ReplicaSpace, compute_replica_space
 from meshlab.planning.tables import UNIT_SCALE, RangeRow, load_disk_table
-from meshlab.review.disks import find_data_disks
+from meshlab.review.chains import describe_second_disk, needs_second_disk
+from meshlab.review.disks import (
+    DiskLoad,
+    find_data_disk,
+    find_volume_disk,
+    list_disk_loads,
+    name_disk_resource,
+)
 from meshlab.review.interface import is_specified
 
 DiskPerformanceTable = Mapping[tuple[str, str], RangeRow]
@@ -80,7 +88,7 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
             for resource in ("cores", "memory")
         ]
         machine_fits += [
-            *_check_storage(machine, workload_counts, calculator),
+            *_check_storage(machine, workload_counts, topology, calculator),
             *_check_disk_io(machine, workload_counts, topology, calculator, disk_performance),
         ]
         results += [_flag_assumed_size(machine, fit) for fit in machine_fits]
@@ -235,12 +243,6 @@ def get_data_disk_bytes(machine: Machine) -> float:
     return disk.size if disk else 0.0
 
 
-def find_data_disk(machine: Machine) -> Disk | None:
-    """Return the largest non-system disk, falling back to the system disk; None if there are no disks."""
-    data_disks = [disk for disk in machine.disks if not disk.system] or list(machine.disks)
-    return max(data_disks, key=lambda disk: disk.size, default=None)
-
-
 def format_users_need(users: Sequence[str]) -> str:
     """Return the start of a sentence: ``tron needs`` or ``ethereum, tron need``."""
     return f"{first_few(users, 6)} {'needs' if len(users) == 1 else 'need'}"
@@ -248,7 +250,7 @@ def format_users_need(users: Sequence[str]) -> str:
 
 def format_resource_value(resource: str, value: float) -> str:
     """Format an amount without the resource name: ``48 GiB``, ``3,000``."""
-    if resource in ("memory", "storage", "ephemeral-storage") or resource.startswith("hugepages"):
+    if resource in ("memory", "ephemeral-storage") or resource.startswith(("storage", "hugepages")):
         return humanize_bytes(value)
     if resource in ("network", "uplink"):
         return humanize_bandwidth(value)
@@ -291,11 +293,18 @@ def _check_cpu_or_memory(
     low_requests = [
         f"{requirement.name} requests {format_resource_amount(resource, requirement.asked)} "
         f"but needs {format_resource_value(resource, requirement.least)}"
-        for requirement in requirements
+        + (", and cannot exceed its limit" if get_pod_limit(workload, resource) else "")
+        for (workload, _), requirement in zip(workload_counts, requirements, strict=True)
         if 0 < requirement.asked < requirement.least and not total_fit.reason
     ]
     advice = [total_fit.advice] if total_fit.advice else []
-    # A pod may use idle CPU beyond its request, but it is evicted first for using more memory.
+    advice += [
+        f"set `{resource}` of {workload.name}, or a plan limits it to "
+        + format_resource_amount(resource, sum(c.get_limit(resource) for c in list_containers(workload)))
+        for workload, _ in workload_counts
+        if workload.is_designed_chain and not getattr(workload, resource)
+    ]
+    # With too little CPU a pod is slow, but with too little memory it is killed.
     (advice if resource == "cores" else reasons).extend(low_requests)
     missing_input = (
         f"{resource} used by {first_few(unsized_workloads, 6)}; set `{resource}` in the spec"
@@ -358,71 +367,72 @@ def _compare_with_capacity(
 
 
 def _check_storage(
-    machine: Machine, workload_counts: WorkloadCounts, calculator: RequirementCalculator
+    machine: Machine, workload_counts: WorkloadCounts, topology: Topology, calculator: RequirementCalculator
 ) -> Iterator[Fit]:
-    volumes = [calculator.for_storage(workload) for workload, _ in workload_counts]
-    requirements = []
-    for (workload, count), requirement in zip(workload_counts, volumes, strict=True):
-        unclaimed_bytes = (
-            max(requirement.effective, calculator.for_workload(workload, "disk").least) - requirement.asked
-            if workload.volume == "local"
-            else 0.0
-        )
-        requirements.append(
-            ResourceRequirement(
-                workload.name, workload.local_storage(count) + count * unclaimed_bytes, 0.0, 0.0
-            )
-        )
-    disk = find_data_disk(machine)
-    system_disk = next((d for d in machine.disks if d.system), None)
-    talos_requirement = calculator.for_system(machine, "disk")
-    if disk is None:
+    loads = list_disk_loads(topology, machine, workload_counts)
+    if not loads:
         yield _make_unknown_fit(machine.name, "storage", _SIZE_LABELS["storage"], "disks")
-        return
-    system_requirements = [talos_requirement] if disk.system or system_disk is None else []
-    # Provisioning puts a Vault or blockchain pod's volumes on one disk; other volumes can use any data disk.
-    largest_claim_bytes = max(
-        (c.size for workload, _ in workload_counts for c in workload.claims if c.type == "local"), default=0.0
-    )
-    can_use_all_disks = 0 < largest_claim_bytes <= disk.size and not any(
-        workload.is_managed for workload, _ in workload_counts
-    )
-    available = sum(member.size for member in find_data_disks(machine)) if can_use_all_disks else disk.size
-    fit = _compare_with_capacity(machine.name, "storage", available, [*system_requirements, *requirements])
-    reasons = [fit.reason] if fit.reason else []
-    if system_disk is not None and system_disk is not disk and system_disk.size < talos_requirement.least:
-        reasons.append(
-            f"Talos needs {humanize_bytes(talos_requirement.least)}, "
-            f"{machine.name}'s {system_disk.name} has {humanize_bytes(system_disk.size)}"
-        )
+    for load in loads:
+        volumes = [
+            (workload, count, volume)
+            for workload, count in workload_counts
+            for volume in list_data_volumes(workload)
+            if find_volume_disk(topology, machine, workload, volume) is load.disk
+        ]
+        fit = _check_disk_space(machine, load, volumes, calculator)
+        advice = [
+            f"recommended for {workload.name}: {PROFILES[workload.role].disk_advice}; "
+            + describe_second_disk(workload)
+            for workload, _, volume in volumes
+            if volume == DATA_VOLUME and fit.fits and needs_second_disk(topology, workload, machine.name)
+        ]
+        yield replace(fit, advice="; ".join(filter(None, (fit.advice, *advice))))
+
+
+def _check_disk_space(
+    machine: Machine,
+    load: DiskLoad,
+    volumes: Sequence[tuple[Workload, int, str]],
+    calculator: RequirementCalculator,
+) -> Fit:
+    """Check one disk. `volumes` are those on it that hold a workload's data, each with the number of pods."""
+    needed = dict(load.claimed)
     recommendations = []
     unsized_workloads = []
-    for (workload, _), requirement in zip(workload_counts, volumes, strict=True):
-        if 0 < requirement.asked < requirement.least:
-            recommendations.append(
-                f"{requirement.name} requests {humanize_bytes(requirement.asked)} of storage "
-                f"but already needs {humanize_bytes(requirement.least)}"
-            )
-        elif 0 < requirement.asked < requirement.advised:
-            recommendations.append(
-                f"{requirement.name} requests {humanize_bytes(requirement.asked)} of storage, "
-                f"recommended: {humanize_bytes(requirement.advised)}"
-            )
-        if workload.role and PROFILES[workload.role].disk_advice and len(find_data_disks(machine)) == 1:
-            recommendations.append(
-                f"recommended for {requirement.name}: {PROFILES[workload.role].disk_advice}"
-            )
-        if workload.role and not requirement.sources:
-            unsized_workloads.append(requirement.name)
+    for workload, count, volume in volumes:
+        if workload.volume == "local":
+            unclaimed_bytes = count * calculator.get_unclaimed_bytes(workload, volume)
+            needed[workload.name] = needed.get(workload.name, 0.0) + unclaimed_bytes
+        storage = calculator.for_storage(workload, volume)
+        request = f"{workload.name} requests {humanize_bytes(storage.asked)} of storage"
+        request += "" if volume == DATA_VOLUME else f" for {volume}"
+        if 0 < storage.asked < storage.least:
+            recommendations.append(f"{request} but already needs {humanize_bytes(storage.least)}")
+        elif 0 < storage.asked < storage.advised:
+            recommendations.append(f"{request}, recommended: {humanize_bytes(storage.advised)}")
+        if workload.role and not storage.sources:
+            unsized_workloads.append(workload.name)
+    requirements = [ResourceRequirement(name, size, 0.0, 0.0) for name, size in needed.items()]
+    system_disk = next((d for d in machine.disks if d.system), None)
+    talos = calculator.for_system(machine, "disk")
+    is_largest = load.disk is find_data_disk(machine)
+    if load.disk.system or (system_disk is None and is_largest):
+        requirements.insert(0, talos)
+    resource = name_disk_resource("storage", machine, load.disk)
+    fit = _compare_with_capacity(machine.name, resource, load.size, requirements)
+    reasons = [fit.reason] if fit.reason else []
+    if is_largest and system_disk and system_disk is not load.disk and system_disk.size < talos.least:
+        reasons.append(
+            f"Talos needs {humanize_bytes(talos.least)}, "
+            f"{machine.name}'s {system_disk.name} has {humanize_bytes(system_disk.size)}"
+        )
     missing_input = (
-        f"data size of {', '.join(unsized_workloads)}; add it to the growth table"
+        f"data size of {', '.join(dict.fromkeys(unsized_workloads))}; add it to the growth table"
         if unsized_workloads
         else ""
     )
     advice = "" if reasons else "; ".join(recommendations)
-    yield Fit(
-        machine.name, "storage", fit.used, available, not reasons, "; ".join(reasons), missing_input, advice
-    )
+    return replace(fit, fits=not reasons, reason="; ".join(reasons), unknown=missing_input, advice=advice)
 
 
 def _check_disk_io(
@@ -432,19 +442,24 @@ def _check_disk_io(
     calculator: RequirementCalculator,
     disk_performance: DiskPerformanceTable,
 ) -> Iterator[Fit]:
-    """Check IOPS and throughput. etcd writes to the system disk, and workloads to the data disk."""
+    """Check IOPS and throughput. etcd writes to the system disk, and a workload to that of its data volume."""
     system_disk = next((d for d in machine.disks if d.system), None)
     data_disk = find_data_disk(machine)
+    writers = [
+        (workload, count, find_volume_disk(topology, machine, workload))
+        for workload, count in workload_counts
+        if workload.volume == "local"
+    ]
     runs_etcd = any(g.engine == "etcd" and machine.name in g.voters for g in topology.raft_groups)
-    for disk in dict.fromkeys(d for d in (system_disk, data_disk) if d):
+    for disk in dict.fromkeys(filter(None, (system_disk, data_disk, *(disk for *_, disk in writers)))):
         for resource in ("iops", "throughput"):
             requirements = (
                 [calculator.for_etcd(resource)] if runs_etcd and disk is (system_disk or data_disk) else []
             )
             requirements += [
                 calculator.for_workload(workload, resource, count)
-                for workload, count in workload_counts
-                if disk is data_disk and workload.volume == "local"
+                for workload, count, workload_disk in writers
+                if disk is workload_disk
             ]
             requirements = [requirement for requirement in requirements if requirement.effective]
             if not requirements:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.model import Estimate, Topology
 from meshlab.model.units import humanize_bytes
 from meshlab.planning.capacity.consumption import DAY_S, ResourceConsumption, sample_consumption
+from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.fits import format_users_need
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT, GrowthSampler
 from meshlab.planning.tables import classify_sources, load_growth_table
@@ -213,13 +214,19 @@ def _is_same_consumption(first: ResourceConsumption, second: ResourceConsumption
 def find_first_exhausted(
     topology: Topology, sampler: GrowthSampler, traffic_sampler: PriceSampler
 ) -> tuple[NDArray[np.float64], str]:
-    """Return the days until any resource runs out in each sample, and the resource that is most often first."""
+    """Return the days until any resource runs out in each sample, and the resource that is most often first.
+
+    A pod's limit does not count: raising it costs nothing until its machine is full.
+    """
     import numpy as np
 
     first_days = np.full(sampler.count, np.inf)
     first_indices = np.zeros(sampler.count, np.intp)
     labels: list[str] = []
+    chains = {workload.name for workload in topology.workloads if workload.is_blockchain}
     for consumption in sample_consumption(topology, sampler, traffic_sampler):
+        if consumption.resource in RESOURCES and consumption.subject in chains:
+            continue
         days = compute_days_left(consumption)
         first_indices[days < first_days] = len(labels)
         np.minimum(first_days, days, out=first_days)

@@ -48,13 +48,13 @@ def project_topology(
     Examples
     --------
     >>> from meshlab.model.spec import reference
-    >>> later = project_topology(reference(), Date(2028, 1, 1), day=Date(2027, 1, 1))
+    >>> later = project_topology(reference(), Date(2037, 1, 1), day=Date(2027, 1, 1))
     >>> later.workload("solana").memory > reference().workload("solana").memory
     True
     """
     day = day or today()
     projection = SizeProjection(topology, DemandSources(topology, day).iter_requests(quantile))
-    return projection.get_sizes(growth * (on - day).days).apply(topology)
+    return projection.get_sizes(growth * (on - day).days).as_requests(topology).apply(topology)
 
 
 def n_plus_one_date(

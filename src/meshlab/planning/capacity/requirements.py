@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import date
 
 from meshlab.model import Machine, Topology, Workload
+from meshlab.model.chain_replicas import DATA_VOLUME, get_pod_limit, list_client_volumes
 from meshlab.model.scheduling.nodes import get_reserved_amount, system_pods
 from meshlab.planning.clients import RowSelector, build_row_selector
 from meshlab.planning.reference_date import today
 from meshlab.planning.tables import UNIT_SCALE, load_growth_table, load_requirements_table
 
 ETCD_ROW_SELECTOR = RowSelector("etcd")
+_USED_CORES_SHARE = 0.8
+"""A vendor's minimum number of cores includes room to catch up (estimate)."""
 _SELECTOR_WITHOUT_ROWS = RowSelector("(any application)")
 """Stands for all applications that no table names, so that their lookups are shared."""
 
@@ -39,6 +42,11 @@ class ResourceRequirement:
         return self.effective > 0
 
 
+def get_claim_bytes(workload: Workload, volume: str) -> float:
+    """Return the size of one of a pod's volumes; 0 if it is not stated."""
+    return next((claim.size for claim in workload.claims if claim.name == volume), 0.0)
+
+
 class RequirementCalculator:
     """Computes the resource requirements of a topology, reading the tables and identifying clients only once.
 
@@ -61,7 +69,7 @@ class RequirementCalculator:
         # Machine name -> resource -> total request of its system pods.
         self._system_pods = system_pods(topology)
         self._storage_measurements = {
-            m.subject: m for m in topology.inputs.measurements if (m.resource, m.part) == ("storage", "data")
+            (m.subject, m.part): m for m in topology.inputs.measurements if m.resource == "storage"
         }
         self._table_needs: dict[tuple[RowSelector, str], tuple[float, float, tuple[str, ...]]] = {}
         """The minimum, the recommended amount and their sources."""
@@ -86,18 +94,46 @@ class RequirementCalculator:
             "",
         )
 
-    def for_storage(self, workload: Workload) -> ResourceRequirement:
-        """Return one pod's data volume: its claim, its measured or projected data size, and the size advised."""
-        disk = self.for_workload(workload, "disk")
-        if measurement := self._storage_measurements.get(workload.name):
+    def get_need(self, workload: Workload, resource: str) -> float:
+        """Return the ``cores`` or ``memory`` from which a pod's demand grows. A chain's limit is not its use."""
+        requirement = self.for_workload(workload, resource)
+        return (requirement.least if get_pod_limit(workload, resource) else 0.0) or requirement.effective
+
+    def get_used_share(self, workload: Workload, resource: str) -> float:
+        """Return the share of its minimum that a chain uses. With too few cores, it is slow instead of using more."""
+        minimum = self.for_workload(workload, resource).least
+        if resource != "cores" or not minimum:
+            return 1.0
+        return _USED_CORES_SHARE * min(get_pod_limit(workload, resource) / minimum, 1.0)
+
+    def for_storage(self, workload: Workload, volume: str = DATA_VOLUME) -> ResourceRequirement:
+        """Return one volume of a pod: its claim, its measured or projected data size, and the size advised."""
+        claim = get_claim_bytes(workload, volume)
+        advised = self._for_disk(workload, volume).advised
+        if measurement := self._storage_measurements.get((workload.name, volume)):
             return ResourceRequirement(
-                workload.name, workload.storage, measurement.trend.level, disk.advised, (measurement.source,)
+                workload.name, claim, measurement.trend.level, advised, (measurement.source,)
             )
-        selector = self._selectors[workload.name]
+        selector = self._selectors[workload.name].on_volume(workload, volume)
         if selector not in self._data_sizes:
             self._data_sizes[selector] = self._project_data_size(selector)
         size_bytes, sources = self._data_sizes[selector]
-        return ResourceRequirement(workload.name, workload.storage, size_bytes, disk.advised, sources)
+        return ResourceRequirement(workload.name, claim, size_bytes, advised, sources)
+
+    def get_unclaimed_bytes(self, workload: Workload, volume: str) -> float:
+        """Return by how much a volume's data, or its vendor's minimum, exceeds its claim."""
+        storage = self.for_storage(workload, volume)
+        return max(storage.effective, self._for_disk(workload, volume).least) - storage.asked
+
+    def _for_disk(self, workload: Workload, volume: str) -> ResourceRequirement:
+        """Return the vendor's disk size. It is for all data, so the data volume needs what the others leave."""
+        disk = self.for_workload(workload, "disk")
+        extra_bytes = sum(extra.size for extra in list_client_volumes(workload))
+        least, advised = (
+            max(size - extra_bytes, 0.0) if volume == DATA_VOLUME else 0.0
+            for size in (disk.least, disk.advised)
+        )
+        return replace(disk, least=least, advised=advised)
 
     def _project_data_size(self, selector: RowSelector) -> tuple[float, tuple[str, ...]]:
         """Return the bytes of data on the calculator's day, and their sources."""

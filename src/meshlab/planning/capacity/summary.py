@@ -8,9 +8,6 @@ from dataclasses import dataclass
 from meshlab.planning.capacity.fits import Fit
 from meshlab.planning.capacity.forecast import Resource
 
-_FIT_RESOURCE_NAMES = {"disk space": "storage"}
-"""Maps resource names in forecasts to those in fit checks, where they differ."""
-
 
 @dataclass(frozen=True)
 class CapacitySummary:
@@ -40,7 +37,7 @@ def find_shortfalls(fits: Iterable[Fit], resources: Iterable[Resource]) -> tuple
     for forecast in resources:
         if not forecast.fits:
             shortfalls.setdefault(
-                (forecast.subject, _FIT_RESOURCE_NAMES.get(forecast.resource, forecast.resource)), forecast
+                (forecast.subject, forecast.resource.replace("disk space", "storage")), forecast
             )
     return tuple(shortfalls.values())
 

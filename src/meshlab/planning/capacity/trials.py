@@ -32,6 +32,15 @@ class WorkloadSizes(NamedTuple):
             np.zeros(len(workloads), np.int64),
         )
 
+    def as_requests(self, topology: Topology) -> WorkloadSizes:
+        """Return what pods with these needs request. A chain that needs less than its limit keeps its request."""
+        cores, memory = self.cores.copy(), self.memory.copy()
+        for index, workload in enumerate(topology.all_workloads) if topology.workloads else ():
+            if workload.is_blockchain and workload.replicas + self.added_replicas[index]:
+                cores[index] = max(cores[index], workload.cores)
+                memory[index] = max(memory[index], workload.memory)
+        return self._replace(cores=cores, memory=memory)
+
     def apply(self, topology: Topology) -> Topology:
         """Return the topology with workloads of these sizes. New replicas are left to the scheduler."""
         resized: dict[str, Workload] = {}

@@ -3,28 +3,55 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import date
 
-from meshlab.model import Topology, Workload
+from meshlab.model import Machine, Topology, Workload
+from meshlab.model.chain_replicas import DATA_VOLUME
 from meshlab.model.units import humanize_bytes
+from meshlab.model.volume_layout import place_volumes
 from meshlab.planning.capacity.requirements import RequirementCalculator
+from meshlab.review.disks import find_volume_disk
 from meshlab.review.interface import is_specified
 
 
-def fills_disk(topology: Topology, workload: Workload) -> bool:
-    """Return whether every replica's volume can use its whole disk.
+def fills_disk(topology: Topology, workload: Workload, volume: str = DATA_VOLUME) -> bool:
+    """Return whether a volume of every replica can use its whole disk.
 
-    A bring-up sets no ``maxSize`` on a blockchain node's Talos user volume if it has a data disk of its own.
+    A bring-up sets no ``maxSize`` on a chain's Talos user volume if it has a data disk of its own.
     Where the disks or the size are not stated, that is assumed.
     """
-    if workload.group or not workload.is_managed or workload.volume != "local":
+    if not workload.is_blockchain or workload.volume != "local":
         return False
-    chains = [other for other in topology.workloads if other.is_blockchain and other.volume == "local"]
     return not is_specified(workload, "storage") or all(
-        sum(machine.name in other.machines for other in chains)
-        <= sum(not disk.system for disk in machine.disks)
+        _has_own_disk(topology, machine, workload, volume)
         for machine in topology.machines
         if machine.name in workload.machines and machine.disks and is_specified(machine, "disks")
+    )
+
+
+def _has_own_disk(topology: Topology, machine: Machine, workload: Workload, volume: str) -> bool:
+    """A chain's only volume also takes the space that Vault leaves on its disk."""
+    disk = find_volume_disk(topology, machine, workload, volume)
+    users = [
+        placed
+        for placed in place_volumes(machine, topology.workloads).values()
+        if placed.disk is disk and (placed.workload.is_blockchain or len(workload.volumes) > 1)
+    ]
+    return disk is not None and not disk.system and len(users) == 1
+
+
+def resize_claim(workload: Workload, name: str, size: float) -> Workload:
+    """Return the workload with a new size for one of its volumes."""
+    if any(volume.name == name for volume in workload.extra_volumes):
+        volumes = (
+            replace(volume, size=size) if volume.name == name else volume for volume in workload.extra_volumes
+        )
+        return replace(workload, extra_volumes=tuple(volumes))
+    if name == "data":
+        return replace(workload, storage=size)
+    return (
+        replace(workload, audit_storage=size) if name == "audit" else replace(workload, snapshot_storage=size)
     )
 
 

@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import lru_cache
 
 from meshlab.model import Distribution, InputError, MachineGroup, Reliability, Topology, Workload
+from meshlab.model.chain_replicas import get_pod_limit, resize_pod
 from meshlab.model.components import Link, Uplink
 from meshlab.model.internet import get_internet_routes
 from meshlab.model.units import parse_with_unit
@@ -132,9 +133,13 @@ def get_uplink_bandwidth(topology: Topology) -> str | None:
 
 
 def with_worker_memory(topology: Topology, value: str) -> Topology:
-    """Multiply the memory of workers that run blockchain nodes by a factor such as ``1.5x``."""
+    """Multiply the memory of blockchain nodes and of their workers by a factor such as ``1.5x``."""
     variant = topology
     factor = float(value.removesuffix("x"))
+    workers = {machine.name for machine in topology.workers}
+    for workload in topology.workloads:
+        if factor > 1 and get_pod_limit(workload, "memory") and workers.issuperset(workload.machines):
+            variant = variant.with_component(resize_pod(workload, "memory", factor * workload.memory))
     sampler = PriceSampler(1, 0, topology=topology)
     blockchain_machines = {
         name for workload in list_blockchain_workloads(topology) for name in workload.machines

@@ -12,6 +12,7 @@ from datetime import date, timedelta
 from typing import Any
 
 from meshlab.model import Topology
+from meshlab.model.chain_replicas import list_client_volumes
 from meshlab.model.scheduling.redundancy import DOMAINS, Loss, first_few, group_by_domain
 from meshlab.model.scope import NODES, compute_scope
 from meshlab.planning.capacity.chain_machines import list_unplaced_chains, size_chain_machine
@@ -25,7 +26,8 @@ from meshlab.planning.capacity.shortfalls import Shortfall
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore.fix_search import FixSearch, Goal, find_future_shortfall
 from meshlab.planning.explore.limits import ConstraintViolation
-from meshlab.planning.explore.upgrades import plan_upgrades
+from meshlab.planning.explore.pod_limits import plan_limits
+from meshlab.planning.explore.upgrades import apply_upgrades, plan_upgrades
 from meshlab.planning.explore.worker_change import WorkerChange, count_unbilled_capacity, price_changes
 from meshlab.planning.progress import Progress
 from meshlab.planning.reference_date import today
@@ -117,7 +119,7 @@ class Sizing:
             loss += f" outside pool {first_few(names)}"
         if self.headroom.coverage and self.headroom.coverage.missing:
             loss += ", for the imported workloads only,"
-        if self.fix and self.fix.upgrades:
+        if self.fix and self.fix.has_larger_parts:
             room = f"enough storage and bandwidth through {self.end}"
             if not self.domains or self.headroom.missing_input:
                 return room
@@ -267,7 +269,7 @@ def size_pools(
     sampler = PriceSampler(PRICE_SAMPLES, seed, topology=topology)
     if compute_scope(topology).reasons(NODES):  # unread nodes may have room
         unsized_pools = tuple(PoolSizing(pool, all_domains) for pool in headroom.pools)
-        upgrades = _add_upgrades((), demand, headroom, last_day, sampler)
+        upgrades = _add_upgrades((), demand, headroom, (), last_day, sampler)
         return Sizing(headroom, demand.day, end, all_domains, upgrades, pools=unsized_pools, demand=demand)
     search = FixSearch(get_shared_demand(demand), last_day, sampler, progress)
     pools: dict[str, PoolSizing] = {}
@@ -308,7 +310,7 @@ def size_pools(
         demand.day,
         end,
         domains,
-        _add_upgrades(options, demand, headroom, last_day, sampler),
+        _add_upgrades(options, demand, headroom, domains, last_day, sampler),
         uncovered,
         ordered_pools,
         demand=demand,
@@ -320,17 +322,30 @@ def _add_upgrades(
     options: tuple[WorkerChange, ...],
     demand: ClusterDemand,
     headroom: Headroom,
+    domains: Sequence[str],
     last_day: int,
     sampler: PriceSampler,
 ) -> tuple[WorkerChange, ...]:
-    """Return the options, each with the disks, volumes, links and quotas that have to grow."""
+    """Return the options, each with the disks, volumes, links, quotas and pod limits that have to grow."""
     design, exhaustions = demand.design, headroom.exhaustions
     if options and options[0].dedicated:  # new blockchain nodes share their site's uplink
         design = options[0].apply_to_machines(design)
         exhaustions = list_exhaustions(design, demand.day, last_day, demand.growth_factor)
-    if not (upgrades := plan_upgrades(design, exhaustions, demand.day)):
+    upgrades = plan_upgrades(design, exhaustions, demand.day)
+    if upgrades and any(map(list_client_volumes, design.workloads)):
+        # New sizes can move a volume to another disk, which may then run out.
+        design = apply_upgrades(design, upgrades)
+        exhaustions = list_exhaustions(design, demand.day, last_day, demand.growth_factor)
+        dates = {(upgrade.subject, upgrade.part): upgrade.needed_by for upgrade in upgrades}
+        for upgrade in plan_upgrades(design, exhaustions, demand.day):
+            needed_by = max(upgrade.needed_by, dates.get((upgrade.subject, upgrade.part), demand.day))
+            upgrades += (replace(upgrade, needed_by=needed_by),)
+    changes = [
+        replace(option, upgrades=(*upgrades, *plan_limits(demand, option, domains, last_day)))
+        for option in options or (WorkerChange(),)
+    ]
+    if not any(change.upgrades for change in changes):
         return options
-    changes = [replace(option, upgrades=upgrades) for option in options or (WorkerChange(),)]
     return tuple(price_changes(demand.topology, changes, sampler))
 
 

@@ -9,22 +9,26 @@ from datetime import date, timedelta
 from typing import Literal
 
 from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
+from meshlab.model.chain_replicas import list_data_volumes, resize_pod
 from meshlab.model.components import Link, Uplink, is_specified
 from meshlab.model.inputs import Measurement
 from meshlab.model.scheduling import place
 from meshlab.model.units import humanize_bandwidth, humanize_bytes
 from meshlab.parameters import Parameters
 from meshlab.parameters.resync import estimate_resync
-from meshlab.planning.capacity.fits import find_data_disk, fits
+from meshlab.planning.capacity.fits import fits
 from meshlab.planning.capacity.headroom import Exhaustion
+from meshlab.planning.capacity.requirements import get_claim_bytes
+from meshlab.planning.capacity.volume_limits import fills_disk, resize_claim
 from meshlab.planning.cost.hardware import carry_cost, is_bare_metal
 from meshlab.planning.cost.line import GIB
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore.data_centre import list_internet_links
 from meshlab.planning.usage.limits import find_component, format_resource_name, get_spec_limit
 from meshlab.planning.usage.summary import NEARLY_FULL_FRACTION
+from meshlab.review.disks import find_resource_disk, find_volume_disk, list_disk_loads
 
-Kind = Literal["disk", "volume", "quota", "uplink", "network", "measured"]
+Kind = Literal["disk", "volume", "quota", "uplink", "network", "measured", "limit"]
 _SMALLEST_DISK_BYTES = 0.48e12
 """Data-centre disks come in doublings of this size."""
 _DRIVE_WRITES = 1_825
@@ -35,9 +39,10 @@ _SUGGESTED_MAX_QUOTA_BYTES = 8 * GIB
 
 @dataclass(frozen=True)
 class Upgrade:
-    """A new `size`, in bytes or bits per second, for a `part` of the component `subject`.
+    """A new `size`, in bytes, cores or bits per second, for a `part` of the component `subject`.
 
-    The kind ``measured`` is a file system that only a measurement describes. `endurance` is that of a new disk.
+    The kind ``measured`` is a file system that only a measurement describes, and ``limit`` the ``cores`` or ``memory``
+    of a chain pod. `endurance` is that of a new disk.
     """
 
     kind: Kind
@@ -63,7 +68,8 @@ class Upgrade:
         if isinstance(component, RaftGroup):
             return topology.with_component(replace(component, quota=self.size))
         if isinstance(component, Workload):
-            return topology.with_component(_resize_claim(component, self.part, self.size))
+            resize = resize_pod if self.kind == "limit" else resize_claim
+            return topology.with_component(resize(component, self.part, self.size))
         if isinstance(component, Machine):
             return topology.with_component(
                 carry_cost(component, self._change_machine(component), topology, sampler)
@@ -87,9 +93,9 @@ class Upgrade:
         return replace(machine, disks=tuple(disks))
 
     def is_free(self, topology: Topology) -> bool:
-        """Return whether this only changes a setting: a quota, or a claim on the cluster's own disks."""
+        """Return whether this only changes a setting: a quota, a limit, or a claim on the cluster's own disks."""
         if self.kind != "volume":
-            return self.kind == "quota"
+            return self.kind in ("quota", "limit")
         claim = next(claim for claim in topology.workload(self.subject).claims if claim.name == self.part)
         return claim.type == "local" or topology.platform.find_storage(claim) is not None
 
@@ -101,6 +107,10 @@ class Upgrade:
             names = ", ".join(link.name for link in self._list_slow_links(topology))
             return f"upgrade the uplink of {self.subject}{names and f' ({names})'} to {humanize_bandwidth(self.size)}"
         size = humanize_bytes(self.size)
+        if self.kind == "limit" and self.part == "cores":
+            return f"raise the CPU limit of {self.subject} to {self.size:.4g} cores"
+        if self.kind == "limit":
+            return f"raise the memory limit of {self.subject} to {size}"
         if self.kind == "quota":
             warning = (
                 ", which is above etcd's suggested maximum" if self.size > _SUGGESTED_MAX_QUOTA_BYTES else ""
@@ -121,22 +131,11 @@ class Upgrade:
             for workload in topology.workloads
             if workload.is_blockchain
             and self.subject in workload.machines
-            and disk is find_data_disk(machine)
+            and any(
+                find_volume_disk(topology, machine, workload, v) is disk for v in list_data_volumes(workload)
+            )
         ]
         return ", ".join(phrases)
-
-
-def _resize_claim(workload: Workload, name: str, size: float) -> Workload:
-    if any(volume.name == name for volume in workload.extra_volumes):
-        volumes = (
-            replace(volume, size=size) if volume.name == name else volume for volume in workload.extra_volumes
-        )
-        return replace(workload, extra_volumes=tuple(volumes))
-    if name == "data":
-        return replace(workload, storage=size)
-    return (
-        replace(workload, audit_storage=size) if name == "audit" else replace(workload, snapshot_storage=size)
-    )
 
 
 def _is_physical(disk: Disk, machine: Machine, topology: Topology) -> bool:
@@ -165,7 +164,48 @@ def plan_upgrades(topology: Topology, exhaustions: Sequence[Exhaustion], day: da
     ]
     volumes = [upgrade for upgrade in _choose_sizes(topology, needs) if upgrade.kind == "volume"]
     upgrades = _choose_sizes(topology, [*needs, *_iter_needs_of_claims(topology, volumes, day)])
-    return _stagger_resyncs(topology, upgrades, day)
+    upgrades = _stagger_resyncs(topology, upgrades, day)
+    # A claim can grow only once its disk has.
+    return tuple(sorted((*upgrades, *_iter_claims_of_disks(topology, upgrades)), key=_get_order_key))
+
+
+def _get_order_key(upgrade: Upgrade) -> tuple[date, bool]:
+    return upgrade.needed_by, upgrade.kind != "disk"
+
+
+def _iter_claims_of_disks(topology: Topology, upgrades: Sequence[Upgrade]) -> Iterator[Upgrade]:
+    """Yield a larger claim for each volume of a chain that fills larger disks, dated as the last of those."""
+    upgraded = apply_upgrades(topology, upgrades)
+    for workload in (w for w in upgraded.workloads if w.is_blockchain and w.machines):
+        for volume in list_data_volumes(workload):
+            disks = {
+                m: find_volume_disk(topology, topology.machine(m), workload, volume)
+                for m in workload.machines
+            }
+            dates = [
+                upgrade.needed_by
+                for upgrade in upgrades
+                if (disk := disks.get(upgrade.subject))
+                and disk.name == upgrade.part
+                and disk.size < upgrade.size
+            ]
+            claim = get_claim_bytes(workload, volume)
+            is_expanded = any(
+                (upgrade.subject, upgrade.part) == (workload.name, volume) for upgrade in upgrades
+            )
+            if is_expanded or not (dates and claim and fills_disk(upgraded, workload, volume)):
+                continue
+            room = min(_get_disk_room(upgraded, upgraded.machine(m), workload, volume) for m in disks)
+            if (size := (claim + room) // GIB * GIB) > claim:
+                yield Upgrade("volume", workload.name, volume, size, max(dates))
+
+
+def _get_disk_room(topology: Topology, machine: Machine, workload: Workload, volume: str) -> float:
+    """Return the bytes that can be claimed on the disk of a volume before it is nearly full."""
+    pods = [(topology.workload(name), count) for name, count in place(topology).pods_on(machine.name).items()]
+    disk = find_volume_disk(topology, machine, workload, volume)
+    loads = (load for load in list_disk_loads(topology, machine, pods) if load.disk is disk)
+    return next((NEARLY_FULL_FRACTION * load.size - sum(load.claimed.values()) for load in loads), 0.0)
 
 
 def _stagger_resyncs(topology: Topology, upgrades: Sequence[Upgrade], day: date) -> tuple[Upgrade, ...]:
@@ -195,14 +235,13 @@ def _state_need(
     if isinstance(component, RaftGroup):
         return replace(need, kind="quota")
     if isinstance(component, Workload):
-        return replace(
-            need, kind="volume", part=measurement.part if measurement else component.claims[0].name
-        )
+        volume = item.resource.partition(" ")[2] or component.claims[0].name
+        return replace(need, kind="volume", part=measurement.part if measurement else volume)
     if not isinstance(component, Machine):
         return replace(need, kind="uplink")
     if item.resource == "network":
         return replace(need, kind="network")
-    disk = find_data_disk(component)
+    disk = find_resource_disk(item.resource, component)
     assert disk is not None
     if measurement and measurement.part in ("/", "/var"):
         disk = next((other for other in component.disks if other.system), disk)
@@ -213,12 +252,12 @@ def _state_need(
 def _iter_needs_of_claims(topology: Topology, volumes: Sequence[Upgrade], day: date) -> Iterator[Upgrade]:
     """Yield the disks that are too small for the expanded local volumes."""
     for fit in fits(apply_upgrades(topology, volumes), day) if volumes else ():
-        if fit.resource != "storage" or fit.used <= fit.available or fit.machine not in topology:
+        if not fit.resource.startswith("storage") or fit.used <= fit.available or fit.machine not in topology:
             continue
         pods = place(topology).pods_on(fit.machine)
         dates = [volume.needed_by for volume in volumes if volume.subject in pods]
         machine = topology.machine(fit.machine)
-        if dates and is_specified(machine, "disks") and (disk := find_data_disk(machine)):
+        if dates and is_specified(machine, "disks") and (disk := find_resource_disk(fit.resource, machine)):
             yield Upgrade("disk", machine.name, disk.name, fit.used * NEARLY_FULL_FRACTION, min(dates))
 
 

@@ -29,7 +29,7 @@ _SITE_ITEMS = ("uplink ", "IP transit ", "top-of-rack ")
 
 @dataclass(frozen=True)
 class WorkerChange:
-    """Uncordon and resize some machines, add and remove workers, and enlarge disks, volumes, links and quotas.
+    """Uncordon and resize some machines, add and remove workers, and enlarge disks, volumes, links, quotas and limits.
 
     `added` holds the machine that each new worker copies, at the new worker's size and location. `monthly` is the
     median extra cost in USD, or None if a machine has no price. It is a lower bound if `unpriced` names parts that it
@@ -95,6 +95,11 @@ class WorkerChange:
             dedicated=tuple(pair for change in changes for pair in change.dedicated),
             upgrades=tuple(upgrade for change in changes for upgrade in change.upgrades),
         )
+
+    @property
+    def has_larger_parts(self) -> bool:
+        """Whether it enlarges a disk, volume, link or quota, and not only the limits of pods."""
+        return any(upgrade.kind != "limit" for upgrade in self.upgrades)
 
     @property
     def new_workers(self) -> tuple[Machine, ...]:
@@ -310,7 +315,7 @@ def _describe_change(change: WorkerChange, before: Topology, after: Topology) ->
         )
     phrases += [
         f"add {count} worker{'s' if count > 1 else ''} for {workload.name} with {format_size(machine)}, "
-        f"and {machine.disks[-1].size / 1e12:g} TB for its data"
+        f"and {machine.disks[-1].size / 1e12:.3g} TB for its data"
         for (workload, machine), count in Counter(change.dedicated).items()
     ]
     if hosts := [host.name for host in after.hosts if host.name not in before]:

@@ -20,7 +20,9 @@ from meshlab.planning.cost.bill import compute_monthly_total
 from meshlab.planning.cost.line import HOURS_PER_MONTH, get_billing_category
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore.fix_search import Goal, check_change
+from meshlab.planning.explore.pod_limits import schedule_limits
 from meshlab.planning.explore.sizing import Sizing, get_shared_demand, is_left_to_autoscalers
+from meshlab.planning.explore.upgrades import Upgrade
 from meshlab.planning.explore.worker_change import WorkerChange, price_changes
 from meshlab.planning.progress import Progress, StepCounter
 from meshlab.planning.sampling import CONFIDENCE, DEFAULT_SAMPLE_COUNT
@@ -286,20 +288,25 @@ def _iter_dated_changes(sizing: Sizing, steps: StepCounter) -> Iterator[tuple[in
     if sizing.fix is None:
         return
     demand = get_shared_demand(sizing.demand)
-    for goal, change in sizing.stages:
-        yield from _date_parts(demand, goal, change, (sizing.end - sizing.day).days, steps)
+    last_day = (sizing.end - sizing.day).days
+    parts = [part for stage in sizing.stages for part in _date_parts(demand, *stage, last_day, steps)]
+    limits = [upgrade for upgrade in sizing.fix.upgrades if upgrade.kind == "limit"]
+    yield from schedule_limits(sizing.demand, limits, parts)
     for (workload, machine), count in Counter(sizing.fix.dedicated).items():
         yield (
             count_days_until(workload.starts, sizing.day),
             WorkerChange(dedicated=((workload, machine),) * count),
         )
-    upgrades = sizing.fix.upgrades
+    upgrades = [upgrade for upgrade in sizing.fix.upgrades if upgrade.kind != "limit"]
     batch_size = max(math.ceil(len(upgrades) / _MAX_ORDERS), 1)
-    for first in range(0, len(upgrades), batch_size):
-        yield (
-            (upgrades[first].needed_by - sizing.day).days,
-            WorkerChange(upgrades=upgrades[first : first + batch_size]),
-        )
+    batches: list[list[Upgrade]] = []
+    for upgrade in upgrades:
+        follows_disk = upgrade.kind == "volume" and not upgrade.resources
+        if not batches or (len(batches[-1]) >= batch_size and not follows_disk):
+            batches.append([])
+        batches[-1].append(upgrade)
+    for batch in batches:
+        yield (batch[0].needed_by - sizing.day).days, WorkerChange(upgrades=tuple(batch))
 
 
 def _date_parts(

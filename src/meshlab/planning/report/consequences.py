@@ -43,6 +43,7 @@ RULES_BY_CONSEQUENCE = {
     Consequence.EXPOSURE: ("api-public", "etcd-ports-public", "node-ports-public", "talos-api-public"),
     Consequence.WORKLOAD_OUTAGE: (
         "budget-allows-outage",
+        "chain-pods-unprotected",
         "pods-pending-after-loss",
         "replicas-share-failure-domain",
         "shamir-seal-needs-people",

@@ -1,0 +1,192 @@
+"""Raise the CPU and memory limits of chain pods, which otherwise cannot use a larger or a half-empty machine."""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import timedelta
+from itertools import pairwise
+
+from meshlab.model import Topology, Workload
+from meshlab.model.chain_replicas import get_pod_limit
+from meshlab.model.scheduling import place
+from meshlab.planning.capacity.checks import ClusterDemand
+from meshlab.planning.capacity.dated_demand import count_days_until
+from meshlab.planning.capacity.demand import REQUESTS, RESOURCES
+from meshlab.planning.capacity.requirements import RequirementCalculator
+from meshlab.planning.explore.fix_search import find_future_shortfall
+from meshlab.planning.explore.upgrades import Upgrade, apply_upgrades
+from meshlab.planning.explore.worker_change import WorkerChange
+from meshlab.planning.sampling import CONFIDENCE
+
+_WHOLE_UNITS = {"cores": 1.0, "memory": 2.0**30}
+_USABLE_SHARE = {"cores": 1.0, "memory": 0.97}
+"""The kernel keeps a few percent of the installed memory, so a pod that requests it all stays Pending."""
+_ROUNDING_MARGIN = 1.001
+"""The limit of each container is rounded down."""
+
+
+def _get_need(demand: ClusterDemand, workload: Workload, resource: str, days: int, basis: str = "") -> float:
+    """Return what one pod needs after some days of fast growth, by one measure or by the larger of both."""
+    index = demand.placement.cluster.workload_index[workload.name]
+    bases = (basis,) if basis else demand.get_growth(CONFIDENCE).bases
+    needs = (demand.get_check().get_needs(basis, CONFIDENCE, days) for basis in bases)
+    return max(float(getattr(sizes, resource)[index]) for sizes in needs)
+
+
+def list_due_limits(demand: ClusterDemand, last_day: int) -> dict[tuple[str, str], int]:
+    """Return the days until a chain reaches its limit, by workload and resource, if that is within `last_day`."""
+    chains = [w for w in demand.design.workloads if w.is_blockchain and w.machines]
+    if not chains:
+        return {}
+    calculator = RequirementCalculator(demand.design, demand.day)
+    due = {}
+    for workload in chains:
+        for resource in RESOURCES:
+            days = _find_first_day(demand, calculator, workload, resource, last_day)
+            if days <= last_day:
+                due[workload.name, resource] = days
+    return due
+
+
+def _find_first_day(
+    demand: ClusterDemand, calculator: RequirementCalculator, workload: Workload, resource: str, last_day: int
+) -> int:
+    limit = get_pod_limit(workload, resource) * _ROUNDING_MARGIN
+    is_tabulated = calculator.for_workload(workload, resource).least > 0
+    shares = {
+        basis: calculator.get_used_share(workload, resource) if basis == REQUESTS else 1.0
+        for basis in demand.get_growth(CONFIDENCE).bases
+        if limit and (is_tabulated or basis != REQUESTS)
+    }
+
+    def is_short(days: int) -> bool:
+        return any(
+            share * _get_need(demand, workload, resource, days, basis) > limit
+            for basis, share in shares.items()
+        )
+
+    return max(
+        bisect_left(range(last_day + 1), True, key=is_short), count_days_until(workload.starts, demand.day)
+    )
+
+
+def plan_limits(
+    demand: ClusterDemand, change: WorkerChange, domains: Sequence[str], last_day: int
+) -> tuple[Upgrade, ...]:
+    """Return the limits that last for `last_day` days on the changed machines.
+
+    A pod also gets what was added to all its machines, unless its pool then lacks N+1 capacity.
+    """
+    due = list_due_limits(demand, last_day)
+    if not (due or change.resizes):
+        return ()
+    variant = change.apply_to_machines(demand.design)
+    upgrades = []
+    for workload in (w for w in demand.design.workloads if w.is_blockchain and w.machines):
+        for resource in RESOURCES:
+            is_limited = workload.is_designed_chain or get_pod_limit(workload, resource)
+            added = min(
+                getattr(variant[name], resource) - getattr(demand.design[name], resource)
+                for name in workload.machines
+            )
+            if not is_limited or not (added > 0 or (workload.name, resource) in due):
+                continue
+            needed_by = demand.day + timedelta(due.get((workload.name, resource), last_day))
+            upgrade = Upgrade("limit", workload.name, resource, 0.0, needed_by, resources=(resource,))
+            size = _choose_limit(demand, variant, upgrade, added, domains, last_day)
+            if size > get_pod_limit(workload, resource) * _ROUNDING_MARGIN:
+                upgrades.append(replace(upgrade, size=size))
+                variant = apply_upgrades(variant, upgrades[-1:])
+    return tuple(upgrades)
+
+
+def _choose_limit(
+    demand: ClusterDemand,
+    variant: Topology,
+    upgrade: Upgrade,
+    added: float,
+    domains: Sequence[str],
+    last_day: int,
+) -> float:
+    """Return a limit that lasts, with what was `added` if the pools allow it; at most what the machines hold."""
+    workload, resource = variant.workload(upgrade.subject), upgrade.part
+    need = _get_need(demand, workload, resource, last_day)
+    room = min(_get_room(variant, name, resource) for name in workload.machines)
+    unit = _WHOLE_UNITS[resource]
+    rounded = math.ceil(need / unit) * unit
+    bought = _round_down((getattr(workload, resource) or need) + added, resource)
+    pools = {demand.pool_by_machine[name] for name in workload.machines if name in demand.pool_by_machine}
+    for size in dict.fromkeys((min(max(bought, rounded), room), min(rounded, room))):
+        check = demand.check_variant(apply_upgrades(variant, [replace(upgrade, size=size)]), domains)
+        if not any(find_future_shortfall(demand, check, last_day, pool) for pool in pools):
+            return size
+    return min(round(need, 3), room)
+
+
+def _get_room(topology: Topology, machine: str, resource: str) -> float:
+    """Return the most that one pod can request on a machine, in whole units; infinite if its size is unknown."""
+    usable = _USABLE_SHARE[resource] * getattr(topology[machine], resource)
+    return (
+        _round_down(min(place(topology).allocatable(machine)[resource], usable), resource)
+        if usable
+        else math.inf
+    )
+
+
+def _round_down(amount: float, resource: str) -> float:
+    return amount // _WHOLE_UNITS[resource] * _WHOLE_UNITS[resource]
+
+
+def schedule_limits(
+    demand: ClusterDemand, limits: Sequence[Upgrade], orders: Sequence[tuple[int, WorkerChange]]
+) -> list[tuple[int, WorkerChange]]:
+    """Add the limits to dated orders. Each resize raises them to what lasts until the next, and the last in full."""
+    orders = list(orders)
+    for limit in limits:
+        orders = [(_find_full_day(demand, limit, change, days), change) for days, change in orders]
+    raises: dict[tuple[int, str], list[Upgrade]] = {}
+    for limit in limits:
+        workload = demand.design.workload(limit.subject)
+        resizes = sorted(
+            (days, index)
+            for index, (days, change) in enumerate(orders)
+            if any(name in workload.machines for _, names in change.resizes for name in names)
+        )
+        for days, index, size in _iter_steps(demand, limit, resizes):
+            step = replace(limit, size=size, needed_by=demand.day + timedelta(days))
+            if index is None:
+                raises.setdefault((days, workload.name), []).append(step)
+            else:
+                orders[index] = (days, orders[index][1].followed_by(WorkerChange(upgrades=(step,))))
+    return [*orders, *((days, WorkerChange(upgrades=tuple(steps))) for (days, _), steps in raises.items())]
+
+
+def _find_full_day(demand: ClusterDemand, limit: Upgrade, change: WorkerChange, days: int) -> int:
+    """Return the day, at most `days`, on which a pod outgrows one of the machines that a change resizes."""
+    workload = demand.design.workload(limit.subject)
+    machines = [name for _, names in change.resizes for name in names if name in workload.machines]
+    room = min((_get_room(demand.design, name, limit.part) for name in machines), default=math.inf)
+    if limit.size <= room:
+        return days
+    return bisect_left(range(days), True, key=lambda day: _get_need(demand, workload, limit.part, day) > room)
+
+
+def _iter_steps(
+    demand: ClusterDemand, limit: Upgrade, resizes: Sequence[tuple[int, int]]
+) -> Iterator[tuple[int, int | None, float]]:
+    """Yield the day of each raise, the index of the resize that it comes with, and the new limit."""
+    workload = demand.design.workload(limit.subject)
+    first_day = (limit.needed_by - demand.day).days
+    steps: list[tuple[int, int | None]] = list(resizes)
+    if not resizes or first_day < resizes[0][0]:
+        steps.insert(0, (first_day, None))
+    size = get_pod_limit(workload, limit.part)
+    for (days, index), (next_days, _) in pairwise(steps):
+        need = _round_down(_get_need(demand, workload, limit.part, next_days - 1), limit.part)
+        if days < next_days and first_day < next_days and need > size:
+            size = need
+            yield days, index, size
+    yield *steps[-1], limit.size

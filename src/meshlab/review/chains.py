@@ -1,0 +1,134 @@
+"""Review rules for the replicas and volumes of chain nodes."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+
+from meshlab.model.chain_replicas import DATA_VOLUME, list_client_volumes
+from meshlab.model.components import Workload
+from meshlab.model.profiles import CHAINS
+from meshlab.model.profiles.deployment import LOST_NODE_TAINTS
+from meshlab.model.topology import Topology
+from meshlab.review.disks import find_volume_disk
+from meshlab.review.interface import Finding, is_specified, join_names, review_rule
+
+MAX_USER_VOLUME_NAME_LENGTH = 34
+"""Talos puts ``u-`` and the name into a partition label of 36 characters."""
+
+
+@review_rule(
+    "chain-volume-name",
+    sources=["https://docs.siderolabs.com/talos/v1.13/reference/configuration/block/uservolumeconfig"],
+)
+def check_chain_volume_names(topology: Topology) -> Iterator[Finding]:
+    """Flag extra volumes whose names cannot be those of a mount, a claim and a Talos user volume."""
+    for workload in (w for w in topology.workloads if w.is_designed_chain):
+        counts = Counter([DATA_VOLUME, *(volume.name for volume in workload.extra_volumes)])
+        longest = MAX_USER_VOLUME_NAME_LENGTH - len(f"{workload.role}-")
+        for name, count in counts.items():
+            if count == 1 and len(name) <= longest and re.fullmatch(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?", name):
+                continue
+            yield Finding(
+                "chain-volume-name",
+                "error",
+                (workload.name,),
+                f"{workload.name} has {count} volumes named {name}"
+                if count > 1
+                else f"the volume name {name} of {workload.name} is too long or has other characters than Talos allows",
+                "Each volume needs its own claim and Talos user volume, which are named after it.",
+                f"workloads {workload.name}: extra-volumes {name}",
+                f"Use a unique name other than `{DATA_VOLUME}`, of at most {longest} lowercase letters, digits "
+                "and hyphens.",
+            )
+
+
+@review_rule(
+    "chain-machine-repeated",
+    sources=["https://kubernetes.io/docs/concepts/configuration/overview/#services"],
+)
+def check_chain_machine_repeated(topology: Topology) -> Iterator[Finding]:
+    """Flag a machine that is listed for several replicas of a chain."""
+    for workload in (w for w in topology.workloads if w.is_designed_chain):
+        if repeated := [name for name, count in Counter(workload.machines).items() if count > 1]:
+            yield Finding(
+                "chain-machine-repeated",
+                "error",
+                (workload.name, *repeated),
+                f"{workload.name} lists {join_names(repeated)} more than once",
+                "A replica uses its machine's peer ports and user volume, so a machine runs only one.",
+                f"workloads {workload.name}: machines",
+                "Give each replica its own machine, or lower `replicas` and list each machine once.",
+            ).downgrade_if_assumed((workload, "machines"))
+
+
+@review_rule("chain-data-on-one-disk", sources=["https://docs.anza.xyz/operations/requirements"])
+def check_chain_data_on_one_disk(topology: Topology) -> Iterator[Finding]:
+    """Flag chain nodes that have all their data on one disk, against their vendor's advice."""
+    for workload in topology.workloads:
+        if machines := [name for name in workload.machines if needs_second_disk(topology, workload, name)]:
+            yield Finding(
+                "chain-data-on-one-disk",
+                "info",
+                (workload.name, *machines),
+                f"{workload.name} has all its data on one disk of {join_names(machines)}; "
+                f"its vendor recommends {CHAINS[workload.role].disk_advice}",
+                "Its databases compete for the disk's IOPS, so the node may fall behind under load.",
+                f"workloads {workload.name}: extra-volumes; machines {join_names(machines)}: disks",
+                f"To separate them, {describe_second_disk(workload)}.",
+            )
+
+
+def needs_second_disk(topology: Topology, workload: Workload, machine: str) -> bool:
+    """Return whether a replica's busiest extra volume is missing, or is on the same disk as its data volume."""
+    if not (workload.is_blockchain and CHAINS[workload.role].disk_advice and workload.volume == "local"):
+        return False
+    if machine not in topology or not (node := topology.machine(machine)).disks:
+        return False
+    name = _get_busiest_volume(workload)
+    return is_specified(node, "disks") and (
+        all(volume.name != name for volume in list_client_volumes(workload))
+        or find_volume_disk(topology, node, workload, name) is find_volume_disk(topology, node, workload)
+    )
+
+
+def describe_second_disk(workload: Workload) -> str:
+    """Return the edit that follows the vendor's advice on disks."""
+    name = _get_busiest_volume(workload)
+    return (
+        f"give it 1 TiB named `{name}` in `extra-volumes`, and each machine a second data disk that holds it"
+    )
+
+
+def _get_busiest_volume(workload: Workload) -> str:
+    return next(iter(CHAINS[workload.role].deployment.containers[0].volume_options))
+
+
+@review_rule(
+    "chain-pods-unprotected",
+    sources=[
+        "https://kubernetes.io/docs/tasks/run-application/configure-pdb/",
+        "https://kubernetes.io/docs/concepts/scheduling-eviction/taint-and-toleration/#taint-based-evictions",
+    ],
+)
+def check_chain_pods_unprotected(topology: Topology) -> Iterator[Finding]:
+    """Flag imported chain replicas that lack the budget or the tolerations with which meshlab deploys a chain."""
+    for workload in (w for w in topology.workloads if w.is_blockchain and w.replicas > 1):
+        missing = {}
+        if not workload.budget:
+            missing["a disruption budget"] = (
+                f"`disruption-budget: {{min-available: {workload.replicas - 1}}}`"
+            )
+        if workload.evictable and workload.mobility == "none":
+            missing["tolerations for a lost node"] = f"`tolerations: [{', '.join(LOST_NODE_TAINTS)}]`"
+        if missing and workload.object:
+            yield Finding(
+                "chain-pods-unprotected",
+                "warning",
+                (workload.name,),
+                f"the pods of {workload.name} lack {' and '.join(missing)}",
+                "Drains, or a lost link to the control plane, can then restart all replicas at once.",
+                f"workloads {workload.name}: disruption-budget, tolerations",
+                f"Add to its manifests and to the spec: {' and '.join(missing.values())}.",
+            )

@@ -1,0 +1,16 @@
+chain-volume-name:
+  error:
+    workloads:
+      solana: &solana {role: solana, machines: [worker-1], storage: 1TB, extra-volumes: [{name: data, size: 1TB}]}
+  sound: {workloads: {solana: {<<: *solana, extra-volumes: [{name: accounts, size: 1TB}]}}}
+chain-machine-repeated:
+  error: {workloads: {tron: {role: tron, replicas: 2, machines: [worker-1, worker-1], storage: 1TB}}}
+  sound: {workloads: {tron: &tron {role: tron, replicas: 2, machines: [worker-1, worker-2], storage: 1TB}}}
+chain-data-on-one-disk:
+  info: {workloads: {solana: {role: solana, machines: [worker-1], storage: 2TB}}}
+  sound:
+    workloads: {solana: {<<: *solana, extra-volumes: [{name: accounts, size: 1TiB}]}}
+    machines: {worker-1: {disks: {nvme1n1: {size: 2TB, endurance: 7PB}}}}
+chain-pods-unprotected:
+  warning: {workloads: {tron: {<<: *tron, object: StatefulSet/tron}}}
+  sound: {workloads: {tron: *tron}}

@@ -1,0 +1,12 @@
+chain-volume-name: [{workloads: {solana: {extra-volumes: [{name: accounts, size: 1TB}]}}}]
+chain-machine-repeated:
+  - {workloads: {tron: {machines: [worker-1, worker-2]}}}
+  - {workloads: {tron: {replicas: 1, machines: [worker-1]}}}
+chain-data-on-one-disk:
+  - workloads: {solana: {extra-volumes: [{name: accounts, size: 1TiB}]}}
+    machines: {worker-1: {disks: {nvme1n1: {size: 2TB, endurance: 7PB}}}}
+chain-pods-unprotected:
+  - workloads:
+      tron:
+        disruption-budget: {min-available: 1}
+        tolerations: ["node.kubernetes.io/not-ready:NoExecute", "node.kubernetes.io/unreachable:NoExecute"]
