@@ -229,7 +229,8 @@ def format_pause_warnings(plan: Plan, completed_steps: Collection[str]) -> list[
         if step.operation == "kubernetes.uncordon"
         and f"kubernetes/drain-{step.settings['node']}" in completed_steps
     ]
-    effects = [effect for step in plan if step.id in completed_steps for effect in step.effects]
+    changes = [plan.resolve_effects(step) for step in plan.changes if step.id in completed_steps]
+    effects = [effect for step in changes for effect in step.effects]
     for machine in dict.fromkeys(effect.component for effect in effects if effect.disturbs):
         unseal = [
             step.id

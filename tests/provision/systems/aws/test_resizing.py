@@ -17,6 +17,7 @@ from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.preview import build_step_rows
 from meshlab.provision.protection.scope import find_guarded_steps
+from meshlab.provision.run.stops import format_pause_warnings
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.systems.aws.instances import CLUSTER_RUNS_STEP_ID, TYPE_FIELD, InstanceType
 from meshlab.provision.systems.talos.config_drift import diff_patch
@@ -92,6 +93,14 @@ def test_guard_admits_the_turns_unless_a_voter_is_down(plan_resize, cluster):
     assert margins and {(margin.before, margin.meanwhile) for margin in margins} == {(1, 0)}
     refused = {refusal.step for refusal in Guard(cluster, lambda: ["master-3"]).refusals(plan)}
     assert "aws/resize-master-1" in refused
+
+
+def test_a_pause_warns_only_of_the_machine_whose_turn_it_is(plan_resize, cluster):
+    plan = plan_resize(cluster)
+
+    warnings = " ".join(format_pause_warnings(plan, plan.ancestors("talos/ready-master-1")))
+
+    assert [name for name in MASTERS if f"Vault on {name}" in warnings] == ["master-1"]
 
 
 def test_turns_follow_those_of_a_config_change(plan_resize, cluster):
