@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 from meshlab.model import Estimate, Topology
 from meshlab.model.units import humanize_bytes
 from meshlab.planning.capacity.consumption import DAY_S, ResourceConsumption, sample_consumption
-from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.fits import format_users_need
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT, GrowthSampler
 from meshlab.planning.tables import classify_sources, load_growth_table
@@ -225,7 +224,7 @@ def find_first_exhausted(
     labels: list[str] = []
     chains = {workload.name for workload in topology.workloads if workload.is_blockchain}
     for consumption in sample_consumption(topology, sampler, traffic_sampler):
-        if consumption.resource in RESOURCES and consumption.subject in chains:
+        if consumption.resource in ("cores", "memory") and consumption.subject in chains:
             continue
         days = compute_days_left(consumption)
         first_indices[days < first_days] = len(labels)
