@@ -68,8 +68,8 @@ def test_status_symbol_matches_first_statement(cluster: Topology) -> None:
     panel = WhatIfPanel(cluster)
     for settings, symbol, first in (
         ({"months": 12}, "▲", "Monthly cost: at least"),
-        ({}, "▲", "worker-1's memory runs out first"),
-        ({"growth": 4.0}, "✖", "N+1 capacity ends on"),
+        ({}, "▲", "ethereum's cores runs out first"),
+        ({"growth": 4.0}, "✖", "The disk space of worker-3"),
         ({"load": 600.0}, "✖", "Overloaded: chain-rpc saturates"),
     ):
         panel.reset()
@@ -223,8 +223,7 @@ def test_out_of_range_bar_shows_arrow() -> None:
 
 def test_panel_has_text_and_html_fallbacks(cluster: Topology) -> None:
     text = repr(WhatIfPanel(cluster))
-    assert text.startswith("WhatIfPanel of hybrid, for 24 months: current design. worker-1's memory ")
-    assert text.startswith("WhatIfPanel of hybrid, for 24 months: current design. worker-1's memory runs out")
+    assert text.startswith("WhatIfPanel of hybrid, for 24 months: current design. ethereum's cores runs out")
     assert "2 Gbps" in text  # the uplink is too small if Solana runs as a validator
     bundle = WhatIfPanel(cluster)._repr_mimebundle_()
     assert "meshlab-downtime" in bundle["text/html"]

@@ -39,5 +39,5 @@ def test_search_recommends_documented_design(
     with pytest.raises(SystemExit):
         cli.main()
     recommended = json.loads(capfd.readouterr().out)["recommendation"]["design"]
-    assert recommended == "worker-memory=1.5x"
+    assert recommended == "today"
     assert f"recommends `{recommended}`" in (ROOT / "docs/capacity-planning.md").read_text()
