@@ -224,10 +224,9 @@ class BringUpPanel(Panel):
         MeshlabError
             The runner has not exited yet.
         """
-        if self.run is not None:
-            self.run.pause()
-            if not self.run.end():
-                raise MeshlabError("the runner is in an API call and will exit when it returns")
+        self.pause()
+        if self.run is not None and not self.run.end():
+            raise MeshlabError("the runner is in an API call and will exit when it returns")
         self._read_journal()
 
     def result(self, timeout_s: float = 600.0) -> RunHandle:
