@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+import meshlab
 from meshlab.model import InputError, State, Timeline
 from meshlab.model.spec import reference
 from meshlab.simulate import parse_scenario, simulate
@@ -13,7 +14,11 @@ from meshlab.simulate.scenario.dump import dump_scenario
 def simulate_timelines(fault: str) -> tuple[Timeline, ...]:
     scenario = parse_scenario(f"horizon: 2h\nfaults: [{{at: 1m, {fault}}}]\n", reference())
     assert parse_scenario(dump_scenario(scenario), reference()) == scenario
-    return simulate(reference(), scenario, replicates=4, seed=3).timelines
+    # Only imported chain pods are evicted, because they lack tolerations.
+    cluster = meshlab.reference().update("ethereum", object="StatefulSet/geth")
+    return simulate(
+        cluster.update("solana", object="StatefulSet/agave"), scenario, replicates=4, seed=3
+    ).timelines
 
 
 def test_mesh_stays_up_and_pods_restart_after_repair() -> None:

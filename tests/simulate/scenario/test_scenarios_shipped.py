@@ -101,19 +101,16 @@ def test_quorum_loss_stops_control_plane_but_not_chains() -> None:
         assert all(list_states(timeline, chain) == ["up"] for chain in CHAINS)
 
 
-def test_partitioned_site_keeps_chains_until_reconnected() -> None:
+def test_partitioned_site_keeps_its_chains() -> None:
     """Pods keep running on partitioned nodes. Tunnels recover within 5.3 s or one endpoint rotation.
 
-    A zone with no healthy node is evicted at the normal rate of one node every 10 s. The kubelets learn of this
-    when the partition heals, and then restart their pods.
+    A zone with no healthy node is evicted at the normal rate of one node every 10 s. Chain pods tolerate this.
     """
     for timeline in predict("cut-datacentre").timelines:
         for service in ("etcd", "vault", "kubernetes-api"):
             assert list_states(timeline, service) == ["up"]
         for chain in CHAINS:
-            assert list_states(timeline, chain)[:3] == ["up", "down", "syncing"]
-            assert 900.0 <= timeline.get_intervals(chain)[0].end < 946.0
-            assert "evicted" in timeline.get_intervals(chain)[1].cause
+            assert list_states(timeline, chain) == ["up"]
         assert timeline.state_at("mesh", 400.0) is State.DOWN
         assert 600.0 <= timeline.downtime("mesh") < 646.0
         assert list_states(timeline, "worker-1") == ["up", "unreachable", "up"]

@@ -127,7 +127,9 @@ def test_webhook_outage_affects_only_deleted_pods() -> None:
     for timeline in simulate_timelines(refused, "{at: 5m, restart: tron, machine: worker-3}"):
         assert list_states(timeline, "kubernetes-api") == [UP, DEGRADED, UP]
         assert timeline.state_at("tron", 3000.0) is UP
-    for timeline in simulate_timelines(refused, "{at: 5m, partition: [[worker-3], [us-east-1]], for: 10m}"):
+    imported = reference().with_component(replace(reference().workload("tron"), object="StatefulSet/tron"))
+    partition = "{at: 5m, partition: [[worker-3], [us-east-1]], for: 10m}"
+    for timeline in simulate_timelines(refused, partition, cluster=imported):
         assert timeline.state_at("tron", 3000.0) is DOWN
         assert timeline.state_at("tron", 14_000.0) is UP
 

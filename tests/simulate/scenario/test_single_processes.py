@@ -133,7 +133,8 @@ def test_hung_kubelet_is_harmless_until_eviction() -> None:
         assert 100.0 <= unknown <= 115.0
         assert [i.state for i in timeline.get_intervals("tron")] == [State.UP]
     long_pauses = (Fault.pause("kubelet", 60.0, 500.0, machine=name) for name in ("worker-3", "master-2"))
-    for timeline in simulate_timelines(*long_pauses):
+    imported = reference().with_component(replace(reference().workload("tron"), object="StatefulSet/tron"))
+    for timeline in simulate_timelines(*long_pauses, cluster=imported):
         assert [i.state for i in timeline.get_intervals("tron")][:2] == [State.UP, State.DOWN]
         assert timeline.get_intervals("tron")[1].start == 560.0  # the kubelet resumes and sees the eviction
         assert [(i.state, i.start) for i in timeline.get_intervals("vault")][:2] == [
