@@ -94,6 +94,13 @@ def test_memory_runs_out_at_the_pods_limit_whatever_the_machine_has(hardened):
     assert raised.days_left.mid > 10 * before.days_left.mid
 
 
+def test_a_machine_starts_from_its_requests_and_is_full_when_the_pod_needs_it_all(hardened):
+    before = get_forecasts(hardened, "worker-1")["memory"]
+    after = get_forecasts(hardened.update("solana", memory="700GiB"), "worker-1")["memory"]
+    assert after.used.mid - before.used.mid == 188 * GIB
+    assert after.days_left.mid == pytest.approx(before.days_left.mid)
+
+
 def test_an_imported_chain_without_limits_has_no_such_forecast(hardened):
     assert not get_forecasts(hardened.update("solana", object="StatefulSet/solana"), "solana")
 

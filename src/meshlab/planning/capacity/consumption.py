@@ -366,12 +366,8 @@ def _sample_requests(
         return
     requirements = {workload.name: calculator.for_workload(workload, resource) for workload in pods}
     needs = {workload.name: calculator.get_need(workload, resource) for workload in pods}
-    # A chain first grows into its own request, but other pods cannot.
-    levels = {name: requirement.effective for name, requirement in requirements.items()}
-    if len(growing_consumers) == 1 and levels[name := growing_consumers[0].name] <= limit:
-        levels[name] = needs[name]
     used = calculator.for_system(machine, resource).effective + sum(
-        levels[workload.name] for workload in pods
+        requirements[workload.name].effective for workload in pods
     )
     # Pods that share their rows grow as that many pods of their mean size.
     consumers_by_rows: dict[object, list[ResourceConsumer]] = {}
@@ -394,6 +390,10 @@ def _sample_requests(
         _CHAIN_CONSEQUENCES[resource] if has_blockchain_node else "pods move to another node or stay Pending"
     )
     daily_growth = sum(rates, start=np.zeros(sampler.count))
+    if len(growing_consumers) == 1 and used < limit:
+        # A chain first grows into its own request. This is the mean growth until the machine is full.
+        name = growing_consumers[0].name
+        daily_growth *= (limit - used) / (limit - used + requirements[name].effective - needs[name])
     source = "; ".join(dict.fromkeys([*minimum_sources, *sources]))
     yield _UsageSamples(np.full(sampler.count, used), daily_growth, source, sources).to_consumption(
         machine.name, resource, limit, consequence, list(requirements)
