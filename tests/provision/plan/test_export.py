@@ -94,6 +94,13 @@ def test_terraform_interpolation_is_escaped(cluster: Topology) -> None:
     assert text.count("${file") == text.count("$${file") > 0
 
 
+def test_each_instance_is_exported_with_its_own_type(cluster: Topology) -> None:
+    cluster = cluster.with_component(replace(cluster.machine("master-2"), instance_type="m6i.2xlarge"))
+    resources = json.loads(export_files(cluster, Target.live(), "direct")[TERRAFORM_FILE])["resource"]
+    types = [instance["instance_type"] for instance in resources["aws_instance"].values()]
+    assert types == ["m6i.xlarge", "m6i.2xlarge", "m6i.xlarge"]
+
+
 def test_terraform_name_collision_is_refused() -> None:
     text = data_file("reference.yaml").read_text()
     cluster = parse(text.replace("master-1", "a.b").replace("master-2", "a_b"))

@@ -241,12 +241,14 @@ def run_instance(
     user_data: Secret[bytes] | bytes | None = None,
     volume: Volume | None = None,
     kms_key: str | None = None,
+    instance_type: str | None = None,
 ) -> Instance:
     """Launch an instance from a template's default version or from a spec. The token makes this idempotent.
 
     The instance, its volumes and its network interfaces are tagged. User data that is a machine config contains
     the cluster's private keys. Without user data, the machine stays in maintenance mode, to be configured over
-    the Talos API. `volume`, encrypted with `kms_key`, replaces the template's root volume.
+    the Talos API. `volume`, encrypted with `kms_key`, replaces the template's root volume, and `instance_type`
+    its type.
 
     Raises
     ------
@@ -260,6 +262,8 @@ def run_instance(
     params: dict[str, Any] = (
         dict(spec.to_template_data()) if spec else {"LaunchTemplate": {"LaunchTemplateId": template}}
     )
+    if instance_type is not None:
+        params["InstanceType"] = instance_type
     if volume is not None:
         params["BlockDeviceMappings"] = _build_device_mappings(volume, kms_key=kms_key)
     if user_data is not None:

@@ -291,6 +291,7 @@ def _export_instance(step: Step, plan: Plan) -> ResourceBlocks:
     attributes = {
         "ami": _AMI_REFERENCE,
         **_build_shared_attributes(template),
+        "instance_type": step.settings["instance_type"],
         "subnet_id": _get_subnet_id(step, plan),
         "private_ip": step.settings["address"],
         "root_block_device": _build_volume_attributes(step),

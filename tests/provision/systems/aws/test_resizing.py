@@ -20,6 +20,7 @@ from meshlab.provision.protection.scope import find_guarded_steps
 from meshlab.provision.run.stops import format_pause_warnings
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.systems.aws.instances import CLUSTER_RUNS_STEP_ID, TYPE_FIELD, InstanceType
+from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos.config_drift import diff_patch
 from support.clock import until
 from support.provision.aws_account import instant
@@ -155,3 +156,18 @@ def test_changes_cost_their_difference_and_only_a_turn_stops_a_running_instance(
         lambda: {(found.type, found.state) for found in instant.find_resources("instance")} == expected,
         "the instance to start",
     )
+
+
+def test_a_new_worker_can_have_another_type_of_the_same_architecture(instant, cluster):
+    assert instant.execute(instant.plan(cluster)) is Outcome.DONE
+    larger = with_worker_on_aws(cluster)
+    with pytest.raises(StepFailed, match="architecture"):
+        instant.compare_plan(instant.plan(change_machines(larger, ["worker-2"], instance_type="m7g.xlarge")))
+
+    larger = change_machines(larger, ["worker-2"], instance_type=NEW_TYPE)
+    plan = instant.compare_plan(instant.plan(larger, serial=1))
+
+    assert plan.monthly_cost == pytest.approx(plan["aws/worker-2"].cost.monthly)
+    assert instant.execute(plan) is Outcome.DONE
+    types = {found.private_ip: found.type for found in instant.find_resources("instance")}
+    assert types == {machine.address: machine.instance_type for machine in larger.machines if machine.zone}

@@ -249,6 +249,7 @@ class Ec2Instance(AwsOperation):
             user_data=join_config,
             volume=parse_volume_settings(self.settings) if "volume_gib" in self.settings else None,
             kms_key=_get_disk_key_arn(self.step, context),
+            instance_type=self.settings["instance_type"] if self.settings.get("overrides_type") else None,
         )
         return self.describe(instance)
 

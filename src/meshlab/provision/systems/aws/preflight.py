@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property, partial
+from itertools import filterfalse, product
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live.aws.errors import AwsError, ErrorKind
@@ -141,6 +143,12 @@ class _AccountChecks:
         return compute.find_talos_image(self.aws, self.settings["talos"], architecture)
 
     @cached_property
+    def instance_types(self) -> list[str]:
+        """The type of each instance. The setting `placements` has each one's type and zone, if the types differ."""
+        types = [instance_type for instance_type, _ in self.settings.get("placements", ())]
+        return types or [self.settings["instance_type"]] * self.settings.get("machines", 1)
+
+    @cached_property
     def needs_launch(self) -> bool:
         """Whether an instance still has to be launched or started."""
         running = [
@@ -148,8 +156,7 @@ class _AccountChecks:
             for instance in find_cluster_resources(self.context, "instance")
             if instance.state in ("pending", "running")
         ]
-        matching = [instance for instance in running if instance.type == self.settings["instance_type"]]
-        return len(matching) != self.settings.get("machines")
+        return bool(Counter(self.instance_types) - Counter(instance.type for instance in running))
 
     def list_checks(self) -> dict[str, Callable[[], CheckResult]]:
         addresses = int(self.settings.get("addresses", 0))
@@ -173,12 +180,14 @@ class _AccountChecks:
         """A zone that already holds our subnet is accepted: the first release did not compare zone ids."""
         from meshlab.live.aws import compute, network
 
-        instance_type = self.settings["instance_type"]
+        types = dict.fromkeys(self.instance_types)
+        placements = self.settings.get("placements") or list(product(types, self.settings["zones"]))
         problems = {}
         zone_ids = {zone.name: zone.id for zone in network.list_zones(self.aws)}
-        offering = (
-            compute.list_zones_offering(self.aws, instance_type) if self.needs_launch else tuple(zone_ids)
-        )
+        offering = {
+            kind: compute.list_zones_offering(self.aws, kind) if self.needs_launch else tuple(zone_ids)
+            for kind in types
+        }
         for name, expected_id in self.settings["zones"].items():
             if name not in zone_ids:
                 problems[f"zone {name} does not exist in {self.aws.region}"] = (
@@ -200,15 +209,25 @@ class _AccountChecks:
                 problems[mismatch] = (
                     "zone names differ between accounts: correct the name or remove `zone-id`"
                 )
-            elif name not in offering:
-                problems[f"{instance_type} is not offered in {name}"] = "choose another instance type or zone"
+            else:
+                problems |= {
+                    f"{kind} is not offered in {name}": "choose another instance type or zone"
+                    for kind, zone in placements
+                    if zone == name and name not in offering[kind]
+                }
         if problems:
             fixes = "; ".join(dict.fromkeys(problems.values()))
             return CheckResult("aws.zones", "fail", "; ".join(problems), fixes)
-        return CheckResult("aws.zones", "pass", f"{instance_type} in {', '.join(self.settings['zones'])}")
+        return CheckResult("aws.zones", "pass", f"{', '.join(types)} in {', '.join(self.settings['zones'])}")
 
     def check_image(self) -> CheckResult:
+        from meshlab.live.aws import compute
+
+        types = sorted(set(self.instance_types))
         try:
+            if len(types) > 1 and len({compute.get_architecture(self.aws, kind) for kind in types}) > 1:
+                detail = f"{', '.join(types)} differ in architecture, but all instances share one AMI"
+                return CheckResult("aws.image", "fail", detail, "choose only x86 or only Graviton types")
             return CheckResult("aws.image", "pass", f"{self.ami.name} is {self.ami.id}")
         except AwsError as error:
             if error.kind not in (ErrorKind.NOT_FOUND, ErrorKind.INVALID):
@@ -244,7 +263,7 @@ class _AccountChecks:
 
         if not self.needs_launch:
             return self._check_quota("vcpus", 0, 0)
-        if not compute.is_standard_instance_type(kind := self.settings["instance_type"]):
+        if kind := next(filterfalse(compute.is_standard_instance_type, self.instance_types), None):
             detail = f"{kind} does not count towards the quota for standard instances"
             return CheckResult("aws.quota.vcpus", "unknown", detail, "check its family in Service Quotas")
         used = compute.count_vcpus_in_use(self.aws, exclude_tag=(CLUSTER_TAG, self.context.cluster))

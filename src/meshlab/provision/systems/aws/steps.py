@@ -123,6 +123,8 @@ def _list_instance_store_needs(builder: PlanBuilder) -> list[dict[str, Any]]:
 
 def _add_preflight_step(builder: PlanBuilder, existing: Mapping[str, Any]) -> str:
     machines = builder.cloud_machines
+    placements = [[machine.instance_type, machine.zone] for machine in machines]
+    has_several_types = len({machine.instance_type for machine in machines}) > 1
     return builder.add(
         "aws/preflight",
         "aws.preflight",
@@ -137,6 +139,7 @@ def _add_preflight_step(builder: PlanBuilder, existing: Mapping[str, Any]) -> st
             "machines": len(machines),
             "addresses": sum(machine.elastic_ip for machine in machines),
             "name": get_managed_dns_name(builder),
+            **({"placements": placements} if has_several_types else {}),
             **({"network": existing} if existing else {}),
             **(
                 {"instance_store": requirements}
@@ -292,6 +295,7 @@ def _add_machine_steps(builder: PlanBuilder) -> None:
                 "subnet": f"aws/subnet-{machine.zone}",
                 "address": machine.address,
                 **volumes[machine.name],
+                **({"overrides_type": True} if machine.instance_type != machines[0].instance_type else {}),
                 **({"joins": True} if builder.mode == "omni" else {}),
             },
             natural_key=f"client token; tag meshlab:part={machine.name}",
@@ -321,10 +325,10 @@ def _add_machine_steps(builder: PlanBuilder) -> None:
 
 
 def _validate_machines(machines: tuple[Machine, ...]) -> None:
-    instance_types = {machine.instance_type for machine in machines}
-    if len(instance_types) != 1 or not all(instance_types):
+    without_type = [machine.name for machine in machines if not machine.instance_type]
+    if without_type:
         raise CannotPlan(
-            f"all EC2 machines need the same instance type, but the spec has {sorted(instance_types)}"
+            f"{', '.join(without_type)}: set `instance-type` in the spec; each EC2 machine needs one"
         )
     without_zone = [machine.name for machine in machines if not machine.zone]
     if without_zone:
