@@ -32,13 +32,17 @@ def build_namespace() -> Manifest:
 
 
 def build_service(role: str) -> Manifest:
+    """Return the Service of a chain's Ready replicas.
+
+    It has a cluster IP, because cached DNS records would send clients to a stopped replica. The API server keeps the
+    address of an existing Service, so one that an earlier release made headless stays so.
+    """
     port = CHAINS[role].port
     return {
         "apiVersion": "v1",
         "kind": "Service",
         "metadata": _build_metadata(role),
         "spec": {
-            "clusterIP": "None",
             "selector": build_labels(role),
             "ports": [{"name": "rpc", "port": port, "targetPort": port}],
         },
