@@ -160,6 +160,7 @@ def _is_same_request(stored_plan: Plan, new_plan: Plan, observed: ObservedState)
     if (
         new_plan.purpose != "bring-up"
         or make_request_key(stored_plan) != make_request_key(new_plan)
+        or (_skips_drains(new_plan) and not _skips_drains(stored_plan))
         or run is None
         or run.outcome.final
     ):
@@ -172,6 +173,10 @@ def _is_same_request(stored_plan: Plan, new_plan: Plan, observed: ObservedState)
         return False
     same_target = (stored_target.dial_rules, stored_target.reach) == (target.dial_rules, target.reach)
     return same_target and dump(topology) == dump(without_patches(observed.topology))
+
+
+def _skips_drains(plan: Plan) -> bool:
+    return any("(--no-drain)" in step.caution for step in plan)
 
 
 def _list_patches(plan: Plan) -> dict[str, list[tuple[str, str]]]:

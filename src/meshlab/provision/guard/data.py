@@ -15,7 +15,13 @@ from dataclasses import dataclass, replace
 
 from meshlab.model import MeshlabError, Topology
 from meshlab.provision.manifests.storage import get_local_path
-from meshlab.provision.plan.data_loss import DataLoss, format_consent, list_last_copies
+from meshlab.provision.plan.data_loss import (
+    LAST_COPY,
+    DataLoss,
+    format_consent,
+    get_last_copy_name,
+    list_last_copies,
+)
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.records import RecordKind
@@ -39,8 +45,6 @@ from meshlab.provision.systems.talos.maintenance.stored_files import (
 
 UNLISTED = "unlisted-data"
 """``MACHINE:unlisted-data`` stands for whatever could not be listed."""
-LAST_COPY = "last-copy"
-"""``WORKLOAD:last-copy`` stands for the data of a chain that has no other replica at the head."""
 _MACHINE_SCOPES = (Destroys.EPHEMERAL, Destroys.SYSTEM_VOLUMES, Destroys.MACHINE)
 _READER_THREADS = 8
 _VAULT_VOLUMES = ("vault-audit", "vault-snapshots")
@@ -210,7 +214,7 @@ class _Inventory:
         nodes -= {other.node for other in siblings if self._is_erased(other)}
         loss = DataLoss(wipe.step.id, wipe.machine, copy.name, copy.kind, tuple(sorted(nodes)))
         workload = self._stored.chain_names.get((copy.chain, copy.node), copy.chain)
-        return [loss] if nodes else [loss, replace(loss, name=f"{workload}:{LAST_COPY}")]
+        return [loss] if nodes else [loss, replace(loss, name=get_last_copy_name(workload))]
 
     def _read_files(self, node: str) -> StoredFiles | None:
         wipe = self._wipes[node]

@@ -202,15 +202,6 @@ def add_replica_waits(
     ]
 
 
-def build_chain_wait_settings(builder: PlanBuilder, chain_node: str, machine: str) -> dict[str, object]:
-    """Return the settings of the wait for a chain node, with the step that recorded whether it was Ready before."""
-    settings: dict[str, object] = {"pods": {f"{chain_node}-0": machine}}
-    for step in builder.steps:
-        if step.operation == "kubernetes.baseline":
-            settings["baseline"] = step.id
-    return settings
-
-
 def _get_baseline_step_id(machines: Sequence[Machine]) -> str:
     return f"kubernetes/workloads-before{_get_step_suffix(machines)}"
 

@@ -8,6 +8,7 @@ from meshlab.model.sanitize import join_truncated
 from meshlab.model.units import humanize_duration
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.data_loss import get_last_copy_name
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import build_plan
 from meshlab.provision.systems.chains import replica_steps
@@ -88,7 +89,7 @@ def _add_steps(
     seconds = sync_time.for_target(builder.target).quantile(0.5)
     duration = f"about {humanize_duration(seconds)}"
     settings = replica_steps.build_guard(name, [spare.name for spare in spares], 1)
-    settings["last_copy"] = replica_steps.get_last_copy_name(workload.name)
+    settings["last_copy"] = get_last_copy_name(workload.name)
     caution = (
         f"{workload.name} has no spare replica until {name} has synced, in {duration}"
         if len(spares) == 1

@@ -42,15 +42,14 @@ class PlanBuilder:
     edits: dict[str, tuple[FieldDiff, ...]] = field(default_factory=dict)
     """The changes that maintenance steps will make, by step id, if they are known in advance."""
 
-    losses: list[DataLoss] = field(default_factory=list)
-    """The data that steps erase without wiping a machine."""
-    report_only: bool = False
-    """Whether the plan only reports differences, so that none of them is a reason to refuse it."""
-
     completed_steps: frozenset[str] = frozenset()
     """The steps that have completed since the cluster was last destroyed. An existing cluster keeps their results."""
     cache: dict[Any, Any] = field(default_factory=dict, repr=False, compare=False)
     """Inputs that several steps need and that are read once, such as patch files."""
+    losses: list[DataLoss] = field(default_factory=list)
+    """The data that steps erase without wiping a machine."""
+    report_only: bool = False
+    """Whether the plan only reports differences, so that none of them is a reason to refuse it."""
 
     def __post_init__(self) -> None:
         self.topology = without_observed_hardware(self.topology)

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 _MAX_LISTED = 7
+LAST_COPY = "last-copy"
 CHAIN_DATA = "chain data"
 """The kind of a chain replica's volume. It needs consent even if other replicas remain."""
 
@@ -42,6 +43,11 @@ class DataLoss:
             remaining += ", but no quorum" if self.needs_consent and self.kind != CHAIN_DATA else ""
         location = "" if self.name.startswith(f"{self.machine}:") else f" on {self.machine}"
         return f"{self.name}{location} ({self.kind}): {remaining}"
+
+
+def get_last_copy_name(workload: str) -> str:
+    """Return the name with which an approval gives up the data of a chain that has no other synced replica."""
+    return f"{workload}:{LAST_COPY}"
 
 
 def list_last_copies(losses: Iterable[DataLoss]) -> tuple[str, ...]:

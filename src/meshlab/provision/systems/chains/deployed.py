@@ -11,9 +11,9 @@ from meshlab.model import MeshlabError, Workload
 from meshlab.model.chain_replicas import DATA_VOLUME, NAMESPACE, ChainReplica, list_replicas, name_replicas
 from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles import CHAINS
-from meshlab.model.profiles.deployment import KIND_LABELS, ROLE_LABEL
+from meshlab.model.profiles.deployment import KIND_LABELS, ROLE_LABEL, WORKLOAD_LABEL
 from meshlab.model.units import parse_kubernetes_quantity
-from meshlab.provision.manifests.chains import REPLICA_LABEL, WORKLOAD_LABEL
+from meshlab.provision.manifests.chains import REPLICA_LABEL
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.state.ownership import OWNER_ANNOTATION
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind

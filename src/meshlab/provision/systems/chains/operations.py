@@ -127,7 +127,7 @@ class WaitForChainHead(WaitForChainRpc):
             if watch.record(head, now, is_ready=replica.is_settled):
                 return Found({"said": watch.describe()})
             if now >= report_at:
-                status = Absent(f"{replica.name}: {watch.describe()}")
+                status = Absent(watch.describe())
                 report_at = now + _PROGRESS_INTERVAL_POLLS * timeouts.poll
             return status
 

@@ -1,12 +1,11 @@
-"""The names and Kubernetes status of the pods that run blockchain ("chain") nodes."""
+"""The Kubernetes status of the pods that run blockchain ("chain") nodes."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model import Workload
-from meshlab.model.chain_replicas import NAMESPACE, name_replicas
+from meshlab.model.chain_replicas import NAMESPACE
 from meshlab.model.parsing.coercion import dig
 from meshlab.provision.systems.kubernetes.calls import is_condition_true
 from meshlab.provision.systems.kubernetes.waits import describe_scheduling_failure, get_pod_phase
@@ -21,16 +20,6 @@ POD_STATUS_PERMISSIONS = frozenset(
 """The permissions that `find_pod_problems` needs."""
 PROXY_PERMISSIONS = frozenset(allow_kubernetes("get create", "pods/proxy", NAMESPACE))
 """The permissions to read a replica's head. They name no pod, because a replica's name depends on the cluster."""
-
-
-def get_machines_by_stateful_set(chain: Workload) -> dict[str, str]:
-    """Return the machine of each of a workload's nodes, by StatefulSet name."""
-    return {name: machine for machine, name in name_replicas(chain).items()}
-
-
-def list_chain_pods(chain: Workload) -> list[str]:
-    """Return the names of a workload's pods."""
-    return [f"{name}-0" for name in get_machines_by_stateful_set(chain)]
 
 
 def is_serving(pod: Mapping[str, Any] | None) -> bool:

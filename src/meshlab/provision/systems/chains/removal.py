@@ -9,13 +9,13 @@ from typing import Any
 from meshlab.model.chain_replicas import NAMESPACE
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.plan.data_loss import get_last_copy_name
 from meshlab.provision.systems.chains.deployed import DeployedReplica, DeployedVolume, get_deployed
 from meshlab.provision.systems.chains.replica_steps import (
     STOP_DURATION,
     add_erase_step,
     add_stop_step,
     build_guard,
-    get_last_copy_name,
     predict_outage,
 )
 from meshlab.provision.systems.kubernetes.steps import add_delete_step, refer_to

@@ -23,7 +23,7 @@ STARTUP_DURATIONS = {
 STOP_DURATION = StepDuration(30.0, 0.8, 1.0)
 ERASE_DURATION = StepDuration(60.0, 0.8, 1.0)
 SETTLE_S = 30.0
-"""The TTL of a Service's DNS records. Until then, a client may know only the replica that is stopped next."""
+"""The TTL of a headless Service's DNS records. Until then, a client may know only the replica that is stopped next."""
 
 
 def estimate_time_to_head(role: str, *, from_scratch: bool) -> StepDuration:
@@ -142,8 +142,3 @@ def add_erase_step(
     if last_copy and not other_copies and all(loss.name != last_copy for loss in builder.losses):
         builder.losses.append(DataLoss(step, replica.machine, last_copy, "the chain's last synced copy"))
     return step
-
-
-def get_last_copy_name(workload: str) -> str:
-    """Return the name with which an approval gives up a chain's last synced copy."""
-    return f"{workload}:last-copy"
