@@ -43,6 +43,7 @@ nav:
   - Bring up a cluster:
       - bring-up.md
       - deploy.md
+      - chains.md
       - team.md
       - patches.md
       - existing-vpc.md

@@ -13,7 +13,7 @@
 # %% [markdown]
 # # Day-two operations
 #
-# Reboots, upgrades and snapshots are plans too, with the same approval and controls as the
+# Reboots, upgrades, new chain clients and snapshots are plans too, with the same approval and controls as the
 # [bring-up](02-guided-bring-up.ipynb). The first half of this notebook needs only the spec. The second half runs one
 # operation on the embedded cluster, or on your target, once you approve it.
 
@@ -21,10 +21,13 @@
 SPEC = None
 OUT = "../out"
 TARGET = None  # None: the embedded cluster. For real infrastructure, the path of a target file.
-OPERATION = "reboot"  # or "upgrade", "snapshot", "defragment"
-MACHINE = None  # the machine to reboot; None: the last control plane node
+KUBECONFIG = None  # the kubeconfig of a cluster to which you deployed only the workloads
+OPERATION = "reboot"  # or "upgrade", "chain-image", "resync", "snapshot", "defragment"
+MACHINE = None  # the machine to reboot, or of the replica to resync; None: the last control plane node
 DRAIN = None  # None: evict its pods first if the node is Ready; False: do not
 TALOS = None  # the version to upgrade to; None: the version in the spec
+WORKLOAD = "ethereum"  # the chain that gets IMAGE, or whose replica on MACHINE is resynced
+IMAGE = None  # its new image; None: the image in the spec
 DRILL = False  # True: inject a fault into the embedded cluster instead of running the operation
 
 # %%
@@ -75,7 +78,7 @@ cluster.advise(*control_plane[: len(control_plane) // 2 + 1])
 # If none of the embedded cluster's control plane nodes is up yet, its bring-up panel appears here first.
 
 # %% tags=["varies"]
-live = cluster.bind(TARGET) if TARGET else cluster.emulate()
+live = cluster.bind(TARGET, kubernetes=KUBECONFIG) if TARGET or KUBECONFIG else cluster.emulate()
 status = live.status()
 if not live.binding.target.real and "up" not in set(status.to_frame().loc[control_plane, "state"]):
     bring_up = live.plan().widget()
@@ -92,15 +95,21 @@ status
 # The plan predicts how long each application is interrupted. For an upgrade, set `TALOS`: the plan is empty if every
 # machine already runs that version, and refused if meshlab or Omni does not support it. To rehearse an upgrade, bring
 # the embedded cluster up with an older version in the spec.
+#
+# A new `IMAGE` reaches one chain replica at a time, and each must follow the head again before the next restarts.
 
 # %% tags=["varies"]
 operations = {
     "reboot": {"reboot": MACHINE or control_plane[-1], "drain": DRAIN},
     "upgrade": {"upgrade": "talos"},
+    "chain-image": {"only": "workloads"},
+    "resync": {"resync": f"{WORKLOAD}@{MACHINE}"},
     "snapshot": {"snapshot": "etcd"},
     "defragment": {"defragment": True},
 }
 desired = live.update("versions", talos=talos) if OPERATION == "upgrade" else live
+if OPERATION == "chain-image" and IMAGE:
+    desired = live.update(WORKLOAD, image=IMAGE)
 plan = desired.plan(**operations[OPERATION])
 plan
 
@@ -133,11 +142,12 @@ else:
 # %% [markdown]
 # ## Other operations
 #
-# After an upgrade, set the new version in your spec too. Each of these plans has the same `.widget()`:
+# After an upgrade, set the new version or image in your spec too. Each of these plans has the same `.widget()`:
 #
 # | Operation | Plan |
 # |---|---|
 # | Upgrade Kubernetes | `live.update("versions", kubernetes=...).plan(upgrade="kubernetes")` |
+# | Add, move or remove a chain replica | `live.update("tron", machines=[...], replicas=...).plan()` |
 # | Add a machine | `live.add_machine(name, like=...).plan()` |
 # | Remove a machine | `live.plan(retire=name)` |
 # | Rotate a CA | `live.plan(rotate_ca="talos")` |
