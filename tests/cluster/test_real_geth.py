@@ -14,21 +14,13 @@ from support import needs
 from support.clock import until
 from support.real_cluster import programs
 from support.real_cluster.images import Image
+from support.real_cluster.private_chain import NO_PEERS, build_lighthouse_image
 from support.real_workloads import apply, removing_workloads, write_spec
 
 pytestmark = pytest.mark.nightly
 
 POD = ("--namespace=chains", "pod/ethereum-0")
 STORAGE_PATH = "/var/local/geth"
-NO_PEERS = ("GETH_NODISCOVER=true", "GETH_MAXPEERS=0", "GETH_NAT=none")
-FAKE_LIGHTHOUSE = """#!/bin/sh
-mkdir -p /tmp/eth/v1/node
-touch /tmp/eth/v1/node/version
-trap 'exit 0' TERM
-httpd -f -p 5052 -h /tmp &
-wait
-"""
-"""It only answers the startup probe: Lighthouse cannot start without its checkpoint server."""
 
 
 @pytest.fixture(scope="session")
@@ -41,14 +33,9 @@ def genesis_time(geth, real_cluster, tmp_path):
     """Deploy the node with a plan. Its only block lies in the future, so that its head stays recent."""
     image = meshlab.reference()["ethereum"].image
     assert image.rpartition(":v")[2] in programs.run(geth, "version")
-    lighthouse = tmp_path / "lighthouse"
-    lighthouse.write_text(FAKE_LIGHTHOUSE)
-    lighthouse.chmod(0o755)
     node = real_cluster.nodes["w-1"]
     node.load_image(Image({"/usr/local/bin/geth": geth}, ("geth",), env=(*NO_PEERS, "GETH_CACHE=64")), image)
-    node.load_image(
-        Image({"/usr/local/bin/lighthouse": lighthouse}), chains.CHAINS["ethereum"].containers[1].image
-    )
+    node.load_image(build_lighthouse_image(tmp_path), chains.CHAINS["ethereum"].containers[1].image)
 
     timestamp = int(time.time()) + 3600
     genesis = json.loads(node.run(geth, "--dev", "dumpgenesis")) | {"timestamp": hex(timestamp)}
