@@ -77,6 +77,7 @@ VALID_VALUES = {
     "machines": ("master-1", "master-2", "worker-1"),
     "patches": (InlinePatch("machine: {sysctls: {a: b}}"),),
     "disruption_budget": c.DisruptionBudget(1),
+    "replica_names": (("worker-1", "node"),),
     "reserved_cores": 1.0,
     "reserved_memory": 1.0,
     "zone": "us-east-1b",
