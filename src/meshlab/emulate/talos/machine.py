@@ -202,6 +202,7 @@ class Machine:
         elif self.stage in ("booting", "running"):
             # A new volume is created at once. An existing one is left alone until the next boot.
             self.disk.formats = read_volume_formats(parse_documents(text)) | self.disk.formats
+            self._mount_user_volumes(view)
             status_resources.publish(self)
             self.site.hooks.sync_node(self)
             self._spawn(self._install_api_certificate())
@@ -211,6 +212,10 @@ class Machine:
                 previous
             ) != status_resources.get_mesh_settings(view):
                 self._spawn(self._join_mesh())  # other changes must not interrupt the tunnels
+
+    def _mount_user_volumes(self, config: ConfigView) -> None:
+        for volume in config.get_documents("UserVolumeConfig"):
+            self.disk.user_volume(str(volume["name"])).mkdir(parents=True, exist_ok=True, mode=0o700)
 
     def try_config(self, text: str, seconds: float) -> None:
         """Apply a configuration in try mode: roll it back after ``seconds``, unless the machine reboots first."""
@@ -390,8 +395,7 @@ class Machine:
         self.services.set("apid", "Waiting", "Waiting for a certificate")
         self._spawn(self._install_api_certificate())
         await self._join_mesh()
-        for volume in config.get_documents("UserVolumeConfig"):
-            self.disk.user_volume(str(volume["name"])).mkdir(parents=True, exist_ok=True, mode=0o700)
+        self._mount_user_volumes(config)
         self.services.set("kubelet", "Preparing", "Running pre state")
         self._spawn(self._start_kubelet())
         if config.is_control_plane:
