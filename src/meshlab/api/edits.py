@@ -425,8 +425,9 @@ def _rename_references(spec: Entry, old: str, new: str) -> None:
         for item in (component, *component.get("rules", ()), *component.get("egress", ()))
     )
     for entry, keys in chain(edges, steps, ((item, _REFERENCE_KEYS) for item in entries_and_rules)):
-        if old in entry.get("inferred-from", ()):
-            entry["inferred-from"][str(new)] = entry["inferred-from"].pop(old)
+        for mapping in (entry.get("inferred-from", {}), entry.get("replica-names", {})):
+            if old in mapping:
+                mapping[str(new)] = mapping.pop(old)
         for key in entry.keys() & set(keys):
             if isinstance(entry[key], list):
                 entry[key] = [new if name == old else name for name in entry[key]]

@@ -22,6 +22,7 @@ _FREE_FORM_MAPPINGS = (
     "extended-resources",
     "images",
     "inferred-from",
+    "replica-names",
     "assumed",
 )
 """Mappings whose keys are the user's text, in which an underscore is not a dash."""

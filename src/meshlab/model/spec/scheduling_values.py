@@ -62,7 +62,7 @@ def _parse_sources(value: Any) -> Labels:
 
 def _parse_replica_names(value: Any) -> Labels:
     if not isinstance(value, dict) or not all(isinstance(item, str) for item in value.values()):
-        raise ValueError("expected names by machine, such as {worker-2: ethereum-0}")
+        raise ValueError("expected names by machine, such as {worker-2: rpc-0}")
     names = list(value.values())
     for name in names:
         if not re.fullmatch(r"[a-z0-9]([-a-z0-9]{0,50}[a-z0-9])?", name):

@@ -393,7 +393,7 @@ class WorkloadSpec(ApplicationSpec):
         description="Folder on the nodes that holds the local volumes of `--only workloads`; default: /var/mnt.",
     )
     replica_names: ReplicaNames = Field(
-        (), description="StatefulSet name of each chain replica by machine, such as {worker-2: ethereum-0}."
+        (), description="StatefulSet name of each chain replica by machine, such as {worker-2: rpc-0}."
     )
     consensus_image: Image = Field("", description="Image of Ethereum's consensus client (Lighthouse).")
     chain_network: Name | Literal[""] = Field(

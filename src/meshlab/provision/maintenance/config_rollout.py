@@ -254,8 +254,8 @@ def _add_turns(builder: PlanBuilder, observed: ObservedState, rollout: Rollout, 
         caution = explain_skipped_drain(observed, machine, drain) if may_reboot else ""
         drained = may_reboot and not caution
         awaits_workloads = drained or (rollout.healthy and machine.name in interrupted)
-        if awaits_workloads:
-            previous = (add_workload_baseline(builder, [machine], *previous),)
+        if awaits_workloads or may_reboot:  # The application guard checks only steps that follow a baseline.
+            previous = (add_workload_baseline(builder, [machine], *previous, repair=not awaits_workloads),)
         if drained:
             previous = (add_drain_step(builder, machine, *previous),)
         last_step = _get_config_step(builder, machine) if is_direct else _add_omni_turn(builder, machine)

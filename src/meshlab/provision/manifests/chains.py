@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from meshlab.model import Workload, profiles
-from meshlab.model.chain_replicas import DATA_VOLUME, NAMESPACE, ChainReplica, ReplicaVolume
+from meshlab.model.chain_replicas import DATA_VOLUME, NAMESPACE, ChainReplica, ReplicaVolume, as_designed
 from meshlab.model.constraints import Container, parse_taint
 from meshlab.model.profiles.deployment import (
     KIND_LABELS,
@@ -54,7 +54,7 @@ def build_disruption_budget(workload: Workload, *, shares_role: bool) -> Manifes
 
     Unless another workload has the same role, it selects by role, which also covers the pods of earlier releases.
     """
-    if (budget := workload.budget) is None:
+    if (budget := as_designed(workload).budget) is None:
         return None
     labels = _build_pod_labels(workload) if shares_role else build_labels(workload.role)
     return {

@@ -79,7 +79,7 @@ WHEN_UNDONE = _index(
         Destroys.KEYS: "aws.disk-key aws.seal-key omni.join-token",
         Destroys.OBJECTS: """
             kubernetes.apply kubernetes.vault-tls kubernetes.jwt kubernetes.solana-identity
-            kubernetes.load-balancers kubernetes.claim vault.storage
+            kubernetes.load-balancers kubernetes.claim vault.storage chains.replica
         """,
         Destroys.RAFT_MEMBER: "talos.member talos.rejoin",
         Destroys.SYSTEM_VOLUMES: "talos.config omni.cluster",

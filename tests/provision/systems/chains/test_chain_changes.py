@@ -181,3 +181,11 @@ def test_without_kubernetes_no_volume_or_pod_changes_before_the_names_are_confir
     steps = [step.id for step in plan if step.id.endswith(("-volume", "-statefulset"))]
     assert len(steps) == 12 and set(steps) <= plan.descendants("chains/as-planned")
     assert "kubernetes/tron-0-statefulset" in plan.ancestors("kubernetes/tron-1-statefulset")
+
+
+def test_replicas_that_share_a_secret_share_its_step(hardened):
+    plan = plan_chains(hardened.topology)
+    [step] = (step for step in plan if step.operation == "kubernetes.jwt")
+    assert {"kubernetes/ethereum-0-statefulset", "kubernetes/ethereum-1-statefulset"} <= plan.descendants(
+        step.id
+    )

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from fakes.chain_objects import deploy
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.target import TargetTimeouts
 from meshlab.provision.drain_preview import preview_drains
@@ -19,6 +20,7 @@ from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.connections import Connections
+from meshlab.provision.systems.chains import operations
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.readiness import SKIP_LABEL
 from meshlab.provision.systems.operations import create_operation
@@ -188,7 +190,8 @@ def test_a_reboot_drains_or_says_that_it_does_not(
     assert bool(plan["talos/reboot-worker-1"].caution) != drains
 
 
-def test_a_chain_node_that_was_already_failing_is_not_awaited(fake):
+def test_a_chain_node_that_was_already_failing_is_not_awaited(fake, cluster, monkeypatch):
+    monkeypatch.setattr(operations, "read_chains", lambda _: deploy(cluster))
     failing = make_pod("solana-0", "StatefulSet/solana", ready=False)
     failing["metadata"]["namespace"] = "chains"
     fake.reboot([failing], [failing])

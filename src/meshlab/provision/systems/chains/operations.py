@@ -15,6 +15,7 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOperation
+from meshlab.provision.systems.kubernetes.waits import get_pod_phase
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
@@ -73,20 +74,20 @@ class WaitForChainRpc(PodWatchingOperation, WaitOperation):
             return self._wait(context)
         try:
             timeout_s = context.target.timeouts.pods_running
-            self.wait_until(context, lambda: self._check_scheduled(context), timeout_s)
+            self.wait_until(context, lambda: self._check_started(context), timeout_s)
             return self._wait(context)
         except StepFailed as error:
             if not context.stop.is_set():
                 error.args = (f"{error}\n{self.settings['rollback']}",)
             raise
 
-    def _check_scheduled(self, context: OperationContext) -> Probe:
-        """A pod that has no node is not syncing, so it does not get the long timeout."""
+    def _check_started(self, context: OperationContext) -> Probe:
+        """A Pending pod is not syncing, so it does not get the long timeout."""
 
         def check() -> Probe:
             replica = read_chains(context).find(self.settings["role"], self.settings["machine"])
             pod = replica.pod if replica else None
-            if pod and pod["spec"].get("nodeName") and "deletionTimestamp" not in pod["metadata"]:
+            if pod and get_pod_phase(pod) == "Running" and "deletionTimestamp" not in pod["metadata"]:
                 return Found()
             return self.check(context)
 

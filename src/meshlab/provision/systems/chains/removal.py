@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.chain_replicas import NAMESPACE, as_designed
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.data_loss import get_last_copy_name
@@ -104,7 +104,9 @@ def _add_shared_removals(
 
 def add_budget_removals(builder: PlanBuilder, *prerequisites: str) -> None:
     """Delete the budgets of chains that no longer have one. With one replica left, it would block every drain."""
-    wanted = {chain.name for chain in builder.list_chain_workloads() if chain.machines and chain.budget}
+    wanted = {
+        chain.name for chain in builder.list_chain_workloads() if chain.machines and as_designed(chain).budget
+    }
     for budget in get_deployed(builder).budgets:
         if (name := budget["metadata"]["name"]) not in wanted:
             add_delete_step(

@@ -175,6 +175,9 @@ def add_chain_secret_steps(builder: PlanBuilder, role: str, name: str, prerequis
         "namespace": NAMESPACE,
         "kept": [secret.stored_name.format(node=name)],
     }
+    # Replicas that share a Secret share its step. Two steps would race to generate it.
+    if existing := [step.id for step in builder.steps if step.settings == settings]:
+        return existing
     step = builder.add(
         f"kubernetes/{name}-{secret.volume}",
         secret.operation,
