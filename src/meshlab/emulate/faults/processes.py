@@ -224,7 +224,8 @@ def get_component_process(cluster: EmulatedCluster, component: str, machine: str
     topology = cluster.topology
     spec = topology[component]
     _ = topology.machine(machine)
-    raise_if_invalid(check_process(component, machine, topology))
+    if not (isinstance(spec, Workload) and spec.is_blockchain):  # Its replicas can have moved since `up`.
+        raise_if_invalid(check_process(component, machine, topology))
     if isinstance(spec, RaftGroup) and spec.engine == "etcd":
         name = f"etcd-{machine}"
     elif isinstance(spec, Service):
