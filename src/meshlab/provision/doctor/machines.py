@@ -133,6 +133,11 @@ def check_user_volumes(
     check_id = f"volume.ready/{machine.name}"
     if names := [volume["name"] for volume in disks.build_disk_settings(builder, machine)["user_volumes"]]:
         if unready := disks.describe_unready_volumes(context, machine.address, names):
-            yield CheckResult(check_id, "fail", "; ".join(unready), disks.VOLUME_HINT)
+            if all(problem.endswith(disks.NOT_CONFIGURED) for problem in unready):
+                yield CheckResult(
+                    check_id, "unknown", "; ".join(unready), "its disk needs unpartitioned space"
+                )
+            else:
+                yield CheckResult(check_id, "fail", "; ".join(unready), disks.VOLUME_HINT)
         else:
             yield CheckResult(check_id, "pass", f"ready: {', '.join(names)}")

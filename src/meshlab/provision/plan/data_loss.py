@@ -69,5 +69,9 @@ def format_data_losses(losses: Sequence[DataLoss]) -> list[str]:
     if len(ordered) > _MAX_LISTED:
         lines.append(f"  and {len(ordered) - _MAX_LISTED} more; the preview of each step lists its data")
     if names := list_last_copies(losses):
-        lines.append(f"move the data first, or add to the approval phrase: {format_consent(names)}")
+        is_copied = all(
+            loss.kind == CHAIN_DATA and loss.other_copies for loss in losses if loss.needs_consent
+        )
+        advice = "to erase it, add" if is_copied else "move the data first, or add"
+        lines.append(f"{advice} to the approval phrase: {format_consent(names)}")
     return lines

@@ -59,7 +59,7 @@ def require_data_consent(plan: Plan, wipes: Collection[str]) -> None:
     """Raise `NotApproved` unless `wipes` names every last copy that the plan destroys."""
     if missing := [name for name in plan.last_copies if name not in wipes]:
         raise NotApproved(
-            f"this plan may destroy the last copy of {', '.join(missing)}. Move the data first, or approve with:"
+            f"this plan erases {', '.join(missing)}. Move any data that you need first, or approve with:"
             f" {format_approval_phrase(plan)} {format_consent(plan.last_copies)}"
         )
 

@@ -16,6 +16,7 @@ from meshlab.model.parsing.coercion import dig
 from meshlab.model.sanitize import join_names
 from meshlab.model.units import parse_kubernetes_quantity
 from meshlab.provision.plan.data_loss import format_consent
+from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.chains.deployed import READ_PERMISSIONS, DeployedReplica, read_chains
 from meshlab.provision.systems.chains.pods import PROXY_PERMISSIONS
@@ -157,8 +158,9 @@ class ScaleReplica(Operation):
         replica = read_chains(context).get(self.settings["replica"])
         if self.settings["count"]:
             return Found() if replica and replica.is_started else Absent()
-        is_running = replica and (replica.is_started or replica.pod)
-        return Absent(f"{self.settings['replica']} has not stopped yet") if is_running else Found()
+        if replica and (replica.is_started or replica.pod):
+            return Found({}, (FieldDiff("spec.replicas", 1, 0, f"{replica.name} has not stopped yet"),))
+        return Found()
 
     def perform(self, context: OperationContext) -> Result:
         api, count = context.connections.kubernetes, self.settings["count"]
@@ -199,7 +201,7 @@ class EraseVolumes(PodWatchingOperation):
         return find_existing_object(context, f"kubernetes/{name}-statefulset", _refer_to_replica(name))
 
     def probe(self, context: OperationContext) -> Probe:
-        return Absent()
+        return Found({}, (FieldDiff("files", "chain data", None, "the volumes are emptied"),))
 
     def perform(self, context: OperationContext) -> Result:
         if missing := set(self.settings["erases"]) - _list_approved_wipes(context):

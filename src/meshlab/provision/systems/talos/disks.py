@@ -258,6 +258,9 @@ def guard_disks(
     return results[0].detail
 
 
+NOT_CONFIGURED = "has not been created yet"
+
+
 def describe_unready_volumes(context: OperationContext, address: str, names: Sequence[str]) -> list[str]:
     """Describe each of a configured machine's user volumes that is not ready, with the error from Talos."""
     with (
@@ -267,8 +270,9 @@ def describe_unready_volumes(context: OperationContext, address: str, names: Seq
         statuses = {resource.id: resource.data for resource in client.list(VOLUME_STATUS)}
     problems = []
     for name in names:
-        status = statuses.get(f"u-{name}", {"phase": "missing"})
-        if status["phase"] != "ready":
+        if (status := statuses.get(f"u-{name}")) is None:
+            problems.append(f"volume {name} {NOT_CONFIGURED}")
+        elif status["phase"] != "ready":
             problem = f"volume {name} is in phase {status['phase']}: {status.get('errorMessage', '')}"
             problems.append(problem.removesuffix(": "))
     return problems
