@@ -446,11 +446,13 @@ def _describe_drift(plan: Plan, context: OperationContext, extras: list[DriftEnt
         for step in changed_steps
         if step.id in plan.missing_prerequisites
     ]
-    differences = []
-    for step in changed_steps:
-        if step.intent == "remove":
-            differences.append(DriftEntry(step.id, step.natural_key, "extra", _DEPARTING_MESSAGE))
-        elif step.id not in plan.missing_prerequisites and step.operation not in _REMOVAL_STAGES:
+    removals = [step for step in changed_steps if step.intent == "remove"]
+    # Reversed, so that a replica's StatefulSet precedes its other objects.
+    differences = [
+        DriftEntry(step.id, step.natural_key, "extra", _DEPARTING_MESSAGE) for step in removals[::-1]
+    ]
+    for step in (step for step in changed_steps if step not in removals):
+        if step.id not in plan.missing_prerequisites and step.operation not in _REMOVAL_STAGES:
             details = (plan.reasons.get(step.id) or "does not exist", last_changes.get(step.id))
             differences.append(make_entry(step, ": ".join(filter(None, details))))
     for name, step_id in unowned_steps.items():

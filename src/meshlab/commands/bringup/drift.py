@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+import textwrap
 from typing import TYPE_CHECKING
 
 import typer
@@ -28,6 +29,7 @@ from meshlab.model.sanitize import format_count, join_truncated
 if TYPE_CHECKING:
     from meshlab.api.live.drift import DriftReport
 
+_MAX_DIFFERENCE_CHARS = 240
 RESOURCES_TIMEOUT_S = 3600.0
 """A large cluster behind a slow tunnel takes minutes to compare, and the user can interrupt the command."""
 
@@ -75,6 +77,10 @@ def drift(
 def _format_drift(report: DriftReport, next_action: str, verbose: bool) -> str:
     document = report.to_dict()
     rows = [list(entry.values()) for entry in document["drift"]]
+    if not verbose:  # One long row would leave no room on the screen for any.
+        rows = [
+            [*row[:-1], textwrap.shorten(row[-1], _MAX_DIFFERENCE_CHARS, placeholder=" …")] for row in rows
+        ]
     unchecked = [*document["unseen"], *(document["below"] if verbose else ())]
     for entry in unchecked:
         prefix = "" if entry["reason"].startswith("not checked") else "not checked: "
