@@ -167,9 +167,13 @@ def make_edit(live, edit, rng):
     return live.update("tron", **changes.get(edit, {"machines": machines, "replicas": len(machines)})), {}
 
 
+def give_consent(plan):
+    return " ".join([plan.approval, *(f"wipe {name}" for name in plan.last_copies)])
+
+
 def apply_and_kill(lab, desired, options, plan, rng):
     """Apply a plan, and kill its runner while a random change is in progress. Then repeat the command."""
-    phrase = " ".join([plan.approval, *(f"wipe {name}" for name in plan.last_copies)])
+    phrase = give_consent(plan)
     run = plan.apply(phrase, wait=False, progress=False)
     changes = [step.id for step in plan.plan.changes]
     victim = rng.choice(changes)
@@ -208,8 +212,7 @@ def check_edit(lab, edit, rng, *, freezes, kills):
     if kills and not plan.empty:
         apply_and_kill(lab, desired, options, plan, rng)
     elif not plan.empty:
-        phrase = " ".join([plan.approval, *(f"wipe {name}" for name in plan.last_copies)])
-        plan.apply(phrase, wait=False, progress=False).wait(RUN_TIMEOUT)
+        plan.apply(give_consent(plan), wait=False, progress=False).wait(RUN_TIMEOUT)
 
     assert watcher.fewest_ready > 0 or stated_outage, lab.log
     assert watcher.list_erased() == {name for name in plan.last_copies if name != "tron:last-copy"}, lab.log
@@ -236,3 +239,19 @@ def test_random_edits(lab, seed):
     rng = random.Random(seed)
     for edit in rng.sample(EDITS, len(EDITS)):
         check_edit(lab, edit, rng, freezes=rng.random() < 0.4, kills=rng.random() < 0.5)
+
+
+@pytest.mark.nightly
+def test_a_disk_is_replaced_during_a_paused_resync(lab):
+    check_edit(lab, "add", random.Random(0), freezes=False, kills=False)
+    machines = lab.live["tron"].machines
+    lab.watcher.begin()
+    plan = lab.live.plan(resync=f"tron@{machines[0]}")
+    [erase] = (step for step in plan.to_frame().index if step.startswith("chains/erase-"))
+    run = plan.apply(give_consent(plan), until=erase, progress=False)
+    lab.emulate("pull-disk", machines[0])
+    lab.emulate("heal")
+    assert run.resume(wait=True).state == "done"
+    lab.wait_until_ready(machines)
+    assert lab.watcher.fewest_ready > 0 and lab.watcher.list_erased() == set(plan.last_copies)
+    assert lab.live.plan().empty
