@@ -282,7 +282,7 @@ class PlanRequest:
         if self.adopt:
             return plan_adoption(topology, target, mode, only_workloads=bool(self.only))
         if self.resync:
-            return resync.plan_resync(topology, target, self.resync, compare_live=compare_live)
+            return resync.plan_resync(topology, target, self.resync)
         if self.only and self.destroy:
             return plan_workload_removal(topology, target, compare_live=compare_live)
         if self.only:

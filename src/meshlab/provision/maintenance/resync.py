@@ -17,7 +17,7 @@ from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
 from meshlab.provision.workloads import has_only_workloads, tie_to_cluster
 
 
-def plan_resync(topology: Topology, target: Target, subject: str, *, compare_live: bool = True) -> Plan:
+def plan_resync(topology: Topology, target: Target, subject: str) -> Plan:
     """Plan the resync of a replica, given as ``WORKLOAD@MACHINE``, or return the unfinished plan for this.
 
     Raises
@@ -29,10 +29,6 @@ def plan_resync(topology: Topology, target: Target, subject: str, *, compare_liv
     """
     workload, machine = _parse_subject(topology, subject)
     subject = f"{workload.name}@{machine}"
-    if not compare_live:
-        raise CannotPlan(
-            "a resync is planned from the running replicas: bind the cluster, and omit --offline"
-        )
 
     def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         deployed = require_deployed(builder, observed.context)
@@ -95,9 +91,10 @@ def _add_steps(
         if len(spares) == 1
         else ""
     )
-    if not spares:
-        caution = f"{workload.name} has no other synced replica, so it is down until {name} has synced, in {duration}"
-    settings |= replica_steps.predict_outage(workload.name, workload.replicas, 0.0 if spares else seconds)
+    is_down = len(spares) < workload.min_ready
+    if is_down:
+        caution = f"{workload.name} has too few other synced replicas, so it is down until {name} has synced, in {duration}"
+    settings |= replica_steps.predict_outage(workload.name, workload.replicas, seconds if is_down else 0.0)
     step = replica_steps.add_stop_step(builder, replica, settings, caution=caution)
     volumes = [volume for volume in replica.volumes if volume.volume]
     step = replica_steps.add_erase_step(

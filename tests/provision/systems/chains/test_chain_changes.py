@@ -189,3 +189,8 @@ def test_replicas_that_share_a_secret_share_its_step(hardened):
     assert {"kubernetes/ethereum-0-statefulset", "kubernetes/ethereum-1-statefulset"} <= plan.descendants(
         step.id
     )
+
+
+def test_a_rollout_below_min_ready_is_an_outage(hardened):
+    strict = hardened.update("tron", min_ready=2)
+    assert predict_downtime(plan_change(strict, strict.update("tron", image=NEW_IMAGE)), strict) > 0

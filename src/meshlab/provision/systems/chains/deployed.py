@@ -106,6 +106,11 @@ class DeployedReplica:
         return next(hosts, get_pinned_machine(self.stateful_set["spec"]["template"]["spec"]))
 
     @property
+    def grace_s(self) -> int:
+        """How long its pod may take to stop."""
+        return int(self.stateful_set["spec"]["template"]["spec"]["terminationGracePeriodSeconds"])
+
+    @property
     def is_started(self) -> bool:
         return bool(self.stateful_set["spec"].get("replicas", 1))
 

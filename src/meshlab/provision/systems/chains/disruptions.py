@@ -175,7 +175,8 @@ class ScaleReplica(Operation):
             ):
                 # No kubelet would confirm the deletion. Nothing else will run with this pod's identity.
                 api.delete("v1", "Pod", f"{self.settings['replica']}-0", NAMESPACE, grace_s=0)
-        return _wait(self, context, lambda: self.probe(context), context.target.timeouts.pods_running)
+        timeout_s = context.target.timeouts.pods_running + self.settings.get("grace_s", 0)
+        return _wait(self, context, lambda: self.probe(context), timeout_s)
 
 
 class EraseVolumes(PodWatchingOperation):

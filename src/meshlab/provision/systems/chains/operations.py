@@ -28,7 +28,8 @@ class WaitForChainRpc(PodWatchingOperation, WaitOperation):
     """Wait until a chain node serves RPC on its assigned worker. It does not have to be in sync.
 
     Settings: `pods`, the machine of each by name; or the `role` and `machine` of a replica that may not be deployed.
-    A change to a running chain also has `rollback`, which is added to the message of a failure.
+    A change to a running chain also has `rollback`, which is added to the message of a failure, and the `grace_s`
+    of the pod that it replaces.
     """
 
     name = "chains.serves"
@@ -73,7 +74,7 @@ class WaitForChainRpc(PodWatchingOperation, WaitOperation):
         if "rollback" not in self.settings:
             return self._wait(context)
         try:
-            timeout_s = context.target.timeouts.pods_running
+            timeout_s = context.target.timeouts.pods_running + self.settings.get("grace_s", 0)
             self.wait_until(context, lambda: self._check_started(context), timeout_s)
             return self._wait(context)
         except StepFailed as error:

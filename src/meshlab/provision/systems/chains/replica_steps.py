@@ -103,7 +103,7 @@ def add_stop_step(
         "Its data can be erased only once the client has shut down.",
         STOP_DURATION,
         *prerequisites,
-        settings={**settings, "machine": replica.machine, "count": 0},
+        settings={**settings, "machine": replica.machine, "count": 0, "grace_s": replica.grace_s},
         effects=list_outage_effects(settings),
         caution=caution,
     )

@@ -148,11 +148,12 @@ def _add_apply_step(builder: PlanBuilder, change: ReplicaChange, guard: dict[str
     if change.interrupts:
         seconds = _estimate_wait(change).for_target(builder.target).quantile(0.5)
         duration = f"about {humanize_duration(seconds)}"
-        outage = predict_outage(workload, replica.workload.replicas, 0.0 if guard["needed"] else seconds)
-        if not guard["needed"]:
+        is_down = guard["needed"] < replica.workload.min_ready
+        outage = predict_outage(workload, replica.workload.replicas, seconds if is_down else 0.0)
+        if is_down:
             cautions.append(
-                f"{workload} has one replica, so it is down for {duration} while {replica.name} restarts. To avoid"
-                " the outage, add a second replica"
+                f"{workload} has no spare replica, so it is down for {duration} while {replica.name} restarts. To"
+                " avoid the outage, add a replica"
             )
         elif len(guard["spares"]) == 1:
             cautions.append(f"{workload} has no spare replica while each one restarts, for {duration}")
@@ -178,6 +179,7 @@ def _add_rpc_wait(builder: PlanBuilder, change: ReplicaChange, apply_step: str, 
     effects: tuple[Effect, ...] = ()
     if rollback:
         settings |= {"role": replica.role, "machine": replica.machine, "rollback": rollback}
+        settings["grace_s"] = change.deployed.grace_s if change.deployed else 0
     else:
         final_state = State.SYNCING if builder.target.real else State.UP
         effects = (Effect(replica.role, during=State.SYNCING, after=final_state),)
