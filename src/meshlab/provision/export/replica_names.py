@@ -27,7 +27,7 @@ def read_exported_chains(path: Path) -> DeployedChains:
     try:
         documents = parse_yaml_documents(read_text(path, hint=hint), str(path))
         chains = parse_chains(item for item in documents if item)
-        if all(replica.machine for replica in chains.replicas):
+        if any(documents) and all(replica.machine for replica in chains.replicas):
             return chains
     except InputError as error:
         raise InputError(replace(problem, hint=hint) for problem in error.problems) from None

@@ -93,7 +93,7 @@ def _add_steps(
     )
     is_down = len(spares) < workload.min_ready
     if is_down:
-        caution = f"{workload.name} has too few other synced replicas, so it is down until {name} has synced, in {duration}"
+        caution = f"{workload.name} has no synced spare, so it is down until {name} has synced, in {duration}"
     settings |= replica_steps.predict_outage(workload.name, workload.replicas, seconds if is_down else 0.0)
     step = replica_steps.add_stop_step(builder, replica, settings, caution=caution)
     volumes = [volume for volume in replica.volumes if volume.volume]

@@ -35,7 +35,7 @@ def test_names_survive_in_the_same_directory_and_with_the_printed_advice(tmp_pat
     )
 
 
-@pytest.mark.parametrize("text", ["kind: [", "- a list", "kind: StatefulSet"])
+@pytest.mark.parametrize("text", ["", "kind: [", "- a list", "kind: StatefulSet"])
 def test_an_unreadable_earlier_export_is_not_overwritten(tmp_path, text):
     (manifests := tmp_path / "out/kubernetes.yaml").parent.mkdir()
     manifests.write_text(text)
