@@ -18,11 +18,11 @@ from meshlab.model.components import Disk, Workload
 from meshlab.model.constraints import Container, DisruptionBudget, Volume
 from meshlab.model.data_files import read_bundled_csv
 from meshlab.model.profiles import CHAINS
-from meshlab.model.profiles.deployment import ChainDeployment
+from meshlab.model.profiles.deployment import CHAIN_NAMESPACE, ChainDeployment
 from meshlab.model.topology import Topology
 from meshlab.model.volume_layout import place_volumes
 
-NAMESPACE = "chains"
+NAMESPACE = CHAIN_NAMESPACE
 DATA_VOLUME = "data"
 MAX_NAME_LENGTH = 52
 """A StatefulSet with a longer name cannot create pods, because their revision label would exceed 63 characters."""

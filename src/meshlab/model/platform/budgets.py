@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from meshlab.model.chain_replicas import NAMESPACE as CHAIN_NAMESPACE
 from meshlab.model.components import Workload
 from meshlab.model.constraints import DisruptionBudget
 from meshlab.model.platform.platform import Platform
+from meshlab.model.profiles.deployment import CHAIN_NAMESPACE
 
 VAULT_BUDGET = DisruptionBudget(max_unavailable=1)
 """The budget with which meshlab deploys Vault. It applies unless the spec states another."""

@@ -13,6 +13,7 @@ from meshlab.model.constraints import DisruptionBudget
 ROLE_LABEL = "app.kubernetes.io/name"
 KIND_LABELS = {"meshlab/kind": "chain"}
 """With `ROLE_LABEL`, the labels of a chain's pods."""
+CHAIN_NAMESPACE = "chains"
 WORKLOAD_LABEL = "meshlab/workload"
 """The name of a pod's workload. Pods that release 0.4.0 or earlier deployed lack it."""
 LOST_NODE_TAINTS = ("node.kubernetes.io/not-ready:NoExecute", "node.kubernetes.io/unreachable:NoExecute")

@@ -16,6 +16,7 @@ from meshlab.provision.export.aws import EXPORTERS
 from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.systems.chains.rollout import applies_replica
 from meshlab.provision.systems.talos.patches.references import list_planned_documents
 
 _EXPORTED_OPERATIONS = frozenset({*EXPORTERS, "aws.vpc-dns", "omni.cluster", "talos.config"})
@@ -72,7 +73,7 @@ def _describe_differences(step: Step) -> Iterator[str]:
     settings = step.settings
     if step.operation == "aws.scaling-group":
         yield f"Auto Scaling group {settings['name']} starts empty: attach its instance"
-    if step.operation == "chains.replica" and settings["spares"]:
+    if applies_replica(step) and settings["spares"]:
         yield "kubectl restarts all replicas of a chain together: apply each once the previous one is Ready"
     if step.operation not in ("omni.cluster", "talos.config"):
         return

@@ -95,7 +95,7 @@ def _refer_to_replica(name: str) -> dict[str, Any]:
 
 
 class ApplyReplica(ApplyManifest):
-    """Apply a replica's StatefulSet. If that replaces its pod, return only once the old pod is out of service."""
+    """Update a replica's StatefulSet. If that replaces its pod, return only once the old pod is out of service."""
 
     name = "chains.replica"
 

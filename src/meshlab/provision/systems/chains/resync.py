@@ -9,6 +9,7 @@ from meshlab.model.profiles.deployment import ROLE_LABEL
 from meshlab.model.units import humanize_duration
 from meshlab.parameters import Parameters
 from meshlab.provision.plan.plan import Action, Plan
+from meshlab.provision.systems.chains.rollout import applies_replica
 
 
 def describe_resyncs(plan: Plan, topology: Topology) -> list[str]:
@@ -18,7 +19,7 @@ def describe_resyncs(plan: Plan, topology: Topology) -> list[str]:
     parameters = Parameters.defaults()
     warnings = []
     for step in plan:
-        if step.operation != "chains.replica":
+        if not applies_replica(step):
             continue
         stateful_set = step.settings["manifest"]
         machine = get_pinned_machine(stateful_set["spec"]["template"]["spec"])

@@ -125,6 +125,11 @@ def add_rollout_steps(
     return head_waits
 
 
+def applies_replica(step: Step) -> bool:
+    """Return whether a step applies the StatefulSet of a chain replica."""
+    return "replica" in step.settings and "manifest" in step.settings
+
+
 def stops_serving_replica(step: Step) -> bool:
     """Return whether a step of a bring-up can take a Ready replica down. It must not overlap with a reboot."""
     return "outage" in step.settings or step.operation == "chains.scale"
@@ -161,7 +166,7 @@ def _add_apply_step(builder: PlanBuilder, change: ReplicaChange, guard: dict[str
         cautions.append(_MIGRATION_WARNING)
     return builder.add(
         f"kubernetes/{replica.name}-statefulset",
-        "chains.replica",
+        "chains.replica" if change.deployed or get_deployed(builder).read_error else "kubernetes.apply",
         title,
         "Runs one replica, pinned to the machine that has its data. A change reaches one Ready replica at a time.",
         APPLY_DURATION,
