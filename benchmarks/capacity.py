@@ -53,8 +53,8 @@ SMALL_BASELINE_SAMPLES = 500
 MEDIAN_TOLERANCE = {False: 0.06, True: 0.25}
 """Keyed by `--small`. The largest standard error of a median is 1.5 % with 5,000 samples and 5 % with 500."""
 LAST_SAMPLE = date(2026, 12, 30)
-MINIMUM_THREADS = {"solana": 24, "ethereum": 8}
-"""The vendors' minimums that exceed the requests in the reference."""
+MINIMUMS = {"solana": (24, 256e9), "ethereum": (8, 13 * 2**30), "tron": (8, 16e9)}
+"""The vendors' minimum threads and memory, from which a chain's demand grows."""
 HISTORY_DAYS = 30
 GROWTH_TABLE = "workload,quantity,value,unit\n*,memory-growth,30,%/year\n*,cores-growth,30,%/year\n"
 NOTEBOOK_ANSWERS = (
@@ -108,15 +108,11 @@ def forecast_one_sample(
         )
         daily_growth = traffic * sum_draws(row_selector, "traffic-growth")
         record(f"{machine.name} network", traffic, daily_growth, machine.network_rate)
-        cores = max(workload.cores, MINIMUM_THREADS.get(workload.role, 0))
-        record(
-            f"{machine.name} cores",
-            cores + 0.15,
-            cores * sum_draws(row_selector, "cores-growth"),
-            machine.cores,
-        )
-        daily_growth = workload.memory * sum_draws(row_selector, "memory-growth")
-        record(f"{machine.name} memory", workload.memory + reserved_bytes, daily_growth, machine.memory)
+        cores, memory = MINIMUMS[workload.role]
+        daily_growth = cores * sum_draws(row_selector, "cores-growth")
+        record(f"{machine.name} cores", cores + 0.15, daily_growth, machine.cores)
+        daily_growth = memory * sum_draws(row_selector, "memory-growth")
+        record(f"{machine.name} memory", memory + reserved_bytes, daily_growth, machine.memory)
     traffic_by_chain = {
         workload.name: sum_draws(row_selectors[workload.name], "traffic") for workload in blockchains
     }

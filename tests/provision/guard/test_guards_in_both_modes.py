@@ -64,8 +64,8 @@ def check_undeclared_voters(cluster: Topology, target: Target, folder: Path) -> 
 
 
 def check_retiring_machine_with_data(cluster: Topology, target: Target, folder: Path) -> None:
-    with pytest.raises(CannotPlan, match="solana"):
-        plan_retirement(cluster, target, ["worker-1"])
+    with pytest.raises(CannotPlan, match="vault-server"):
+        plan_retirement(cluster, target, ["master-1"])
 
 
 def check_skipping_billed_instance(cluster: Topology, target: Target, folder: Path) -> None:

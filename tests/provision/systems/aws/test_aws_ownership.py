@@ -61,6 +61,8 @@ def test_second_state_must_adopt_before_changing(instant: EmulatedAccount, desig
     draft = PlanBuilder(design, second.target, [*second.plan(design), *second.plan(design, "destroy")])
     add_unseal_access_steps(draft)
     addresses.add_dns_removal_step(draft, design.control_plane[0], [])
+    instance = next(step for step in draft.steps if step.operation == "aws.instance")
+    draft.steps.append(replace(instance, operation="aws.instance-type"))
     kinds = find_name_based_operations("aws") - {"aws.vpc-dns"}
     steps = {(step.operation, step.intent): step for step in draft.steps if step.operation in kinds}
     assert {operation for operation, _ in steps} == kinds
