@@ -10,6 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from fakes.chain_objects import plan_chains
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.target import TargetTimeouts
 from meshlab.model import InputError
@@ -19,6 +20,7 @@ from meshlab.model.spec import data_file, dump, load
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.protection import observation
+from meshlab.provision.protection.applications import RunningApplications
 from meshlab.provision.protection.gate import ALLOW_LABEL, ApplicationGate
 from meshlab.provision.protection.observation import Observer, read_interruptions
 from meshlab.provision.protection.prediction import predict_interruptions
@@ -377,6 +379,13 @@ def test_time_without_samples_is_unobserved(fake, monkeypatch):
             replace(plan, observed_topology=make_rack(make_app("db", "w0", storage=1e9))), RACK
         )[0].seconds
     )
+
+
+def test_a_planned_replica_counts_for_its_chain(fake):
+    topology = load(data_file("hardened.yaml"))
+    observer = Observer(plan_chains(topology), topology, fake.context, fake.folder, lambda: None)
+    header = observer._build_header(RunningApplications(topology, {"chains/tron-0": "tron"}))
+    assert header["controllers"]["chains/tron-1"] == "tron"
 
 
 def write_spec(folder, **check):

@@ -16,8 +16,10 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
+from meshlab.importers.configs.normalize import normalize_name
 from meshlab.live import permission
 from meshlab.model import MeshlabError, Topology
+from meshlab.model.chain_replicas import NAMESPACE
 from meshlab.model.snapshot import Snapshot
 from meshlab.provision.drain_preview import is_reboot
 from meshlab.provision.plan.plan import Plan
@@ -30,6 +32,7 @@ from meshlab.provision.protection.applications import (
     list_services,
 )
 from meshlab.provision.protection.prediction import PredictedInterruption, predict_interruptions
+from meshlab.provision.systems.chains.rollout import applies_replica, get_replica_and_workload
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.baseline import hash_containers, is_ready
 from meshlab.provision.systems.kubernetes.reading import find_node, read_kinds
@@ -141,6 +144,9 @@ class Observer:
             controller: topology.platform.get_group(workload).name
             for controller, workload in running.workload_by_controller.items()
         }
+        for step in filter(applies_replica, self._plan):  # A new replica serves while the old one restarts.
+            name, workload = get_replica_and_workload(step)
+            groups.setdefault(f"{NAMESPACE}/{normalize_name(name)}", workload)
         controllers = {controller: name for controller, name in groups.items() if name in predictions}
         return {
             "interval_s": self._interval_s,

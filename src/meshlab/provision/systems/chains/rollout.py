@@ -130,6 +130,12 @@ def applies_replica(step: Step) -> bool:
     return "replica" in step.settings and "manifest" in step.settings
 
 
+def get_replica_and_workload(step: Step) -> tuple[str, str]:
+    """Return the names of the replica that a step applies and of its workload."""
+    replica = DeployedReplica(step.settings["manifest"])
+    return replica.name, replica.workload
+
+
 def stops_serving_replica(step: Step) -> bool:
     """Return whether a step of a bring-up can take a Ready replica down. It must not overlap with a reboot."""
     return "outage" in step.settings or step.operation == "chains.scale"
