@@ -362,9 +362,11 @@ def _output_policies(
 
 
 def _format_approval_hint(run_plan: Plan, command: str, has_started: bool, is_refused: bool) -> list[str]:
+    from meshlab.provision.plan.data_loss import format_consent
     from meshlab.provision.state.approval import format_approval_phrase
 
-    approved_command = f'{command} --approve "{format_approval_phrase(run_plan)}"'
+    phrase = f"{format_approval_phrase(run_plan)} {format_consent(run_plan.last_copies)}".strip()
+    approved_command = f'{command} --approve "{phrase}"'
     if is_refused:
         next_action = f"continue: {command}" if has_started else "plan again"
         override = format_approval_phrase(run_plan, "override")

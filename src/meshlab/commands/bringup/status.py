@@ -159,8 +159,8 @@ def _format_resume_hint(
             if request.plan(topology, live_target, mode, compare_live=False).run == plan.run:
                 return f"to continue: {request.format_command(str(file), target)}{stop_options}"
     return (
-        "this run was started from Python or by another meshlab version and cannot be resumed here:"
-        f" `{request.format_command(str(spec), target)}` makes a new plan"
+        "this run cannot be resumed here if the cluster or meshlab has changed since, or if Python started it:"
+        f" `{request.format_command(str(spec), target)}` then makes a new plan"
     )
 
 

@@ -62,7 +62,7 @@ def describe_name_risks(topology: Topology, exported: DeployedChains) -> Iterato
         if not workload.replica_names or names != name_replicas(workload):
             mapping = ", ".join(f"{machine}: {name}" for machine, name in names.items())
             yield (
-                f"{workload.name}: add `replica-names: {{{mapping}}}` to the spec. Without it, an export to another"
+                f"{workload.name}: set `replica-names: {{{mapping}}}` in the spec. Without it, an export to another"
                 " directory renames these replicas when `machines` changes"
             )
     for replica in exported.replicas:

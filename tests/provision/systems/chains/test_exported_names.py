@@ -28,7 +28,7 @@ def test_names_survive_in_the_same_directory_and_with_the_printed_advice(tmp_pat
     double = single.update("ethereum", machines=["worker-9", "worker-2"], replicas=2)
     assert export(double, tmp_path / "same")[0].items() > before.items()
 
-    advice = yaml_text.load(re.search(r"ethereum: add `replica-names: (.*?)`", " ".join(warnings.split()))[1])
+    advice = yaml_text.load(re.search(r"ethereum: set `replica-names: (.*?)`", " ".join(warnings.split()))[1])
     assert (
         export(double.update("ethereum", replica_names=advice), tmp_path / "other")[0].items()
         > before.items()
