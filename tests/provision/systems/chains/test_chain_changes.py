@@ -3,15 +3,23 @@
 from __future__ import annotations
 
 from copy import deepcopy
+from types import SimpleNamespace
 
 import pytest
 
 import meshlab
 from fakes.chain_objects import deploy, list_objects, own, plan_chains
-from meshlab.provision.plan.builder import CannotPlan
+from meshlab.live.target import Target
+from meshlab.provision.bringup import SYSTEMS
+from meshlab.provision.maintenance.config_rollout import Rollout, add_rollout
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.plan import Plan, sort_topologically
 from meshlab.provision.protection.prediction import predict_interruptions
+from meshlab.provision.systems.chains import deployed
 from meshlab.provision.systems.chains.deployed import DeployedChains
 from meshlab.provision.systems.chains.removal import find_releases
+from meshlab.provision.systems.talos.sizes import format_size_notices
 
 NEW_IMAGE = "tronprotocol/java-tron:new"
 
@@ -166,6 +174,34 @@ def test_extra_volumes_are_added_by_a_rollout_and_removed_with_consent(hardened)
     plan = plan_change(split, hardened)
     assert set(plan.last_copies) == {"chains/accounts-solana-0-0", "chains/accounts-solana-1-0"}
     assert "chains/head-solana-1" in plan.ancestors("chains/erase-solana-0")
+
+
+@pytest.mark.parametrize("mode", ["direct", "omni"])
+def test_a_machine_drops_a_volume_after_its_pod(hardened, mode):
+    split = hardened.update("solana", extra_volumes=[{"name": "accounts", "size": "1TiB"}])
+    builder = PlanBuilder(hardened.topology, Target.live(), mode=mode)
+    builder.cache[deployed._CACHE_KEY] = deploy(split.topology)
+    for system in SYSTEMS:
+        system.bring_up(builder)
+    edits = {
+        name: [FieldDiff("UserVolumeConfig/solana-accounts", "x", None)] for name in split["solana"].machines
+    }
+    observed = SimpleNamespace(context=SimpleNamespace(ownership=SimpleNamespace(current_rows=())))
+    add_rollout(builder, observed, Rollout(edits, healthy=True))
+    plan = Plan("", "bring-up", "", "live", mode, sort_topologically(tuple(builder.steps)))
+    config_steps = {f"{'omni' if mode == 'omni' else 'talos'}/{name}-config" for name in edits}
+    assert config_steps <= set(plan.descendants("chains/head-solana-1"))
+
+
+def test_a_machine_cannot_be_listed_twice(hardened):
+    with pytest.raises(CannotPlan, match="worker-3"):
+        plan_chains(place(hardened, 3, 3).topology)
+
+
+def test_a_volume_that_fits_no_disk_is_announced(hardened):
+    assert not format_size_notices(hardened.topology)
+    [notice] = format_size_notices(hardened.update("tron", storage="90TiB").topology)
+    assert notice.startswith("worker-3, worker-6")
 
 
 def test_a_machine_takes_another_chain_only_after_its_replica_is_removed(hardened):

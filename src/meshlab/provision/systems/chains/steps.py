@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Sequence
 
 from meshlab.model import Workload
@@ -103,6 +104,10 @@ def _add_workload_steps(
     confirmation: Sequence[str],
 ) -> None:
     _require_supported_client(workload)
+    if repeated := [name for name, count in Counter(workload.machines).items() if count > 1]:
+        raise CannotPlan(
+            f"{workload.name}: `machines` repeats {join_names(repeated)}. Each replica needs its own machine"
+        )
     role = workload.role
     service_reason = "Gives the blockchain node's RPC endpoint a stable DNS name."
     policy_reason = "Allows inbound RPC and peer traffic and blocks all other ports."

@@ -18,6 +18,11 @@ from meshlab.provision.systems.talos.steps import find_volume_wait_steps
 def add_volume_steps(builder: PlanBuilder, replica: ChainReplica, *prerequisites: str) -> list[str]:
     """Add the steps for a replica's volumes, and for the claims that its StatefulSet does not create or cannot grow."""
     deployed = get_deployed(builder).get(replica.name)
+    # A machine drops a volume only after the pod has restarted, so the pod cannot wait for the machine's new config.
+    drops_volume = deployed and {item.name for item in deployed.volumes} - {
+        item.name for item in replica.volumes
+    }
+    waits = [] if drops_volume else find_volume_wait_steps(builder, replica.machine)
     steps = []
     for volume in replica.volumes:
         name = replica.name if volume.name == DATA_VOLUME else f"{replica.name}-{volume.name}"
@@ -26,7 +31,7 @@ def add_volume_steps(builder: PlanBuilder, replica: ChainReplica, *prerequisites
             next((item for item in deployed.volumes if item.name == volume.name), None) if deployed else None
         )
         if not replica.workload.storage_class:
-            steps.append(_add_local_volume(builder, replica, volume, name, *prerequisites))
+            steps.append(_add_local_volume(builder, replica, volume, name, *prerequisites, *waits))
             if existing:  # Kubernetes resizes only claims that a driver has provisioned.
                 claim["spec"]["resources"] = existing.claim["spec"]["resources"]
         if volume.name != DATA_VOLUME:
@@ -62,8 +67,7 @@ def _add_local_volume(
         claim=(NAMESPACE, replica.get_claim(volume)),
     )
     reason = "A volume on the worker's local disk, reserved for one PersistentVolumeClaim."
-    prerequisites = (*needs, STORAGE_CLASS_STEP, *find_volume_wait_steps(builder, replica.machine))
-    return add_apply_step(builder, f"{name}-volume", manifest, reason, *prerequisites)
+    return add_apply_step(builder, f"{name}-volume", manifest, reason, *needs, STORAGE_CLASS_STEP)
 
 
 def require_room_to_grow(builder: PlanBuilder, context: OperationContext) -> None:

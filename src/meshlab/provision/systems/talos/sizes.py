@@ -12,6 +12,7 @@ from meshlab.live.checks import CheckResult
 from meshlab.model import Machine, Topology, units
 from meshlab.model.components import is_specified
 from meshlab.model.sanitize import join_truncated
+from meshlab.model.volume_layout import place_volumes
 from meshlab.provision.plan.builder import MIB, CannotPlan, PlanBuilder
 from meshlab.provision.systems.talos.layout import (
     DEFAULT_EBS_SIZE,
@@ -59,10 +60,18 @@ def check_assumed_sizes(topology: Topology) -> Iterator[CheckResult]:
 
 
 def format_size_notices(topology: Topology) -> list[str]:
-    """Return `check_assumed_sizes` as notices, grouping the components that share an assumption."""
+    """Return notices of assumed sizes and of volumes that fit no disk, grouping the components that share one."""
     subjects: dict[str, list[str]] = {}
     for check in check_assumed_sizes(topology):
         subjects.setdefault(f"{check.detail}; before a real bring-up, {check.fix}", []).append(check.subject)
+    for machine in topology.machines:
+        for volume in place_volumes(machine, topology.workloads).values():
+            if volume.disk and not volume.fits:
+                notice = (
+                    f"no disk has space for volume {volume.name} ({units.humanize_bytes(volume.size)}), so Talos"
+                    " cannot create it; `meshlab capacity SPEC` lists the disks to order"
+                )
+                subjects.setdefault(notice, []).append(machine.name)
     return [f"{join_truncated(names)}: {notice}" for notice, names in subjects.items()]
 
 
