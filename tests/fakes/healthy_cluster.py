@@ -80,6 +80,7 @@ class HealthyCluster:
     topology: Topology
     broken: ClusterFaults = field(default_factory=ClusterFaults)
     talosconfig: Any = None
+    region: str = "eu-central-1"
 
     def __post_init__(self) -> None:
         masters = [machine.address for machine in self.topology.control_plane]
