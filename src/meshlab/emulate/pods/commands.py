@@ -1,4 +1,4 @@
-"""Emulate init container and exec commands: ``cp``, ``cat``, ``rm``, ``find -delete``, ``kill`` and ``vault status``.
+"""Emulate init container and exec commands: ``cp``, ``cat``, ``rm``, ``find``, ``kill`` and ``vault status``.
 
 Pod-supplied text never runs in a shell. The only script executed is meshlab's own ``vault-keeper.sh``. An
 unsupported init script is logged and skipped. An unsupported exec command exits with status 127.
@@ -66,7 +66,9 @@ def run_init_container(
 def run_find_delete(container: Spec, mounts: list[tuple[str, Path]]) -> bool:
     """Emulate a container that empties its volumes with ``find``. Return False for any other command."""
     match container.get("command"):
-        case ["find", *paths, "-mindepth", "1", "-delete"] if paths and set(paths) <= dict(mounts).keys():
+        case ["find", *paths, "-mindepth", "1", "-maxdepth", "1", "-exec", "rm", "-rf", "{}", "+"] if (
+            paths and set(paths) <= dict(mounts).keys()
+        ):
             for entry in (entry for path in paths for entry in dict(mounts)[path].iterdir()):
                 if entry.is_dir() and not entry.is_symlink():
                     shutil.rmtree(entry)

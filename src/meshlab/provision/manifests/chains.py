@@ -135,7 +135,8 @@ def build_erase_pod(name: str, machine: str, claims: Sequence[str], image: str) 
     container = {
         "name": "erase",
         "image": image,
-        "command": ["find", *paths, "-mindepth", "1", "-delete"],
+        # Debian's BusyBox has no `-delete`.
+        "command": ["find", *paths, "-mindepth", "1", "-maxdepth", "1", "-exec", "rm", "-rf", "{}", "+"],
         "securityContext": {"runAsUser": 0},
         "volumeMounts": [{"name": f"claim-{number}", "mountPath": path} for number, path in enumerate(paths)],
     }
