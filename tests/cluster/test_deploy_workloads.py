@@ -139,7 +139,7 @@ def test_drift_and_destroy_cover_exactly_what_was_deployed(real_cluster, chain_s
     real_cluster.kubectl("label", "--overwrite", "--namespace=chains", "service/tron", "meshlab/kind=other")
     assert list_drift("step") == {"kubernetes/tron-service"}
     chain_spec.write_text(chain_spec.read_text().replace("name: tron", "name: renamed"))
-    assert "StatefulSet chains/tron" in list_drift("title")
+    assert list_drift("step") == {"kubernetes/renamed-service", "kubernetes/tron-statefulset"}
 
     assert command("destroy", "--approve", command("plan", "--destroy")["approve"])["outcome"] == "done"
     assert real_cluster.get("--namespace=chains", "statefulsets,services,pods,pvc") == []
