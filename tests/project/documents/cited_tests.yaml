@@ -298,7 +298,7 @@ conformance-live.md:
   - test_agave_needs_seccomp_to_allow_io_uring
   Agave 4.4:
   - test_manifest_commands_are_valid
-  geth 1.17.11:
+  geth 1.17.12:
   - test_geth_becomes_ready_stops_cleanly_and_keeps_its_data
   - test_geth_accepts_the_generated_flags_and_probes
   OpenBao 2.7.2:
