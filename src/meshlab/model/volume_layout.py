@@ -1,4 +1,4 @@
-"""Which disk holds each local volume of Vault and the chain nodes. Capacity, review and provisioning share this."""
+"""Assign the local volumes of Vault and the chain nodes to disks, for capacity, review and provisioning."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ def _is_replica(draft: WorkloadDraft) -> bool:
 
 
 def apply_pinned_machine(draft: WorkloadDraft) -> None:
-    """Give a replica whose pod has no node the machine that it is pinned to."""
+    """Assign each unscheduled replica to its pinned machine."""
     pin = _PIN_PATTERN.fullmatch(" ".join(draft.fields.get("node_affinity", ())))
     if pin and _is_replica(draft) and not draft.fields["machines"]:
         machine = normalize_name(pin[1])
@@ -36,7 +36,7 @@ def merge_replicas(drafts: Sequence[WorkloadDraft]) -> list[WorkloadDraft]:
     """Return the drafts with one for each chain in place of its replicas."""
     groups: dict[object, list[WorkloadDraft]] = {}
     replicas = [draft for draft in drafts if draft.fields.get("role") in CHAINS and _is_replica(draft)]
-    # Pods of earlier releases lack the label, also beside newer ones during a rollout.
+    # Pods from earlier releases have no label. A rollout can mix them with labelled pods.
     names = {
         id(draft): draft.labels.get("meshlab/workload") or re.sub(r"-\d+$", "", draft.group.name)
         for draft in replicas
