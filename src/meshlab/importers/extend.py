@@ -11,7 +11,7 @@ from itertools import chain, count
 from typing import Any
 
 from meshlab.importers.defaults.machines import drop_implied_labels
-from meshlab.importers.defaults.services import map_nodes_to_machines, rename_inferred_needs
+from meshlab.importers.defaults.services import PROFILE_FIELDS, map_nodes_to_machines, rename_inferred_needs
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec, match_machines, merge_node_metadata
 from meshlab.model.components import Application, Component, Machine, Workload, is_specified
 from meshlab.model.errors import InputError
@@ -25,16 +25,6 @@ from meshlab.model.topology import Topology
 
 _USER_FIELDS = ("optional_needs", "min_ready", "startup", "starts", "reliability", "source")
 """Workload fields that no Kubernetes object states."""
-_PROFILE_FIELDS = (
-    "role",
-    "audit_storage",
-    "snapshot_storage",
-    "snapshot_every",
-    "chain_network",
-    "mode",
-    "consensus_image",
-    "replica_names",
-)
 _NODE_FIELDS = ("not_ready", "unschedulable", "max_pods", "ephemeral_storage", "extended_resources")
 _HARDWARE = ("cores", "memory", "disks", "instance_type", "monthly_cost")
 
@@ -169,7 +159,7 @@ def _build_application(
 
     Generated names are truncated so that they stay within 63 characters with their suffix.
     """
-    fields = {key: value for key, value in partial_component.fields.items() if key not in _PROFILE_FIELDS}
+    fields = {key: value for key, value in partial_component.fields.items() if key not in PROFILE_FIELDS}
     gaps = (
         ("role: imported as an application, so that plans do not deploy it",)
         if partial_component.get("role")

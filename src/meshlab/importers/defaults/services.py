@@ -14,6 +14,17 @@ from meshlab.model import components as model
 from meshlab.model.profiles import CHAINS
 from meshlab.model.topology import Topology
 
+PROFILE_FIELDS = (
+    "role",
+    "audit_storage",
+    "snapshot_storage",
+    "snapshot_every",
+    "chain_network",
+    "mode",
+    "consensus_image",
+    "replica_names",
+)
+
 
 def build_mesh(partial_spec: PartialSpec, reference: Topology) -> list[model.Component]:
     """Return the overlay, discovery service and Omni, if the design has them."""
@@ -190,16 +201,7 @@ def map_nodes_to_machines(partial: PartialComponent, names: Mapping[str, str]) -
         fields["replicas"] = len(machines) or int(partial.get("controller") == "daemonset")
     elif machines:
         fields["unscheduled"] = partial.get("unscheduled", 0) + unmapped_count
-    for key in (
-        "role",
-        "audit_storage",
-        "snapshot_storage",
-        "snapshot_every",
-        "chain_network",
-        "mode",
-        "consensus_image",
-        "replica_names",
-    ):  # a profile needs every node
+    for key in PROFILE_FIELDS:  # a profile needs every node
         fields.pop(key, None)
     gap = "machines: some pods run on nodes that are not in the spec"
     return replace(partial, kind=model.Application, fields=fields, gaps=(*partial.gaps, gap))
