@@ -219,6 +219,23 @@ def test_failure_blocks_only_dependents(harness: ExecutorHarness) -> None:
     assert harness.outcome_text in ("no; also failed: a", "no; also failed: b")
 
 
+@pytest.mark.parametrize(("rollback", "restarts"), [("Restore the image.", 0), ("", 1)])
+def test_a_failed_rollout_stops_no_other_replica(
+    harness: ExecutorHarness, rollback: str, restarts: int
+) -> None:
+    restart, independent = ResponseScript(), ResponseScript()
+    failing = harness.step("a", ResponseScript(call_errors=[StepFailed("no")]))
+    other_chain = harness.step("b", restart)
+    plan = make_plan(
+        replace(failing, settings={**failing.settings, "rollback": rollback}),
+        replace(other_chain, settings={**other_chain.settings, "outage": {}}),
+        harness.step("c", independent),
+    )
+    executor = harness.executor(plan, threading.Event())
+    executor._workers = 1  # so that the failure comes first
+    assert (executor.run(), len(restart.tokens), len(independent.tokens)) == (Outcome.FAILED, restarts, 1)
+
+
 @pytest.mark.parametrize(("probe", "adopted"), [(Found({"id": "it"}), True), (Absent(), False)])
 def test_dependent_of_failure_is_adopted_but_not_created(
     harness: ExecutorHarness, probe: Probe, adopted: bool

@@ -1,7 +1,7 @@
 """Execute a plan's steps concurrently, each once the results of its dependencies are durable.
 
-A failed or unreachable step blocks only its dependents. Resources that the plan found in place are adopted
-early, without waiting for their dependencies.
+A failed or unreachable step blocks only its dependents. A failed chain rollout also blocks every step that would stop
+a serving replica. Resources that the plan found in place are adopted early, without waiting for their dependencies.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from meshlab.provision.run.attempt import BoundaryHook, StepAttempt, StepStopped
 from meshlab.provision.run.stops import StopPoints
 from meshlab.provision.state.journal import Fenced, Journal, JournalError
 from meshlab.provision.state.records import Outcome, RecordKind
+from meshlab.provision.systems.chains.rollout import stops_serving_replica
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.operations import create_operation
@@ -186,11 +187,14 @@ class Executor:
 
     def _list_ready_steps(self) -> list[Step]:
         started = {*self._results, *self._failed_steps, *(step.id for step in self._in_flight.values())}
-        return [
+        ready = [
             step
             for step in self._plan
             if step.id not in started and (self._are_dependencies_done(step) or self._can_adopt_early(step))
         ]
+        if any(self._plan[step_id].settings.get("rollback") for step_id in self._failed_steps):
+            return [step for step in ready if not stops_serving_replica(step)]
+        return ready
 
     def _are_dependencies_done(self, step: Step) -> bool:
         return all(need in self._results for need in step.needs)
@@ -255,7 +259,7 @@ class Executor:
                 self._fail(step, Outcome.FAILED, error)
 
     def _fail(self, step: Step, outcome: Outcome, error: MeshlabError) -> None:
-        """Record a failed step. Only its dependents are blocked."""
+        """Record a failed step."""
         self._failed_steps.append(step.id)
         if self._outcome in (Outcome.DONE, Outcome.HELD):
             self._outcome, self._outcome_message = outcome, str(error)
