@@ -16,6 +16,7 @@ from contextlib import contextmanager
 from types import FrameType
 
 SPINNERS_PER_CPU = 4
+FORWARDED = (signal.SIGINT, signal.SIGTERM)
 # Checks stdin about every 0.1 s. The pipe closes when the parent exits, even on SIGKILL.
 SPINNER_CODE = """
 import select, sys
@@ -40,18 +41,26 @@ def start_spinners(count: int) -> Iterator[list[subprocess.Popen[bytes]]]:
             process.communicate()
 
 
+def unblock_signals() -> None:
+    """Deliver the forwarded signals, including those that came while they were blocked."""
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, FORWARDED)
+
+
 def run(command: Sequence[str], spinners_per_cpu: int = SPINNERS_PER_CPU) -> int:
     """Run the command under load and return its exit code. SIGINT and SIGTERM are forwarded to it."""
     count = spinners_per_cpu * (os.cpu_count() or 1)
     with start_spinners(count) as spinners:
         print(f"beside {len(spinners)} spinning processes on {os.cpu_count()} processors", flush=True)
-        with subprocess.Popen(command) as process:
+        # A signal that came before its handler would end only this process.
+        signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED)
+        with subprocess.Popen(command, preexec_fn=unblock_signals) as process:
 
             def forward_signal(signal_number: int, _: FrameType | None) -> None:
                 process.send_signal(signal_number)
 
-            for signal_number in (signal.SIGINT, signal.SIGTERM):
+            for signal_number in FORWARDED:
                 signal.signal(signal_number, forward_signal)
+            unblock_signals()
             code = process.wait()
         alive_count = sum(spinner.poll() is None for spinner in spinners)
         loads = ", ".join(f"{load:.1f}" for load in os.getloadavg())

@@ -19,6 +19,7 @@ from types import FrameType
 
 NICENESS = 10
 """This leaves the command a tenth of a contended CPU."""
+FORWARDED = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
 
 
 def lower_priority() -> None:
@@ -28,16 +29,25 @@ def lower_priority() -> None:
         Path("/proc/self/autogroup").write_text(str(NICENESS), encoding="ascii")
 
 
+def prepare_command() -> None:
+    """Set up the command's process, which inherits the blocked signals."""
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, FORWARDED)
+    lower_priority()
+
+
 def run(command: Sequence[str]) -> int:
     """Run the command and return its exit code. Signals that end this process are forwarded to all of its own."""
-    with subprocess.Popen(command, start_new_session=True, preexec_fn=lower_priority) as process:
+    # A signal that came before its handler would end only this process.
+    signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED)
+    with subprocess.Popen(command, start_new_session=True, preexec_fn=prepare_command) as process:
 
         def forward_signal(signal_number: int, _: FrameType | None) -> None:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal_number)
 
-        for signal_number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
+        for signal_number in FORWARDED:
             signal.signal(signal_number, forward_signal)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, FORWARDED)
         code = process.wait()
     return code if code >= 0 else 128 - code
 

@@ -31,3 +31,15 @@ def test_signal_reaches_the_children_of_the_command() -> None:
         process.terminate()
         process.communicate(timeout=WAIT_TIMEOUT_S)  # the pipe closes only when `sleep` has ended
     assert process.returncode == 128 + signal.SIGTERM
+
+
+def test_signal_is_forwarded_if_it_comes_before_the_handler_is_set() -> None:
+    slow_start = (
+        "import runpy, signal, sys\n"
+        "set_handler = signal.signal\n"
+        "signal.signal = lambda *arguments: (signal.raise_signal(signal.SIGTERM), set_handler(*arguments))\n"
+        "sys.argv.pop(0)\n"
+        "runpy.run_path(sys.argv[0], run_name='__main__')\n"
+    )
+    command = [sys.executable, "-c", slow_start, COMMAND[1], "sleep", "60"]
+    assert subprocess.run(command, check=False).returncode == 128 + signal.SIGTERM
