@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -76,8 +77,10 @@ def test_current_design_matches_standalone_models(with_switch: Exploration) -> N
     exact = availability(reference())
     for name, down in today.downtime.items():
         assert down.point == pytest.approx(exact[name].unavailability, rel=1e-9)
-    within = {actual.subject + actual.resource: actual.within_horizon for actual in forecast(reference())}
-    assert today.exhausted_within(24.0) >= max(within.values()) - 0.001
+    # A chain's own CPU and memory limits can be raised without a purchase, so they do not count.
+    pod_limits = set(product(("solana", "ethereum", "tron"), ("cores", "memory")))
+    within = [r.within_horizon for r in forecast(reference()) if (r.subject, r.resource) not in pod_limits]
+    assert today.exhausted_within(24.0) >= max(within) - 0.001 > 0
 
 
 def test_difference_is_added_to_baseline_cost(with_switch: Exploration) -> None:

@@ -67,6 +67,9 @@ def test_foreign_objects_are_refused(context: OperationContext, plan: Plan) -> N
     steps = [step for step in plan if step.operation in find_name_based_operations("kubernetes")]
     steps.append(replace(steps[0], id="kubernetes/writes", operation="kubernetes.writes"))
     steps.append(replace(plan["kubernetes/vault-namespace"], operation="kubernetes.empty-namespace"))
+    replica = plan["kubernetes/tron-statefulset"]
+    steps.remove(replica)
+    steps.append(replace(replica, operation="chains.replica"))
     assert {step.operation for step in steps} == find_name_based_operations("kubernetes")
     for step in steps:
         foreign = create_foreign_object(context, get_step_manifest(step))
