@@ -38,12 +38,12 @@ import meshlab
 from meshlab.model import Topology
 from meshlab.model.scheduling import n_plus_one, place
 from meshlab.model.spec import reference
+from meshlab.model.tables.clients import RowSelector, build_row_selector
+from meshlab.model.tables.loading import UNIT_SCALE, RangeRow, WorkloadRowKey, load_growth_table
 from meshlab.planning.capacity import forecast
 from meshlab.planning.capacity.fits import get_data_disk_bytes
 from meshlab.planning.capacity.projection import n_plus_one_date
-from meshlab.planning.clients import RowSelector, build_row_selector
 from meshlab.planning.reference_date import today
-from meshlab.planning.tables import UNIT_SCALE, RangeRow, WorkloadRowKey, load_growth_table
 
 SAMPLES = 200_000
 BASELINE_SAMPLES = 5_000

@@ -13,12 +13,12 @@ import pytest
 from fakes.priced_clusters import make_busy_reference
 from meshlab.model import Disk, Distribution, Topology
 from meshlab.model.spec import reference
+from meshlab.model.tables.clients import RowSelector
+from meshlab.model.tables.loading import RangeRow, WorkloadRowKey, classify_sources, load_growth_table
 from meshlab.parameters import Parameters
 from meshlab.planning.capacity import Resource, fits, forecast, recoveries
 from meshlab.planning.capacity.consumption import DAY_S
-from meshlab.planning.clients import RowSelector
 from meshlab.planning.sampling import GrowthSampler, triangular_quantile
-from meshlab.planning.tables import RangeRow, WorkloadRowKey, classify_sources, load_growth_table
 
 REFERENCE_DATE, TRON_SIZE_DATE = date(2026, 12, 1), date(2024, 11, 1)
 """The date of the forecast, and the date of Tron's database size in data/growth.csv."""

@@ -14,6 +14,7 @@ from report_page import parse_page
 
 from meshlab.model.data_files import read_bundled_csv
 from meshlab.model.spec import data_file, reference
+from meshlab.model.tables.loading import SourceDocument, load_source_documents
 from meshlab.planning.explore import Exploration, Limits, explore
 from meshlab.planning.provenance import describe, split_source
 from meshlab.planning.report import (
@@ -31,7 +32,6 @@ from meshlab.planning.report.chapters.actions import MAX_ACTIONS
 from meshlab.planning.report.chapters.risks import rank_risks
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import to_plain_text
-from meshlab.planning.tables import SourceDocument, load_source_documents
 from meshlab.views.plots.plan_figures import availability_figure, cost_figure, latency_figure, runout_figure
 from meshlab.views.plots.plan_files import write_plans
 

@@ -8,9 +8,9 @@ import pytest
 
 from meshlab.availability import availability
 from meshlab.model.spec import reference
+from meshlab.model.tables.loading import load_growth_table
 from meshlab.planning import fits, forecast, monthly_cost
 from meshlab.planning.latency import REQUESTS, latency
-from meshlab.planning.tables import load_growth_table
 from meshlab.planning.whatif import (
     Change,
     WhatIfEvaluator,

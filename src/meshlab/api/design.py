@@ -19,9 +19,9 @@ from meshlab.model import Component, InputError, Topology, UnknownComponent
 from meshlab.model.spec import schema
 from meshlab.model.spec.base import SpecModel
 from meshlab.model.spec.talos_options import save_private_patches, without_private_patches
+from meshlab.model.tables.loading import find_table_files
 from meshlab.model.topology import C
 from meshlab.planning.reference_date import resolve_date
-from meshlab.planning.tables import find_table_files
 
 if TYPE_CHECKING:
     import networkx as nx

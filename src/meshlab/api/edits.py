@@ -31,9 +31,9 @@ from meshlab.model.spec.schema import ApplicationSpec, WorkloadSpec
 from meshlab.model.spec.source_map import YamlSourceMap
 from meshlab.model.spec.talos_options import relocate_patch_paths
 from meshlab.model.spec.write import to_spec_dict
+from meshlab.model.tables.loading import find_table_files
 from meshlab.planning.reference_date import resolve_date
 from meshlab.planning.relocation import find_site, move_machine, needs_conversion, relocate
-from meshlab.planning.tables import find_table_files
 
 Entry = dict[str, Any]
 

@@ -1,6 +1,6 @@
 """Capacity planning: latency, headroom and cost, each with an interval and its sources.
 
-Start with `capacity`, `cost` or `latency`. They read their inputs from `tables` and `usage`. `whatif` and
+Start with `capacity`, `cost` or `latency`. They read their inputs from `model.tables` and `usage`. `whatif` and
 `explore` compare designs, `advise` gives advice during an outage, and `report` writes the capacity plan.
 """
 

@@ -17,10 +17,10 @@ from meshlab.model.instances import instance_type
 from meshlab.model.parsing.table import CsvTable, parse_table, read_table, table_from_rows
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.suggestions import suggest_names
-from meshlab.planning import tables
-from meshlab.planning.clients import RowSelector, build_row_selector
+from meshlab.model.tables import loading as tables
+from meshlab.model.tables.clients import RowSelector, build_row_selector
+from meshlab.model.tables.validation import COLUMNS, REQUIRED_COLUMNS, is_exchange_rate
 from meshlab.planning.progress import Progress
-from meshlab.planning.table_validation import COLUMNS, REQUIRED_COLUMNS, is_exchange_rate
 from meshlab.planning.usage.sample import SAMPLE_USAGE_FILE, SAMPLE_USAGE_NOTE
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 
-from meshlab.planning.tables import SourceDocument, load_source_documents
+from meshlab.model.tables.loading import SourceDocument, load_source_documents
 
 _SOURCE_KEY_PATTERN = re.compile(r"\b[A-Z]\.[a-z0-9]+(?: [a-z0-9_]+)?")
 _ESTIMATE_LABEL = "meshlab estimate"

@@ -9,10 +9,10 @@ from collections.abc import Mapping
 from datetime import date
 from typing import TYPE_CHECKING
 
-from meshlab.planning.clients import RowSelector
+from meshlab.model.tables.clients import RowSelector
+from meshlab.model.tables.loading import UNIT_SCALE, RangeRow, WorkloadRowKey
+from meshlab.model.tables.validation import RELATIVE_GROWTH_UNIT
 from meshlab.planning.reference_date import today
-from meshlab.planning.table_validation import RELATIVE_GROWTH_UNIT
-from meshlab.planning.tables import UNIT_SCALE, RangeRow, WorkloadRowKey
 
 if TYPE_CHECKING:
     import numpy as np

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from meshlab.model.disks import find_data_disks, list_disk_loads
 from meshlab.model.profiles import PROFILES
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
 from meshlab.model.units import humanize_bytes, humanize_duration
-from meshlab.review.disks import find_data_disks, list_disk_loads
 from meshlab.review.interface import Finding, Severity, is_specified, join_names, review_rule
 from meshlab.review.raft_groups import find_etcd_groups
 

@@ -9,15 +9,15 @@ import pytest
 
 from meshlab.model import Topology
 from meshlab.model.spec import reference
-from meshlab.planning.clients import RowSelector, build_row_selector, parse_image_version
-from meshlab.planning.sampling import GrowthSampler
-from meshlab.planning.tables import (
+from meshlab.model.tables.clients import RowSelector, build_row_selector, parse_image_version
+from meshlab.model.tables.loading import (
     RangeRow,
     WorkloadRowKey,
     load_clients,
     load_growth_table,
     load_requirements_table,
 )
+from meshlab.planning.sampling import GrowthSampler
 
 APRIL = date(2026, 4, 15)
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from meshlab.live.aws.session import AwsSession
-    from meshlab.planning.tables import RangeRow
+    from meshlab.model.tables.loading import RangeRow
 
 _ALLOCATION_NOTE = (
     "pods pay for their requests or their use, whichever is higher; idle is the rest of the workers, including the "

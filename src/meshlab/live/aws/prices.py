@@ -14,9 +14,9 @@ from typing import Any
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.target import Target
 from meshlab.model.errors import LiveError
+from meshlab.model.tables.loading import RangeRow, make_price_key
 from meshlab.model.topology import Topology
 from meshlab.planning.cost.line import EBS_TYPES, get_billing_category, get_price_region
-from meshlab.planning.tables import RangeRow, make_price_key
 
 PRICING_REGION = "us-east-1"
 """One of the few regions with a Pricing API endpoint. It serves all regions' prices [AWS Price List Query API]."""

@@ -11,14 +11,14 @@ import numpy as np
 from meshlab.model import Disk, Machine, Topology, Workload
 from meshlab.model.chain_replicas import list_data_volumes
 from meshlab.model.instances import find_smallest_aws_instance, instance_type
+from meshlab.model.tables.clients import build_row_selector
+from meshlab.model.tables.loading import load_growth_table
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.demand import REQUESTS
 from meshlab.planning.capacity.requirements import RequirementCalculator, get_claim_bytes
 from meshlab.planning.capacity.volume_limits import resize_claim
-from meshlab.planning.clients import build_row_selector
 from meshlab.planning.cost.line import GIB, get_billing_category
 from meshlab.planning.sampling import GrowthSampler
-from meshlab.planning.tables import load_growth_table
 from meshlab.planning.usage.summary import NEARLY_FULL_FRACTION
 
 _SYSTEM_CORES = 1.0

@@ -16,18 +16,19 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
 from meshlab.model.chain_replicas import DATA_VOLUME, get_pod_limit, list_data_volumes
+from meshlab.model.disks import find_data_disk, find_volume_disk, name_disk_resource
 from meshlab.model.inputs import Measurement
 from meshlab.model.internet import get_internet_routes
 from meshlab.model.profiles import CHAINS
+from meshlab.model.tables.clients import RowSelector, build_row_selector
+from meshlab.model.tables.loading import load_traffic_table
 from meshlab.planning.capacity.requirements import (
     ETCD_ROW_SELECTOR,
     RequirementCalculator,
     get_claim_bytes,
 )
 from meshlab.planning.capacity.volume_limits import fills_disk
-from meshlab.planning.clients import RowSelector, build_row_selector
 from meshlab.planning.sampling import GrowthSampler
-from meshlab.planning.tables import load_traffic_table
 from meshlab.planning.usage.limits import (
     ETCD_QUOTA_BYTES,
     SHARED_FILE_SYSTEM,
@@ -37,7 +38,6 @@ from meshlab.planning.usage.limits import (
     list_measurements,
 )
 from meshlab.planning.usage.sampling import evaluate_trend, sample_measurement
-from meshlab.review.disks import find_data_disk, find_volume_disk, name_disk_resource
 from meshlab.review.interface import is_specified
 
 if TYPE_CHECKING:

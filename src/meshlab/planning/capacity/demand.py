@@ -12,14 +12,14 @@ import numpy as np
 
 from meshlab.model import Topology, Workload
 from meshlab.model.scheduling import place
-from meshlab.planning import tables
+from meshlab.model.tables import loading as tables
+from meshlab.model.tables.clients import build_row_selector
+from meshlab.model.tables.loading import RangeRow
+from meshlab.model.tables.validation import RELATIVE_GROWTH_UNIT, UNIT_SCALE
 from meshlab.planning.capacity.dated_demand import scales_by_replicas
 from meshlab.planning.capacity.requirements import RequirementCalculator
 from meshlab.planning.capacity.trials import WorkloadSizes
-from meshlab.planning.clients import build_row_selector
 from meshlab.planning.sampling import triangular_quantile
-from meshlab.planning.table_validation import RELATIVE_GROWTH_UNIT, UNIT_SCALE
-from meshlab.planning.tables import RangeRow
 from meshlab.planning.usage.pods import PodUse, estimate_pod_use
 from meshlab.planning.usage.sampling import quantile_to_score
 

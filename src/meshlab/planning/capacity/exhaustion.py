@@ -11,8 +11,10 @@ import numpy as np
 
 from meshlab.model import Topology
 from meshlab.model.components import is_specified
+from meshlab.model.disks import find_volume_disk
 from meshlab.model.internet import get_internet_routes
 from meshlab.model.scheduling.redundancy import first_few
+from meshlab.model.tables.loading import load_growth_table
 from meshlab.model.units import humanize_bandwidth, humanize_bytes
 from meshlab.planning.capacity.chain_machines import list_unplaced_chains
 from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
@@ -29,8 +31,6 @@ from meshlab.planning.capacity.headroom import GROWTH, Exhaustion, Headroom, Poo
 from meshlab.planning.capacity.projection import count_horizon_days, find_headroom
 from meshlab.planning.progress import Progress
 from meshlab.planning.sampling import CONFIDENCE, DEFAULT_SAMPLE_COUNT, GrowthSampler
-from meshlab.planning.tables import load_growth_table
-from meshlab.review.disks import find_volume_disk
 
 _HOLDING = ("holds", "no-growth-data")
 _INTERVAL = (0.05, MEDIAN, 0.95)

@@ -10,6 +10,13 @@ from ipaddress import ip_network
 
 from meshlab.model import Disk, Machine, Topology, Workload
 from meshlab.model.chain_replicas import DATA_VOLUME, get_pod_limit, list_containers, list_data_volumes
+from meshlab.model.disks import (
+    DiskLoad,
+    find_data_disk,
+    find_volume_disk,
+    list_disk_loads,
+    name_disk_resource,
+)
 from meshlab.model.internet import get_internet_routes
 from meshlab.model.profiles import PROFILES
 from meshlab.model.scheduling import Placement
@@ -17,18 +24,11 @@ from meshlab.model.scheduling.compiled import IMPORT_GAP_DESCRIPTIONS
 from meshlab.model.scheduling.placement import place_on_ready_nodes
 from meshlab.model.scheduling.redundancy import first_few
 from meshlab.model.scope import NODES, compute_scope
+from meshlab.model.tables.loading import UNIT_SCALE, RangeRow, load_disk_table
 from meshlab.model.units import humanize_bandwidth, humanize_bytes
 from meshlab.planning.capacity.requirements import RequirementCalculator, ResourceRequirement
 from meshlab.planning.capacity.volume_replicas import ReplicaSpace, compute_replica_space
-from meshlab.planning.tables import UNIT_SCALE, RangeRow, load_disk_table
 from meshlab.review.chains import describe_second_disk, needs_second_disk
-from meshlab.review.disks import (
-    DiskLoad,
-    find_data_disk,
-    find_volume_disk,
-    list_disk_loads,
-    name_disk_resource,
-)
 from meshlab.review.interface import is_specified
 
 DiskPerformanceTable = Mapping[tuple[str, str], RangeRow]

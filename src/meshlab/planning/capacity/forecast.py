@@ -8,11 +8,11 @@ from datetime import date
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Estimate, Topology
+from meshlab.model.tables.loading import classify_sources, load_growth_table
 from meshlab.model.units import humanize_bytes
 from meshlab.planning.capacity.consumption import DAY_S, ResourceConsumption, sample_consumption
 from meshlab.planning.capacity.fits import format_users_need
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT, GrowthSampler
-from meshlab.planning.tables import classify_sources, load_growth_table
 from meshlab.planning.usage.sample import SAMPLE_USAGE_FILE
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ class Resource:
     ``used`` and ``limit`` are in `unit`; ``days_left`` is infinite without growth. ``within_horizon`` is the
     probability of running out within the horizon, and ``consequence`` the effect. ``source`` and
     ``growth_source`` cite usage and growth; ``rests_on`` rates the growth data
-    (:func:`~meshlab.planning.tables.classify_sources`).
+    (:func:`~meshlab.model.tables.loading.classify_sources`).
     """
 
     subject: str

@@ -7,12 +7,12 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from meshlab.model import Estimate, Topology
+from meshlab.model.tables.clients import build_row_selector
+from meshlab.model.tables.loading import load_growth_table
 from meshlab.parameters import Parameters
 from meshlab.planning.capacity.consumption import WIREGUARD_RATE_BPS
 from meshlab.planning.capacity.requirements import ETCD_ROW_SELECTOR
-from meshlab.planning.clients import build_row_selector
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT, GrowthSampler
-from meshlab.planning.tables import load_growth_table
 
 HOUR_S = 3_600.0
 

@@ -8,9 +8,9 @@ from datetime import date
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.chain_replicas import DATA_VOLUME, get_pod_limit, list_client_volumes
 from meshlab.model.scheduling.nodes import get_reserved_amount, system_pods
-from meshlab.planning.clients import RowSelector, build_row_selector
+from meshlab.model.tables.clients import RowSelector, build_row_selector
+from meshlab.model.tables.loading import UNIT_SCALE, load_growth_table, load_requirements_table
 from meshlab.planning.reference_date import today
-from meshlab.planning.tables import UNIT_SCALE, load_growth_table, load_requirements_table
 
 ETCD_ROW_SELECTOR = RowSelector("etcd")
 _USED_CORES_SHARE = 0.8

@@ -7,8 +7,8 @@ from datetime import date
 from typing import Any
 
 from meshlab.model import Topology
+from meshlab.model.tables.clients import build_row_selector
 from meshlab.planning.capacity.requirements import RequirementCalculator, ResourceRequirement
-from meshlab.planning.clients import build_row_selector
 
 
 @dataclass(frozen=True)

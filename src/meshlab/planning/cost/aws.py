@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Disk, Machine, Topology
 from meshlab.model.components import LoadBalancer
+from meshlab.model.tables.loading import UNIT_SCALE, load_disk_table
 from meshlab.planning.cost.line import (
     EBS_TYPES,
     GB,
@@ -23,7 +24,6 @@ from meshlab.planning.cost.line import (
     make_unpriced_line,
 )
 from meshlab.planning.cost.traffic import Flow, list_billable_flows
-from meshlab.planning.tables import UNIT_SCALE, load_disk_table
 from meshlab.review.interface import is_specified
 
 if TYPE_CHECKING:

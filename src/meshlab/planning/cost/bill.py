@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.planning.tables import RangeRow
+    from meshlab.model.tables.loading import RangeRow
 
 
 @dataclass(frozen=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from meshlab.model import Topology
+from meshlab.model.tables.loading import DEFAULT_PRICE_REGION, load_prices, make_price_key
 from meshlab.planning.assumptions import describe_assumed_fields
 from meshlab.planning.cost.bill import compute_monthly_total
 from meshlab.planning.cost.line import (
@@ -18,7 +19,6 @@ from meshlab.planning.cost.line import (
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.cost.rack import find_colocated_machines
 from meshlab.planning.inputs import describe_unused_entries
-from meshlab.planning.tables import DEFAULT_PRICE_REGION, load_prices, make_price_key
 
 _SCHEDULE_ITEMS = (
     *(f"lead-time-{kind}" for kind in ("cloud", "vm", "server", "uplink")),

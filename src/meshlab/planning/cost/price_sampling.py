@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING
 from meshlab.model import Topology
 from meshlab.model.instances import instance_type
 from meshlab.model.parsing.table import normalize_column_name
-from meshlab.planning.sampling import triangular_quantile
-from meshlab.planning.tables import (
+from meshlab.model.tables.loading import (
     DEFAULT_PRICE_REGION,
     RangeRow,
     load_prices,
     load_traffic_table,
     make_price_key,
 )
+from meshlab.planning.sampling import triangular_quantile
 
 if TYPE_CHECKING:
     import numpy as np

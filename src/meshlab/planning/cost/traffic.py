@@ -12,9 +12,9 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from meshlab.model import Machine, RaftGroup, Topology, Workload
-from meshlab.planning.clients import RowSelector, build_row_selector
+from meshlab.model.tables.clients import RowSelector, build_row_selector
+from meshlab.model.tables.loading import UNIT_SCALE, load_growth_table
 from meshlab.planning.cost.line import get_billing_category
-from meshlab.planning.tables import UNIT_SCALE, load_growth_table
 
 if TYPE_CHECKING:
     import numpy as np

@@ -6,7 +6,7 @@ from dataclasses import replace
 from ipaddress import ip_address, ip_network
 
 from meshlab.model import Firewall, InputError, Machine, MachineGroup, RaftGroup, Service, Topology, Zone
-from meshlab.planning.tables import load_exploration_table
+from meshlab.model.tables.loading import load_exploration_table
 
 
 def with_control_plane_count(topology: Topology, value: str) -> Topology:

@@ -13,12 +13,12 @@ from meshlab.model import Distribution, InputError, MachineGroup, Reliability, T
 from meshlab.model.chain_replicas import get_pod_limit, resize_pod
 from meshlab.model.components import Link, Uplink
 from meshlab.model.internet import get_internet_routes
+from meshlab.model.tables.loading import load_exploration_table
 from meshlab.model.units import parse_with_unit
 from meshlab.parameters import Parameters
 from meshlab.planning.cost.hardware import carry_cost
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore.workers import add_worker
-from meshlab.planning.tables import load_exploration_table
 
 YEAR_S = 31_557_600.0
 _SAMPLE_COUNT = 20_000

@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING
 
 from meshlab.availability.exact.services import Downtime, DowntimeSampler
 from meshlab.model import MachineGroup, Topology
+from meshlab.model.tables.loading import load_growth_table
 from meshlab.planning.capacity.forecast import find_first_exhausted
 from meshlab.planning.cost.bill import sample_monthly_total
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.latency.requests import NoSuchRequest, walk
 from meshlab.planning.sampling import GrowthSampler
-from meshlab.planning.tables import load_growth_table
 
 if TYPE_CHECKING:
     import numpy as np

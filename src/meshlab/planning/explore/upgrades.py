@@ -11,6 +11,7 @@ from typing import Literal
 from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
 from meshlab.model.chain_replicas import list_data_volumes, resize_pod
 from meshlab.model.components import Link, Uplink, is_specified
+from meshlab.model.disks import find_resource_disk, find_volume_disk, list_disk_loads
 from meshlab.model.inputs import Measurement
 from meshlab.model.scheduling import place
 from meshlab.model.units import humanize_bandwidth, humanize_bytes
@@ -26,7 +27,6 @@ from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore.data_centre import list_internet_links
 from meshlab.planning.usage.limits import find_component, format_resource_name, get_spec_limit
 from meshlab.planning.usage.summary import NEARLY_FULL_FRACTION
-from meshlab.review.disks import find_resource_disk, find_volume_disk, list_disk_loads
 
 Kind = Literal["disk", "volume", "quota", "uplink", "network", "measured", "limit"]
 _SMALLEST_DISK_BYTES = 0.48e12

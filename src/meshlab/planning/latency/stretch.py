@@ -6,7 +6,7 @@ from dataclasses import replace
 from itertools import combinations
 
 from meshlab.model import Distribution, Link, Machine, Topology
-from meshlab.planning.tables import load_latency_table
+from meshlab.model.tables.loading import load_latency_table
 
 LONG_HAUL_SIGMA = 0.1
 """The sigma of a long link's latency, which is mostly propagation delay [E]."""

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from meshlab.model import Distribution, RaftGroup
+from meshlab.model.tables.loading import load_latency_table
 from meshlab.model.units import humanize_duration
 from meshlab.planning.latency.commit import find_followers, sample_replication
 from meshlab.planning.latency.draws import CommonDraws
@@ -26,7 +27,6 @@ from meshlab.planning.latency.routing import (
 )
 from meshlab.planning.latency.traffic import HopTraffic
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
-from meshlab.planning.tables import load_latency_table
 
 if TYPE_CHECKING:
     import numpy as np

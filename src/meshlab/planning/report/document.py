@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from meshlab.model.tables.loading import SourceDocument
 from meshlab.planning.report.consequences import Consequence
-from meshlab.planning.tables import SourceDocument
 from meshlab.reporting.blocks import (
     Basis,
     Block,

@@ -77,9 +77,9 @@ class WhatIfEvaluator:
         seed: int = 0,
         day: date | None = None,
     ) -> None:
+        from meshlab.model.tables.loading import load_growth_table
         from meshlab.planning.cost.price_sampling import PriceSampler
         from meshlab.planning.sampling import GrowthSampler
-        from meshlab.planning.tables import load_growth_table
 
         self.topology = topology
         self.samples = samples

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from meshlab.planning.tables import load_prices
+from meshlab.model.tables.loading import load_prices
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.preview import format_monthly_cost
 from meshlab.provision.plan.step import Cost, Step

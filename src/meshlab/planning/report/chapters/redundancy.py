@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from meshlab.model.tables.loading import load_prices
 from meshlab.planning.capacity.headroom import GROWTH
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
@@ -12,7 +13,6 @@ from meshlab.planning.report.chapters import capacity
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.chapters.tables import build_limited_table, build_row
 from meshlab.planning.report.document import Basis, Section, Table, numbered
-from meshlab.planning.tables import load_prices
 
 if TYPE_CHECKING:
     from meshlab.model.scheduling.redundancy import Loss

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Distribution, Topology
 from meshlab.model.components import Reliability
+from meshlab.model.tables import loading as tables
 from meshlab.model.units import humanize_duration
 from meshlab.parameters import Parameters
-from meshlab.planning import tables
 from meshlab.planning.capacity import list_workload_sizes
 from meshlab.planning.provenance import split_source
 from meshlab.planning.report.document import Basis, Source

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from meshlab.model.scope import NODE_STATES, NODES, compute_scope
+from meshlab.model.tables.loading import load_growth_table
 from meshlab.planning.capacity.headroom import GROWTH
 from meshlab.planning.capacity.summary import find_shortfalls
 from meshlab.planning.explore import Exploration
@@ -22,7 +23,6 @@ from meshlab.planning.report.chapters.findings import MISSING_INPUT_TITLE
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.dates import NOTABLE_RISK
 from meshlab.planning.report.document import Line, Number, Risk, Verdict, numbered
-from meshlab.planning.tables import load_growth_table
 
 GOOD = "● yes"
 AT_RISK = "▲ at risk"

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from meshlab.model import Machine
 from meshlab.model.components import LoadBalancer
-from meshlab.planning.tables import load_prices
+from meshlab.model.tables.loading import load_prices
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.step import Cost

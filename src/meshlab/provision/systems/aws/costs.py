@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshlab.live.aws.volumes import GP3_BASELINE, Volume
-from meshlab.planning.tables import DEFAULT_PRICE_REGION, load_prices, make_price_key
+from meshlab.model.tables.loading import DEFAULT_PRICE_REGION, load_prices, make_price_key
 from meshlab.provision.plan.step import Cost
 
 

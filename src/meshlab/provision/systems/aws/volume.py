@@ -7,7 +7,7 @@ from typing import Any
 
 from meshlab.live.aws.volumes import Volume
 from meshlab.model import Disk, Machine
-from meshlab.planning.tables import load_prices
+from meshlab.model.tables.loading import load_prices
 from meshlab.provision.plan.builder import CannotPlan
 
 GIB = 2**30

@@ -11,11 +11,12 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from meshlab.model import Topology, Workload
 from meshlab.model.chain_replicas import DATA_VOLUME, list_data_volumes
+from meshlab.model.components import Workload
 from meshlab.model.profiles import MAIN_NETWORKS
-from meshlab.planning.table_validation import RELATIVE_GROWTH_UNIT
-from meshlab.planning.tables import ClientSoftware, RangeRow, WorkloadRowKey, load_clients
+from meshlab.model.tables.loading import ClientSoftware, RangeRow, WorkloadRowKey, load_clients
+from meshlab.model.tables.validation import RELATIVE_GROWTH_UNIT
+from meshlab.model.topology import Topology
 
 _VERSION_TAG_PATTERN = re.compile(r"v?(\d+(?:\.\d+)*)")
 EVERY_WORKLOAD = "*"

@@ -11,21 +11,20 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import NamedTuple
 
-from meshlab.model import Topology
-from meshlab.model.data_files import read_bundled_csv
+from meshlab.model.data_files import data_file, read_bundled_csv
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import YAML_LIMITS, cells, parse_yaml, read_text
 from meshlab.model.parsing.table import CsvTable, parse_table, read_table, table_from_rows
-from meshlab.model.spec import data_file
-from meshlab.planning.table_validation import (
+from meshlab.model.tables.validation import (
     COLUMNS,
     REQUIRED_COLUMNS,
     format_row_source,
     parse_row_date,
     validate_rows,
 )
-from meshlab.planning.table_validation import UNIT_SCALE as UNIT_SCALE
-from meshlab.planning.table_validation import RangeRow as RangeRow
+from meshlab.model.tables.validation import UNIT_SCALE as UNIT_SCALE
+from meshlab.model.tables.validation import RangeRow as RangeRow
+from meshlab.model.topology import Topology
 
 BUNDLED_FILES = {"prices": "prices.csv", "growth": "growth.csv", "requirements": "needs.csv"}
 """The bundled file of each kind of table that a user can override."""

@@ -1,0 +1,1 @@
+"""The tables of prices, growth and requirements, and the rows that apply to a workload."""
