@@ -28,6 +28,7 @@ from meshlab.commands.output import (
     resolve_target,
 )
 from meshlab.commands.screen import format_screen
+from meshlab.model.extras import require_modules
 from meshlab.model.sanitize import format_count, join_truncated
 from meshlab.model.units import humanize_duration
 
@@ -95,6 +96,7 @@ def _record_cluster(
     from meshlab.incident.watch import watch as watch_live
     from meshlab.live.omni.accounts import create_omni_probe
 
+    require_modules("boto3", "grpc")
     duration_s = (
         inf if duration is None else parse_duration_option("--for", duration, "for example 90s, 10min")
     )

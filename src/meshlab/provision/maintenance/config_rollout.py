@@ -48,7 +48,7 @@ _NO_TRIAL_CAUTION = (
     "Omni has no try mode, so a machine that loses its network must be repaired at its console"
 )
 _UNCHECKED_CAUTION = "config changes that can interrupt running machines are left for the next `apply`"
-_SHARED_PATCH_MESSAGE = (
+SHARED_PATCH_MESSAGE = (
     "{} share a patch in Omni, which would change them all without a drain or a test on one machine first ({})."
     " Undo this change and put it in a new patch at the end of `patches`, which reaches one machine at a time. If a"
     " patch cannot express it, accept the risk with --omni-rollout (Python: omni_rollout=True)"
@@ -116,7 +116,7 @@ def _find_omni_rollout(plan: Plan, healthy: bool) -> Rollout | None:
     edits: dict[str, list[FieldDiff]] = {}
     for edit in plan.edits.get(_OMNI_STEP, ()):
         if len(edit.machines) > 1:
-            raise CannotPlan(_SHARED_PATCH_MESSAGE.format(join_truncated(edit.machines, 3), edit))
+            raise CannotPlan(SHARED_PATCH_MESSAGE.format(join_truncated(edit.machines, 3), edit))
         for name in edit.machines:
             edits.setdefault(name, []).append(edit)
     return Rollout(edits, healthy) if edits else None
@@ -212,7 +212,7 @@ def _add_omni_turn(builder: PlanBuilder, machine: Machine) -> str:
     )
 
 
-def _select_reboots(machines: Sequence[Machine], rollout: Rollout, can_stage: bool) -> set[str]:
+def select_reboots(machines: Sequence[Machine], rollout: Rollout, can_stage: bool) -> set[str]:
     """Return the machines that need a reboot, and the first to get each setting that only a boot can test."""
     selected = set()
     tested: set[str] = set()
@@ -237,7 +237,7 @@ def _add_turns(builder: PlanBuilder, observed: ObservedState, rollout: Rollout, 
         key=lambda machine: machine.name in releases
     )  # These turns follow the changes to the chains.
     is_direct = builder.mode == "direct"
-    reboots = _select_reboots(machines, rollout, can_stage=is_direct)
+    reboots = select_reboots(machines, rollout, can_stage=is_direct)
     interrupted = reboots | {name for name, edits in rollout.edits.items() if not applies_in_place(edits)}
     previous = _add_waits_for_earlier_turns(builder, observed, rollout)
     if not is_direct:  # The turns need credentials, which must therefore not wait for the sync.

@@ -13,7 +13,7 @@ from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import KIND_LABELS, ROLE_LABEL, WORKLOAD_LABEL
 from meshlab.model.units import parse_kubernetes_quantity
-from meshlab.provision.manifests.chains import REPLICA_LABEL
+from meshlab.provision.manifests.chains import REPLICA_LABEL, build_claim, build_stateful_set
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.state.ownership import OWNER_ANNOTATION
 from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
@@ -250,6 +250,20 @@ def load_deployed(builder: PlanBuilder, context: OperationContext) -> None:
         builder.cache[_CACHE_KEY] = call_with_retries(read)
     except MeshlabError as error:
         builder.cache[_CACHE_KEY] = DeployedChains(read_error=str(error))
+
+
+def assume_deployed(builder: PlanBuilder, earlier: PlanBuilder) -> None:
+    """Let an offline plan start from the replicas of an `earlier` one, as if they were Ready and had data."""
+    pod = {"metadata": {}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
+    replicas = []
+    for workload in earlier.list_chain_workloads():
+        for replica in list_planned_replicas(earlier, workload):
+            volumes = []
+            for volume in replica.volumes:
+                bound = {"spec": {"capacity": {"storage": str(int(volume.size))}}}
+                volumes.append(DeployedVolume(volume.name, build_claim(replica, volume), bound))
+            replicas.append(DeployedReplica(build_stateful_set(replica), pod, tuple(volumes), is_owned=True))
+    builder.cache[_CACHE_KEY] = DeployedChains(tuple(replicas))
 
 
 def require_deployed(builder: PlanBuilder, context: OperationContext) -> DeployedChains:

@@ -81,10 +81,11 @@ def require_room_to_grow(builder: PlanBuilder, context: OperationContext) -> Non
             if larger := [
                 item for item in replica.volumes if capacities.get(item.name, 0) < _round_to_mib(item)
             ]:
-                _check_partitions(replica, larger, _read_partition_sizes(builder, context, replica))
+                require_partitions_fit(replica, larger, _read_partition_sizes(builder, context, replica))
 
 
-def _check_partitions(replica: ChainReplica, larger: list[ReplicaVolume], sizes: dict[str, int]) -> None:
+def require_partitions_fit(replica: ChainReplica, larger: list[ReplicaVolume], sizes: dict[str, int]) -> None:
+    """Refuse the `larger` volumes that do not fit. `sizes` has the bytes of the existing partitions by name."""
     for volume in larger:
         size = sizes.get(volume.user_volume, 0)
         if 0 < size < _round_to_mib(volume):

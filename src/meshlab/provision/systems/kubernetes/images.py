@@ -172,19 +172,19 @@ def _check_image(
         )
     detail = f"{image} is available for {', '.join(sorted(architectures)) or 'no Linux platform'}"
     for machine in machines:
-        declared = _get_architecture(machine)
+        declared = get_declared_architecture(machine)
         if (needed := declared or "amd64") not in architectures:
             detail += f", but {machine.name} is {declared or 'assumed to be amd64'}"
             label = (
                 "" if declared else f", or set the label {_ARCHITECTURE_LABEL} on {machine.name} in the spec"
             )
             return CheckResult(check, "fail", detail, f"push a linux/{needed} build{label}")
-    if "arm64" not in architectures and not all(map(_get_architecture, machines)):
+    if "arm64" not in architectures and not all(map(get_declared_architecture, machines)):
         detail += " (unlabelled machines are assumed to be amd64)"
     return CheckResult(check, "pass", detail)
 
 
-def _get_architecture(machine: Machine) -> str:
+def get_declared_architecture(machine: Machine) -> str:
     """Return a machine's architecture from its label or EC2 instance type; empty if the spec has neither."""
     if labelled := dict(machine.labels).get(_ARCHITECTURE_LABEL):
         return labelled

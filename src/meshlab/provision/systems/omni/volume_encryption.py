@@ -30,6 +30,8 @@ if TYPE_CHECKING:
     from meshlab.live.omni.template import DesiredResource
     from meshlab.live.talos.resources import Resource
 
+DISK_ENCRYPTION_MESSAGE = "Omni cannot change `disk-encryption`: undo the change, or build a new cluster"
+
 
 def with_volume_encryption(
     context: OperationContext, omni: OmniClient, settings: Mapping[str, Any], machines: Mapping[str, str]
@@ -94,8 +96,9 @@ def check_volume_changes(
     }
     after = before | {change.id: change.desired for change in changes if change.kind is types.CONFIG_PATCH}
     if any(map(_switches_disk_encryption, changes)):
-        description = "Omni cannot change `disk-encryption`: undo the change, or build a new cluster"
-        yield FieldDiff("disk-encryption", description=description, effect=SettingEffect.IMPOSSIBLE)
+        yield FieldDiff(
+            "disk-encryption", description=DISK_ENCRYPTION_MESSAGE, effect=SettingEffect.IMPOSSIBLE
+        )
     for name, node in nodes.items():
         live, desired = (_merge_formats(filter(None, patches.values()), node) for patches in (before, after))
         if changed := {volume: value for volume, value in desired.items() if value != live.get(volume)}:

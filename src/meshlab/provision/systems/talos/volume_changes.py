@@ -26,7 +26,7 @@ def find_impossible_changes(
     for volume in client.list(VOLUME_STATUS):
         if volume.id not in desired or (status := volume.data).get("phase") != "ready":
             continue
-        if problem := _explain_mismatch(volume.id, desired[volume.id], live.get(volume.id), status):
+        if problem := explain_mismatch(volume.id, desired[volume.id], live.get(volume.id), status):
             description = f"{volume.id} on {machine} would fail at the next boot: {problem}"
             diffs.append(
                 FieldDiff(f"volume {volume.id}", description=description, effect=SettingEffect.IMPOSSIBLE)
@@ -39,9 +39,10 @@ def list_impossible(edits: Sequence[FieldDiff]) -> tuple[str, ...]:
     return tuple(edit.description for edit in edits if edit.effect == SettingEffect.IMPOSSIBLE)
 
 
-def _explain_mismatch(
+def explain_mismatch(
     volume: str, desired: VolumeFormat, live: VolumeFormat | None, status: Mapping[str, Any]
 ) -> str:
+    """Return why a volume with this `status` cannot get the `desired` format; empty if it can."""
     remedy = (
         "Undo the change. To convert a machine, `--retire` it, give the patch to it alone, and apply again"
         if volume.isupper()
