@@ -1,4 +1,4 @@
-# Checks what a pull request does to the cluster's design, and posts the answer as a comment.
+# Checks what a pull request does to the cluster, and posts the answer as a comment.
 name: meshlab
 on: pull_request
 

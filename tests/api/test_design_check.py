@@ -127,3 +127,55 @@ def test_a_budget_needs_every_price_and_agrees_with_cost() -> None:
 def test_a_budget_check_names_a_derived_price() -> None:
     cluster = meshlab.starter().update("cp-1", instance_type="m6i.8xlarge")
     assert "m6i.8xlarge" in cluster.check(budget=1500).to_markdown()
+
+
+def test_the_comment_names_restarts_and_erased_data() -> None:
+    base = meshlab.load("hardened")
+    cluster = base.update("ethereum", image="ethereum/client-go:v1.17.13").add_machine(
+        "worker-7", like="worker-6"
+    )
+    moved = cluster.update("tron", machines=["worker-3", "worker-7"], replica_names={"worker-3": "tron-0"})
+    result = moved.check(against=base, on="2027-01-01")
+    document = result.to_dict()
+    assert result.passed and document["restarts"] == ["ethereum-0", "ethereum-1"]
+    assert document["erased"] == [{"name": "chains/data-tron-1-0", "machine": "worker-6"}]
+    assert all(name in result.to_markdown() for name in ("ethereum-0", "ethereum-1", "chains/data-tron-1-0"))
+
+
+def test_a_refused_transition_fails_although_both_designs_are_good() -> None:
+    base = meshlab.load("hardened")
+    older = base.update("vault-server", image="hashicorp/vault:2.0.3")
+    assert list(find_problems(older, base)) == ["plan"]
+    assert find_problems(base, older) == {}
+
+
+@pytest.mark.parametrize("names", [("tron",), ("vault-server", "vault")])
+def test_removing_a_service_is_no_gain_and_needs_consent(names: tuple[str, ...]) -> None:
+    spec = meshlab.load("hardened").to_dict()
+    for section in ("workloads", "raft-groups"):
+        spec[section] = [item for item in spec[section] if item["name"] not in names]
+    frame = meshlab.load(spec).check(against="hardened", on="2027-01-01").to_frame()
+    assert list(frame.index[~frame["passed"]]) == ["plan"]
+    assert frame.loc["downtime", "before"] == frame.loc["downtime", "after"]
+    spec["accepted-risks"].append({"rule": "data-loss", "reason": "No longer needed."})
+    accepted = meshlab.load(spec)
+    assert find_problems(accepted, "hardened") == {}
+    spec["workloads"] = [item for item in spec["workloads"] if item["name"] != "solana"]
+    assert "solana" in find_problems(meshlab.load(spec), accepted)["plan"]
+
+
+def test_an_internal_service_does_not_outweigh_the_workloads() -> None:
+    base = meshlab.load("hardened")
+    uplinks = [{"name": name, "bandwidth": "10Gbps", "fails": "3/y", "repair": "1h"} for name in ("c", "d")]
+    cluster = base.add_site(
+        "dc-2", place="datacentre", network="10.41.0.0/24", fails="0.3/y", repair="3h", uplinks=uplinks
+    )
+    for site in ("us-east-1", "dc-1", "dc-2"):
+        cluster = cluster.add_link(
+            site, "dc-2", latency="4ms", bandwidth="10Gbps", fails="0.3/y", repair="1h"
+        )
+    for number in (4, 5, 6):
+        cluster = cluster.update(f"worker-{number}", site="dc-2", address=f"10.41.0.1{number}")
+    result = cluster.check(against=base, on="2027-01-01")
+    assert result.passed and any("mesh" in note for note in result.to_dict()["notes"])
+    assert "management" in find_problems(base.update("omni", fails="4/y"), base)["downtime"]

@@ -50,6 +50,11 @@ def test_check_runs_the_rules_and_names_broken_ones() -> None:
     assert "broken-rule" in result.to_markdown()
 
 
+def test_check_fails_if_a_plugin_cannot_run_on_either_spec() -> None:
+    problems = starter().check(against="starter").to_frame().loc["review", "problems"]
+    assert "broken-import" in problems and "broken-rule" in problems
+
+
 def test_a_spec_can_accept_the_rule_of_a_plugin_that_did_not_load() -> None:
     spec = starter().to_dict() | {"accepted-risks": [{"rule": "not-loaded", "reason": "Known."}]}
     assert "rack-label" in {finding.rule for finding in load(spec).review()}

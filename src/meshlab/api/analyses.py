@@ -77,7 +77,7 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
     ) -> DesignCheck:
         """Check a change for regressions in review findings, quorum, capacity and downtime, and against a budget.
 
-        Only the designs are compared. No live system is read.
+        It also fails if the change could not be applied to a cluster that runs `against`. No live system is read.
 
         Parameters
         ----------

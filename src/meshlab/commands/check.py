@@ -37,8 +37,8 @@ def check(
 ) -> None:
     """Check a change to a spec for regressions. Example: `meshlab check cluster.yaml --against main.yaml`
 
-    Prints a Markdown comment on review findings, quorum, N+1 and other capacity, downtime and cost.
-    Exits with 1 on a regression, or on a budget that is exceeded or cannot be checked.
+    Prints a Markdown comment on review findings, quorum, N+1 and other capacity, downtime, cost and the plan.
+    Exits with 1 on a regression, on a change that cannot be applied, or on a question that cannot be checked.
     """
     from meshlab.api.analysis.check import DesignCheck
     from meshlab.planning.reference_date import parse_date_option, today

@@ -7,12 +7,13 @@ so that neither an old problem nor an improvement hides a new problem.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import date
 
 from meshlab.availability import availability, tolerance
 from meshlab.model import Topology
+from meshlab.model.components import LoadBalancer
 from meshlab.model.sanitize import format_count
 from meshlab.planning.capacity import fits
 from meshlab.planning.capacity.checks import ClusterDemand
@@ -23,6 +24,7 @@ from meshlab.planning.capacity.projection import SINGLE_NODE, count_horizon_days
 from meshlab.planning.cost import monthly_cost
 from meshlab.planning.explore.measures import list_summed_services
 from meshlab.review import Finding, review
+from meshlab.review.plugins import PLUGIN_FAILED
 
 DOWNTIME_TOLERANCE = 0.05
 DOWNTIME_TOLERANCE_MIN = 1.0
@@ -47,6 +49,20 @@ class DesignResults:
         self.services = availability(self.topology, top=1)
         self.cost = monthly_cost(self.topology)[-1]
 
+    @property
+    def workloads(self) -> list[str]:
+        """The services that the cluster exists for. The others are internal: etcd, the API, the mesh and Omni."""
+        topology = self.topology
+        internal = {
+            *(group.name for group in topology.raft_groups if group.engine == "etcd"),
+            *(service.name for service in (*topology.services, *topology.get_components(LoadBalancer))),
+        }
+        return [name for name in self.services if name not in internal]
+
+    def sum_downtime(self, names: Iterable[str]) -> float:
+        """Return the minutes per year of these services together."""
+        return sum(self.services[name].downtime_minutes_per_year for name in names)
+
 
 @dataclass(frozen=True)
 class Answer:
@@ -67,12 +83,15 @@ def compare_results(
         previous = describe(before) if before else ""
         return Answer(question, previous, describe(after), tuple(dict.fromkeys(problems)))
 
+    compared = list_compared_services(before, after)
     return (
         answer("review", _describe_review, _check_review(before, after)),
         answer("quorum", _describe_quorum, _check_quorum(before, after)),
         answer("N+1", lambda results: _describe_headroom(results.headroom), _check_n_plus_one(before, after)),
         answer("capacity", _describe_capacity, _check_capacity(before, after)),
-        answer("downtime", _describe_downtime, _check_downtime(before, after)),
+        answer(
+            "downtime", lambda results: _describe_downtime(results, compared), _check_downtime(before, after)
+        ),
         answer("cost", _describe_cost, _check_budget(after, budget)),
     )
 
@@ -84,31 +103,46 @@ def _describe_review(results: DesignResults) -> str:
 
 def _check_review(before: DesignResults | None, after: DesignResults) -> Iterator[str]:
     for finding in after.findings:
-        if _is_new(finding, before, after) if before else finding.severity == "error":
+        if finding.rule == PLUGIN_FAILED:
+            yield f"not checked: {finding.message}"
+        elif _is_new(finding, before, after) if before else finding.severity == "error":
             yield f"{finding.severity} `{finding.rule}`: {finding.message}"
 
 
 def _is_new(finding: Finding, before: DesignResults, after: DesignResults) -> bool:
-    """Return whether an error or a warning is new, more severe, or affects more components.
+    """Return whether a finding is one that the base does not have. The first case that applies decides.
 
-    A known warning may extend to added machines. Otherwise it would block every new worker.
+    ======================================================  ===  ==========================================
+    Case                                                    New  Reason
+    ======================================================  ===  ==========================================
+    It is only information, or the base has it unchanged    no
+    The base has no finding of its rule that is as severe   yes
+    It names a component that none of those names           yes  Except an added machine, in a warning
+    It is a warning that names an added machine             no   Else it would block every new worker
+    Its rule has more findings than in the base             yes
+    ======================================================  ===  ==========================================
     """
-    if finding.severity == "info":
+    old, new = _list_as_severe(finding, before), _list_as_severe(finding, after)
+    if finding.severity == "info" or finding in old:
         return False
-    old, new = (
-        [
-            other
-            for other in results.findings
-            if other.rule == finding.rule and other.severity in (finding.severity, "error")
-        ]
-        for results in (before, after)
-    )
-    if finding in old:
+    if not old:
+        return True
+    exempt = set()
+    if finding.severity == "warning":
+        added_machines = {m.name for m in after.topology.machines if m.name not in before.topology}
+        exempt = added_machines.intersection(finding.components)
+    if set(finding.components).difference(exempt, *(other.components for other in old)):
+        return True
+    if exempt:
         return False
-    added_machines = {m.name for m in after.topology.machines if m.name not in before.topology}
-    exempt = added_machines.intersection(finding.components) if finding.severity == "warning" else set()
-    newly_affected = set(finding.components).difference(exempt, *(other.components for other in old))
-    return not old or bool(newly_affected) or (len(new) > len(old) and not exempt)
+    return len(new) > len(old)
+
+
+def _list_as_severe(finding: Finding, results: DesignResults) -> list[Finding]:
+    severities = (finding.severity, "error")
+    return [
+        other for other in results.findings if other.rule == finding.rule and other.severity in severities
+    ]
 
 
 def _describe_quorum(results: DesignResults) -> str:
@@ -188,13 +222,53 @@ def _check_capacity(before: DesignResults | None, after: DesignResults) -> Itera
         yield short.get(name) or earlier.get(name) or unknown[name]
 
 
-def _describe_downtime(results: DesignResults) -> str:
-    names = list_summed_services(results.topology)
-    services = [results.services[name] for name in names if name in results.services]
+def list_compared_services(before: DesignResults | None, after: DesignResults) -> list[str]:
+    """Return the services whose downtime is summed: the workloads of both designs, or else their internal services."""
+    names = [name for name in list_summed_services(after.topology) if name in after.services]
+    shared = [name for name in names if before is None or name in before.services]
+    return [name for name in shared if name in after.workloads] or shared
+
+
+def _describe_downtime(results: DesignResults, names: Sequence[str]) -> str:
+    services = [results.services[name] for name in names]
     if all(service.unknown for service in services):
         return "unknown"
-    minutes = sum(service.downtime_minutes_per_year for service in services)
-    return f"{'≥' if any(service.unrated for service in services) else ''}{minutes:,.0f} min/year"
+    bound = "≥" if any(service.unrated for service in services) else ""
+    return f"{bound}{results.sum_downtime(names):,.0f} min/year"
+
+
+def _find_increases(before: DesignResults, after: DesignResults) -> dict[str, float]:
+    """Return the additional minutes of each service whose downtime grows beyond the tolerance, longest first."""
+    increases = {}
+    for name, service in sorted(after.services.items(), key=lambda item: -item[1].unavailability):
+        old = before.services.get(name)
+        if old is None or old.unknown:
+            continue
+        increase = service.downtime_minutes_per_year - old.downtime_minutes_per_year
+        if increase > max(DOWNTIME_TOLERANCE * old.downtime_minutes_per_year, DOWNTIME_TOLERANCE_MIN):
+            increases[name] = increase
+    return increases
+
+
+def list_outweighed(before: DesignResults, after: DesignResults) -> list[str]:
+    """Return the internal services whose additional downtime does not fail the check.
+
+    The workloads gain at least as much, or it is a mesh that now connects more sites and so has more to lose.
+    """
+    compared = list_compared_services(before, after)
+    workloads = [name for name in compared if name in after.workloads and not after.services[name].unknown]
+    gain = before.sum_downtime(workloads) - after.sum_downtime(workloads)
+    old_sites, new_sites = ({m.site for m in results.topology.machines} for results in (before, after))
+    meshes = [service.name for service in after.topology.services if service.role == "mesh"]
+    return [
+        name
+        for name, increase in _find_increases(before, after).items()
+        if name not in after.workloads and (increase <= gain or (name in meshes and new_sites > old_sites))
+    ]
+
+
+def describe_increase(name: str, before: DesignResults, after: DesignResults) -> str:
+    return f"{name} is down {after.sum_downtime([name]):,.0f} min/year, previously {before.sum_downtime([name]):,.0f}"
 
 
 def _check_downtime(before: DesignResults | None, after: DesignResults) -> Iterator[str]:
@@ -207,13 +281,13 @@ def _check_downtime(before: DesignResults | None, after: DesignResults) -> Itera
                 f"{workload.name} has fewer replicas, but each of its `machines` still counts as a pod:"
                 f" list only {workload.replicas}"
             )
-    for name, service in sorted(after.services.items(), key=lambda item: -item[1].unavailability):
-        old = before.services.get(name)
-        if old is None or old.unknown:
+    outweighed = list_outweighed(before, after)
+    for name in _find_increases(before, after):
+        if name not in outweighed:
+            yield describe_increase(name, before, after)
+    for name, service in after.services.items():
+        if name not in before.services or before.services[name].unknown:
             continue
-        minutes, old_minutes = service.downtime_minutes_per_year, old.downtime_minutes_per_year
-        if minutes - old_minutes > max(DOWNTIME_TOLERANCE * old_minutes, DOWNTIME_TOLERANCE_MIN):
-            yield f"{name} is down {minutes:,.0f} min/year, previously {old_minutes:,.0f}"
         for component in service.unrated:
             if component in before.topology and before.topology[component].reliability:
                 yield f"{component} no longer has a failure rate"

@@ -28,6 +28,9 @@ from meshlab.review import (
 from meshlab.review.interface import SEVERITY_ORDER, Finding, ReviewRule, Rule, RuleFunction
 from meshlab.review.plugins import load_rule_plugins, run_rule_plugins
 
+DATA_LOSS_RISK = "data-loss"
+"""The entry of `accepted-risks` with which `check` passes the removal of Vault or a chain. It is no review rule."""
+
 RULES: tuple[Rule, ...] = (
     network.check_cilium_bypasses_kubespan,
     network.check_clear_text_bypass,
@@ -149,7 +152,7 @@ def _apply_accepted_risks(findings: list[Finding], topology: Topology) -> list[F
     """Downgrade the warnings that the spec accepts. Raise `InputError` if it names an unknown rule."""
     reasons = {risk.rule: risk.reason for risk in topology.accepted_risks}
     known_rules = {rule_id(rule) for rule in RULES if hasattr(rule, "__name__")}  # a custom rule may lack one
-    known_rules |= {finding.rule for finding in findings}
+    known_rules |= {DATA_LOSS_RISK, *(finding.rule for finding in findings)}
     plugins = load_rule_plugins()
     known_rules |= {rule.id for plugin in plugins for rule in plugin.value or ()}
     all_rules_loaded = all(plugin.value is not None for plugin in plugins)

@@ -11,16 +11,25 @@ from typing import TYPE_CHECKING, Any
 from meshlab.api import arguments
 from meshlab.api.result import Result, build_frame
 from meshlab.model import Topology
-from meshlab.model.sanitize import join_names, join_truncated
+from meshlab.model.sanitize import format_count, join_names, join_truncated
 from meshlab.model.scope import compute_scope
 from meshlab.planning.capacity.volume_limits import describe_small_requests
 from meshlab.planning.cost.line import USER_PRICES_LABEL
 from meshlab.planning.cost.price_notes import list_bill_notes
 from meshlab.planning.progress import Progress
-from meshlab.planning.regressions import DesignResults, compare_results
+from meshlab.planning.regressions import (
+    Answer,
+    DesignResults,
+    compare_results,
+    describe_increase,
+    list_compared_services,
+    list_outweighed,
+)
 from meshlab.planning.report.formatting import span
+from meshlab.provision.transition.draft import Transition
+from meshlab.provision.transition.preview import preview_transition
 from meshlab.reporting.markdown import escape_around_code
-from meshlab.review.plugins import PLUGIN_FAILED
+from meshlab.review.table import DATA_LOSS_RISK
 from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
 
 if TYPE_CHECKING:
@@ -28,10 +37,11 @@ if TYPE_CHECKING:
 
 MAX_COMMENT_WORDS = 200
 _MAX_LINE_WORDS = 40
+_MAX_NAMES = 9
 
 
 class DesignCheck(Result):
-    """What a change does to review findings, quorum, capacity, downtime and cost. Returned by `Cluster.check`."""
+    """What a change does to a design's answers and to its running cluster. Returned by `Cluster.check`."""
 
     def __init__(
         self,
@@ -44,11 +54,17 @@ class DesignCheck(Result):
     ) -> None:
         self._budget = arguments.check_budget(budget)
         self._horizon_s = horizon
-        progress(0, 2, "the design")
+        progress(0, 3, "the design")
         self._after = DesignResults(topology, day, horizon)
-        progress(1, 2, "the base")
+        progress(1, 3, "the base")
         self._before = None if base is None else DesignResults(base, day, horizon)
-        self._answers = compare_results(self._before, self._after, self._budget)
+        progress(2, 3, "the plan")
+        self._transition = preview_transition(base, topology)
+        self._answers = (
+            *compare_results(self._before, self._after, self._budget),
+            _answer_plan(self._transition, base, topology),
+        )
+        self._effects = tuple(_iter_effects(self._transition))
         self._limits = tuple(self._iter_limits())
 
     @property
@@ -66,19 +82,21 @@ class DesignCheck(Result):
 
     @property
     def notes(self) -> Sequence[str]:
-        """The problems, and then the limits of the answer."""
+        """The problems, what applying the change does, and then the limits of the answer."""
         return self._select_notes(None)
 
     def _select_notes(self, count: int | None) -> tuple[str, ...]:
-        """Return `count` notes, preferring the first problem of each question and then the limits."""
+        """Return `count` notes, preferring the first problem of each question, the effects, and then the limits."""
         problems = [[f"{answer.question}: {text}" for text in answer.problems] for answer in self._answers]
         first, *others = list(zip_longest(*problems)) or [()]
-        selected = set(list(filter(None, chain(first, self._limits, *others)))[:count])
-        return tuple(note for note in chain(first, *others, self._limits) if note in selected)
+        selected = set(list(filter(None, chain(first, self._effects, self._limits, *others)))[:count])
+        return tuple(note for note in chain(first, *others, self._effects, self._limits) if note in selected)
 
     def _iter_limits(self) -> Iterator[str]:
         before, after = self._before, self._after
-        yield from (f"Not checked: {item.message}." for item in after.findings if item.rule == PLUGIN_FAILED)
+        if refusal := self._transition.old_refusal:
+            scope = " Its restarts may be incomplete." if before else ""
+            yield f"`plan` refuses {'both specs' if before else 'the spec'}: {_first_sentence(refusal)}.{scope}"
         if before is None:
             yield "There is no base, so only review errors, today's shortages and the budget can fail."
         else:
@@ -89,6 +107,8 @@ class DesignCheck(Result):
                 yield f"Removed services: {join_truncated(removed, 4)}."
             if added := [name for name in after.services if name not in before.services]:
                 yield f"New services, whose downtime cannot fail the check: {join_truncated(added, 4)}."
+            for name in list_outweighed(before, after):
+                yield f"The internal service {describe_increase(name, before, after)}; the workloads count more."
         if unavailable := after.headroom.unavailable:
             yield f"Regardless of N+1 capacity, a single loss takes down {join_truncated(unavailable, 4)}."
         yield from describe_small_requests(after.topology, after.day)
@@ -102,7 +122,8 @@ class DesignCheck(Result):
         elif after.cost.missing:
             items = (text.partition(": ")[0] for text in after.cost.missing)
             yield f"Without a price: {join_truncated(items, 3)}."
-        yield f"Forecasts cover {span(self._horizon_s)} and rest on the spec's estimates. Downtime sums all services."
+        summed = join_truncated(list_compared_services(before, after), 4) or "nothing"
+        yield f"Forecasts cover {span(self._horizon_s)} and rest on the spec's estimates. Downtime sums {summed}."
 
     def to_frame(self) -> pd.DataFrame:
         """Return ``before``, ``after``, ``passed`` and ``problems`` by question."""
@@ -128,6 +149,11 @@ class DesignCheck(Result):
                 for answer in self._answers
             ],
             "notes": list(self._limits),
+            "restarts": list(self._transition.restarts),
+            "reboots": list(dict.fromkeys(self._transition.reboots)),
+            "outages": list(self._transition.outages),
+            "erased": [{"name": loss.name, "machine": loss.machine} for loss in self._transition.losses],
+            "operations": list(self._transition.operations),
         }
 
     def to_markdown(self, verbose: bool = False) -> str:
@@ -153,6 +179,44 @@ class DesignCheck(Result):
             if len(text.replace("|", " ").split()) < MAX_COMMENT_WORDS
             and count_screen_lines(text) <= SCREEN_LINES
         )
+
+
+def _answer_plan(transition: Transition, base: Topology | None, topology: Topology) -> Answer:
+    """Answer whether the change can be applied to the running cluster."""
+    problems = list(transition.refusals)
+    # An entry that an earlier change added was about other data.
+    new_risks = set(topology.accepted_risks).difference(base.accepted_risks if base else ())
+    if transition.last_copies and all(risk.rule != DATA_LOSS_RISK for risk in new_risks):
+        problems.append(
+            f"the change removes {join_names(transition.last_copies)}, with the last copy of the data. If that is"
+            f" intended, add `{{rule: {DATA_LOSS_RISK}, reason: ...}}` to `accepted-risks`"
+        )
+    counts = {
+        "restart": len(transition.restarts),
+        "reboot": len(set(transition.reboots)),
+        "erased volume": len(transition.losses),
+    }
+    after = ", ".join(format_count(count, noun) for noun, count in counts.items() if count)
+    if transition.refusals or transition.old_refusal:
+        after = "refused"
+    return Answer("plan", "", after or ("no restart" if base else "possible"), tuple(dict.fromkeys(problems)))
+
+
+def _iter_effects(transition: Transition) -> Iterator[str]:
+    lists = {
+        "Erases": [f"{loss.name} on {loss.machine}" for loss in transition.losses],
+        "Takes down": transition.outages,
+        "Restarts": transition.restarts,
+        "Reboots": list(dict.fromkeys(transition.reboots)),
+        "Needs `meshlab apply` with": [f"`{option}`" for option in transition.operations],
+    }
+    for verb, items in lists.items():
+        if items:
+            yield f"{verb} {join_truncated(items, _MAX_NAMES)}."
+
+
+def _first_sentence(text: str) -> str:
+    return text.splitlines()[0].partition(". ")[0].rstrip(".:")
 
 
 def _limit_words(text: str) -> str:
