@@ -165,6 +165,7 @@ def test_limits_of_the_internet_model_are_noted() -> None:
         (REFERENCE.update(WAN, bandwidth="100Mbps"), "dc-1"),
         (filtered, "control-plane-firewall"),
     ):
-        [note] = list_omissions(cluster, "simulate")
-        assert name in note
+        notes = list_omissions(cluster, "simulate")
+        assert notes
+        assert all(name in note for note in notes)
     assert any("dc-1--dc-1" in note for note in STATED.fail("dc-1--dc-1").notes)

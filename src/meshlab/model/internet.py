@@ -2,13 +2,15 @@
 
 Any one of a site's uplinks suffices. In a data centre that states none, the links to other sites take their place.
 Any other site that states none is always connected. With `internet_via`, traffic first crosses to another site.
+Chain nodes also need an uplink that is fast enough; see `meshlab.model.shortages`.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterator, Sequence
 
-from meshlab.model.components import Link, Machine, Site, Uplink, Zone
+from meshlab.model.components import Link, Machine, Site, Uplink, Zone, is_specified
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
 from meshlab.model.topology_cache import cache_per_topology
@@ -81,8 +83,29 @@ class InternetRoutes:
 
     def compute_bandwidth(self, site: str) -> float:
         """Return the bits per second of a site's narrowest hop, or 0 if unknown. A hop uses its fastest component."""
-        rates = (max(getattr(part, "bandwidth", 0.0) for part in hop) for hop in self.hops[site])
-        return min(filter(None, rates), default=0.0)
+        return self.compute_bandwidth_range(site)[0]
+
+    def compute_bandwidth_range(self, site: str, failures: int = 0) -> tuple[float, float]:
+        """Return the stated and the highest possible bits per second of a site's route.
+
+        Each hop loses its `failures` fastest components, but keeps at least one.
+        """
+        stated, possible = [], []
+        for hop in self.hops[site]:
+            rates = [getattr(part, "bandwidth", 0.0) for part in hop]
+            rank = min(failures, len(hop) - 1)
+            if any(rates):
+                stated.append(sorted(rates, reverse=True)[rank])
+                possible.append(sorted((rate or math.inf for rate in rates), reverse=True)[rank])
+        return min(stated, default=0.0), min(possible, default=math.inf)
+
+    def is_assumed(self, site: str) -> bool:
+        """Return whether a site's uplink, or a bandwidth on its route, is an assumption."""
+        exit_site = self.gateways[site] or site
+        parts = (part for hop in self.hops[site] for part in hop)
+        return self.uplinks[exit_site] != self.stated_uplinks[exit_site] or not all(
+            is_specified(part, "bandwidth") for part in parts
+        )
 
 
 get_internet_routes = cache_per_topology(InternetRoutes)

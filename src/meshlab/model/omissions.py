@@ -15,6 +15,7 @@ from meshlab.model.internet import get_internet_routes, list_chain_sites
 from meshlab.model.reachability import assumes_private_route, find_pairs
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.settings import VXLAN_OVERHEAD_BYTES
+from meshlab.model.shortages import get_chain_shortages
 from meshlab.model.topology import Topology
 
 Analysis = Literal["fail", "simulate", "availability"]
@@ -60,10 +61,18 @@ def _find_slow_downloads(topology: Topology) -> Iterable[str]:
             yield f"the uplink of {site}"
 
 
-def _find_slower_uplinks(topology: Topology) -> Iterable[str]:
-    for uplinks in get_internet_routes(topology).stated_uplinks.values():
-        fastest = max((uplink.bandwidth for uplink in uplinks), default=0.0)
-        yield from (uplink.name for uplink in uplinks if 0 < uplink.bandwidth < fastest)
+def _find_unknown_backups(topology: Topology) -> Iterable[str]:
+    loads = get_chain_shortages(topology).loads
+    return (load.subject for load in loads if load.quantity == "backup uplink" and load.is_unknown)
+
+
+def _find_unknown_disk_speeds(topology: Topology) -> Iterable[str]:
+    return (load.subject for load in get_chain_shortages(topology).loads if load.disk and load.is_unknown)
+
+
+def _find_assumed_shortages(topology: Topology) -> Iterable[str]:
+    loads = (load for load in get_chain_shortages(topology).loads if load.quantity != "backup uplink")
+    return (load.subject for load in loads if load.is_short and load.is_assumed)
 
 
 def _find_chain_egress_rules(topology: Topology) -> Iterable[str]:
@@ -167,7 +176,22 @@ OMISSIONS = (
         "downloading a full volume takes over 12 h, so a resync may take longer than shown",
     ),
     Omission(
-        "`bandwidth`", _ALL, _find_slower_uplinks, "a slower uplink is assumed to carry all traffic alone"
+        "the backup uplink",
+        _ALL,
+        _find_unknown_backups,
+        "whether it carries the chains alone is unknown; set its `bandwidth` and their `mode`",
+    ),
+    Omission(
+        "`iops` and `throughput`",
+        _ALL,
+        _find_unknown_disk_speeds,
+        "whether the disk is fast enough for its chain is unknown; set them",
+    ),
+    Omission(
+        "an assumed disk, interface or uplink",
+        _ALL,
+        _find_assumed_shortages,
+        "it would be too slow for the chains; state the real one",
     ),
     Omission("`egress`", _ALL, _find_chain_egress_rules, "blockchain nodes are assumed to reach their peers"),
     Omission("`network-rate`", _ALL, _find_narrow_interfaces, _SEE_LATENCY),
@@ -218,7 +242,7 @@ OMISSIONS = (
 
 
 def list_omissions(topology: Topology, analysis: Analysis) -> tuple[str, ...]:
-    """Return a note for each suspect value that an analysis ignores.
+    """Return a note for each suspect value that an analysis ignores, after those on hardware that is too slow.
 
     Examples
     --------
@@ -226,7 +250,7 @@ def list_omissions(topology: Topology, analysis: Analysis) -> tuple[str, ...]:
     >>> list_omissions(reference(), "fail")
     ()
     """
-    notes = []
+    notes = list(get_chain_shortages(topology).notes)
     for omission in OMISSIONS:
         if analysis in omission.analyses and (names := dict.fromkeys(omission.find(topology))):
             notes.append(f"Not modelled: {omission.key} of {join_truncated(names)}; {omission.consequence}.")

@@ -27,6 +27,7 @@ from meshlab.model.reachability import (
     network_classes,
     path_components,
 )
+from meshlab.model.shortages import get_chain_shortages
 from meshlab.model.topology import Topology
 
 T = TypeVar("T")
@@ -86,7 +87,15 @@ class Conditions(ABC, Generic[T]):
         """The machine is running and, for a blockchain node, receives new blocks from the internet."""
         if not workload.is_blockchain:
             return self.running(machine)
-        return self.all_of([self.running(machine), self.reaches_internet(machine)])
+        return self.all_of([self.running(machine), self.keeps_up(workload, machine)])
+
+    def keeps_up(self, chain: Workload, machine: str) -> T:
+        """A blockchain node on the machine has a route to the internet, and no disk or link is too slow for it."""
+        shortages = get_chain_shortages(self.topology)
+        if (chain.name, machine) in shortages.stale:
+            return self.any_of(())
+        hops = shortages.narrowed_hops.get(self.topology.machine(machine).site, {}).values()
+        return self.all_of([self.reaches_internet(machine), *map(self._hop_works, hops)])
 
     def nodes_of(self, component: Component) -> Sequence[str]:
         """The machines of a service; an empty string for a Pending pod. Engines add the scheduler's placement."""

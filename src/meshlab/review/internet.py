@@ -62,6 +62,8 @@ def check_single_uplink(topology: Topology) -> Iterator[Finding]:
                 else "no `uplinks`"
                 if is_assumed
                 else "one entry in `uplinks`"
+                if len(routes.stated_uplinks[site]) == 1
+                else "only one entry in `uplinks` is fast enough"
             ),
             f"Give {site} two `uplinks` from independent providers, each fast enough for all traffic"
             + (", and remove `internet-via`." if gateway else "."),

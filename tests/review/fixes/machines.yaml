@@ -24,3 +24,8 @@ disk-too-small:
   - {machines: {worker-1: {disks: {nvme0n1: {size: 4TB}}}}}
   - {workloads: {ethereum: {storage: 500GB}}}
 disk-endurance-unknown: [{machines: {worker-1: {disks: {nvme1n1: {endurance: 7PB}}}}}]
+disk-too-slow:
+  - {machines: {worker-1: {disks: {nvme0n1: {medium: nvme}}}}}
+  - {machines: {worker-1: {disks: {nvme0n1: {iops: 1000}}}}}
+network-too-slow: [{machines: {worker-1: {network-rate: 5Mbps}}}]
+requirements-unreadable: [{requirements: []}]

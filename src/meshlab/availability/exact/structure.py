@@ -96,7 +96,7 @@ class _FormulaBuilder(Conditions[Formula]):
                     [
                         self.works(workload),
                         self._rescheduling.pod_present(workload, pod.node),
-                        self.reaches_internet(pod.node) if workload.is_blockchain else AllOf(()),
+                        self.keeps_up(workload, pod.node) if workload.is_blockchain else AllOf(()),
                     ]
                 ),
                 pod.since,

@@ -17,6 +17,7 @@ import numpy as np
 from meshlab.model import Component, Distribution, Machine, MachineGroup, Reliability, Topology, Workload
 from meshlab.model.internet import get_internet_routes
 from meshlab.model.serving import control_plane_available, list_dependency_edges, node_ready
+from meshlab.model.shortages import get_chain_shortages
 from meshlab.model.units import UNITS
 from meshlab.parameters import Parameters
 from meshlab.simulate.run.steady_state import PermanentFailures
@@ -76,7 +77,8 @@ def _iter_recoveries(
                 resync_s = boot_s + _get_mean(f"{role}.resync")
                 recovery_s += _compute_disk_share(machine, reliability) * (resync_s - recovery_s)
             yield name, reliability, recovery_s
-    for hop in get_internet_routes(topology).hops[machine.site]:
+    narrowed_hops = get_chain_shortages(topology).narrowed_hops.get(machine.site, {})
+    for hop in (narrowed_hops.get(hop, hop) for hop in get_internet_routes(topology).hops[machine.site]):
         reliabilities = {part.name: rates for part in hop if (rates := _get_reliability(part))}
         if len(reliabilities) < len(hop):
             continue

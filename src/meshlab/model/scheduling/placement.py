@@ -223,6 +223,10 @@ class Placement:
         pods = self._state.pods[_lookup_index(self._cluster.node_index, machine)]
         return dict(Counter(self._cluster.workloads[w].name for w, _ in sorted(pods)))
 
+    def count_pods(self) -> dict[str, dict[str, int]]:
+        """Return `pods_on` for every machine."""
+        return {machine: self.pods_on(machine) for machine in self._cluster.node_index}
+
     def running(self, workload: str) -> int:
         """Return how many pods of a workload have a node."""
         return int(self._state.running[_lookup_index(self._cluster.workload_index, workload)])

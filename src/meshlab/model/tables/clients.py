@@ -15,7 +15,7 @@ from meshlab.model.chain_replicas import DATA_VOLUME, list_data_volumes
 from meshlab.model.components import Workload
 from meshlab.model.profiles import MAIN_NETWORKS
 from meshlab.model.tables.loading import ClientSoftware, RangeRow, WorkloadRowKey, load_clients
-from meshlab.model.tables.validation import RELATIVE_GROWTH_UNIT
+from meshlab.model.tables.validation import RELATIVE_GROWTH_UNIT, UNIT_SCALE
 from meshlab.model.topology import Topology
 
 _VERSION_TAG_PATTERN = re.compile(r"v?(\d+(?:\.\d+)*)")
@@ -106,6 +106,15 @@ class RowSelector:
             if quantity in _SCALING_QUANTITIES and default_key in table
             else ()
         )
+
+    def sum_requirements(
+        self, table: Mapping[WorkloadRowKey, RangeRow], quantity: str
+    ) -> tuple[float, float, tuple[str, ...]]:
+        """Return the minimum and the recommended amount in a requirements table, and their sources."""
+        rows = [row for _, row in self.select_rows(table, quantity)]
+        minimum = sum(row.low * UNIT_SCALE[row.unit] for row in rows)
+        recommended = sum(max(row.low, row.high) * UNIT_SCALE[row.unit] for row in rows)
+        return minimum, recommended, tuple(row.source for row in rows)
 
 
 def _find_most_specific_key(

@@ -487,6 +487,9 @@ def _sample_uplinks(
         max_bandwidth_bps = routes.compute_bandwidth(site.name)
         if consumers and max_bandwidth_bps:
             yield _sample_traffic(site.name, "uplink", max_bandwidth_bps, consumers, sampler)
+            _, backup_bps = routes.compute_bandwidth_range(site.name, failures=1)
+            if backup_bps < max_bandwidth_bps:
+                yield _sample_traffic(site.name, "backup uplink", backup_bps, consumers, sampler)
 
 
 def _sample_wireguard_load(

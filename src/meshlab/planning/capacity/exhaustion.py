@@ -12,10 +12,11 @@ import numpy as np
 from meshlab.model import Topology
 from meshlab.model.components import is_specified
 from meshlab.model.disks import find_volume_disk
-from meshlab.model.internet import get_internet_routes
+from meshlab.model.loads import format_in_unit, list_loads
+from meshlab.model.scheduling import place
 from meshlab.model.scheduling.redundancy import first_few
+from meshlab.model.shortages import get_chain_shortages
 from meshlab.model.tables.loading import load_growth_table
-from meshlab.model.units import humanize_bandwidth, humanize_bytes
 from meshlab.planning.capacity.chain_machines import list_unplaced_chains
 from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
 from meshlab.planning.capacity.consumption import ResourceConsumption, sample_consumption
@@ -33,6 +34,7 @@ from meshlab.planning.progress import Progress
 from meshlab.planning.sampling import CONFIDENCE, DEFAULT_SAMPLE_COUNT, GrowthSampler
 
 _HOLDING = ("holds", "no-growth-data")
+_DISK_SPEED_UNITS = ("IOPS", "B/s")
 _INTERVAL = (0.05, MEDIAN, 0.95)
 
 
@@ -45,7 +47,7 @@ def find_first_limit(demand: ClusterDemand, horizon: float, progress: Progress |
     headroom = replace(
         headroom,
         exhaustions=exhaustions,
-        omissions=(*_iter_omissions(demand.design, exhaustions), *_iter_slow_backups(demand, last_day)),
+        omissions=tuple(_iter_omissions(demand.design, exhaustions)),
         pools=tuple(sorted(pools, key=lambda pool: pool.date or date.max)),
         earliest=min(
             filter(None, (headroom.earliest, *(item.earliest for item in exhaustions))), default=None
@@ -94,7 +96,7 @@ def _limit_pool(pool: PoolHeadroom, exhaustions: Sequence[Exhaustion], day: date
 
 
 def _describe(item: Exhaustion, day: date) -> str:
-    limit = humanize_bytes(item.limit) if item.unit == "B" else humanize_bandwidth(item.limit)
+    limit = format_in_unit(item.limit, item.unit)
     if item.unit == "B" and item.limit >= 1e12 and item.limit % 1e10 == 0:  # disks are sold in decimal units
         limit = f"{item.limit / 1e12:g} TB"
     users = "" if item.users == (item.subject,) else f" for {first_few(item.users)}"
@@ -102,7 +104,7 @@ def _describe(item: Exhaustion, day: date) -> str:
     if item.date is None:
         return f"{subject} runs out on {item.earliest} if growth is at the top of its range"
     if item.date == day:
-        return f"{subject} is too small today"
+        return f"{subject} is too {'low' if item.unit in _DISK_SPEED_UNITS else 'small'} today"
     spread = (
         "" if item.earliest == item.latest else f" ({item.earliest} to {item.latest or 'beyond the horizon'})"
     )
@@ -127,7 +129,32 @@ def list_exhaustions(design: Topology, day: date, last_day: int, growth: float) 
             item = _find_exhaustion(scaled, minimums.get(key, 0.0), day, start, last_day)
             if item and not _is_generic(consumption):
                 found[key] = _merge(found.get(key, item), item)
+        for item in _iter_speed_shortages(topology, day + timedelta(start)):
+            key = (item.subject, item.resource)
+            found[key] = _merge(found.get(key, item), item)
     return tuple(sorted(found.values(), key=lambda item: (item.date or date.max, item.earliest, item.name)))
+
+
+def _iter_speed_shortages(topology: Topology, day: date) -> Iterator[Exhaustion]:
+    """Yield each disk, network interface and uplink that is too slow from `day` on. An assumed disk gets no order."""
+    for load in list_loads(topology, place(topology).count_pods()):
+        if load.is_short and not (load.disk and load.is_assumed):
+            interval = (load.needed,) * len(_INTERVAL)
+            yield Exhaustion(
+                load.subject,
+                load.resource,
+                load.unit,
+                load.users,
+                load.high,
+                load.needed,
+                earliest=day,
+                needed_by=day,
+                date=day,
+                latest=day,
+                used=interval,
+                used_at_end=interval,
+                is_measured=False,
+            )
 
 
 def _find_unmet_minimums(topology: Topology, day: date) -> dict[tuple[str, str], float]:
@@ -202,7 +229,9 @@ def _iter_omissions(design: Topology, exhaustions: Sequence[Exhaustion]) -> Iter
             )
         if names := [workload.name for workload in chains if workload.name in step.workloads]:
             yield f"{subject} the data and the traffic of {first_few(names)}, which follow the chain"
-    if names := [item.name for item in exhaustions if not item.is_measured]:
+    if names := [
+        item.name for item in exhaustions if item.unit not in _DISK_SPEED_UNITS and not item.is_measured
+    ]:
         yield f"Forecast from the growth table, not from measurements: {first_few(names)}"
     unknown: dict[str, list[str]] = {}
     for name, chain in {
@@ -215,18 +244,11 @@ def _iter_omissions(design: Topology, exhaustions: Sequence[Exhaustion]) -> Iter
             unknown.setdefault("endurance", []).append(name)
     for field, names in unknown.items():
         yield f"The disk {field} of {first_few(names)} is unknown and not planned for; set `{field}` on the data disk"
-
-
-def _iter_slow_backups(demand: ClusterDemand, last_day: int) -> Iterator[str]:
-    """Name the sites whose second uplink cannot carry the traffic while the fastest is down."""
-    for site, uplinks in get_internet_routes(demand.design).stated_uplinks.items():
-        if len(uplinks) < 2:
-            continue
-        *_, backup, fastest = sorted(uplinks, key=lambda uplink: uplink.bandwidth)
-        design = demand.design.with_component(replace(fastest, bandwidth=backup.bandwidth))
-        for item in list_exhaustions(design, demand.day, last_day, demand.growth_factor):
-            if item.subject == site and item.needed_by and item.limit == backup.bandwidth < fastest.bandwidth:
-                yield (
-                    f"While {fastest.name} is down, {backup.name} is too slow for {first_few(item.users)} "
-                    f"from {item.needed_by} on; as a backup it needs {humanize_bandwidth(item.needed)}"
-                )
+    loads = get_chain_shortages(design).loads
+    if names := list(dict.fromkeys(load.subject for load in loads if load.disk and load.is_unknown)):
+        yield f"The disk speed of {first_few(names)} is unknown and not planned for; set `iops` and `throughput`"
+    if names := [load.subject for load in loads if load.quantity == "backup uplink" and load.is_unknown]:
+        yield (
+            f"Whether the backup uplink of {first_few(names)} suffices is unknown; "
+            "set its `bandwidth` and the chains' `mode`"
+        )

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
 from ipaddress import ip_network
 
-from meshlab.model import Disk, Machine, Topology, Workload
+from meshlab.model import Machine, Topology, Workload
 from meshlab.model.chain_replicas import DATA_VOLUME, get_pod_limit, list_containers, list_data_volumes
 from meshlab.model.disks import (
     DiskLoad,
@@ -17,26 +17,30 @@ from meshlab.model.disks import (
     list_disk_loads,
     name_disk_resource,
 )
-from meshlab.model.internet import get_internet_routes
+from meshlab.model.loads import Load, list_loads
 from meshlab.model.profiles import PROFILES
 from meshlab.model.scheduling import Placement
 from meshlab.model.scheduling.compiled import IMPORT_GAP_DESCRIPTIONS
 from meshlab.model.scheduling.placement import place_on_ready_nodes
 from meshlab.model.scheduling.redundancy import first_few
 from meshlab.model.scope import NODES, compute_scope
-from meshlab.model.tables.loading import UNIT_SCALE, RangeRow, load_disk_table
 from meshlab.model.units import humanize_bandwidth, humanize_bytes
 from meshlab.planning.capacity.requirements import RequirementCalculator, ResourceRequirement
 from meshlab.planning.capacity.volume_replicas import ReplicaSpace, compute_replica_space
 from meshlab.review.chains import describe_second_disk, needs_second_disk
 from meshlab.review.interface import is_specified
 
-DiskPerformanceTable = Mapping[tuple[str, str], RangeRow]
 WorkloadCounts = Sequence[tuple[Workload, int]]
 """The workloads on one machine, each with its number of pods there."""
 MAX_NODES = 5_000.0
 NODE_CIDR_PREFIX_LENGTH = 24
 _SIZE_LABELS = {"cores": "CPU core count", "memory": "memory size", "storage": "disk sizes"}
+_SPEED_INPUTS = {
+    "network": ("network speed", "network-rate"),
+    "uplink": ("uplink bandwidth", "links[].bandwidth"),
+    "backup uplink": ("bandwidth of the backup uplink", "bandwidth"),
+}
+"""The description and the spec key of each speed other than a disk's."""
 
 
 @dataclass(frozen=True)
@@ -73,7 +77,6 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
     """
     results: list[Fit] = []
     calculator = RequirementCalculator(topology, day)
-    disk_performance = load_disk_table()
     placement = place_on_ready_nodes(topology)
     workloads_by_machine = {
         machine.name: [
@@ -81,6 +84,10 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
         ]
         for machine in topology.machines
     }
+    loads = list_loads(topology, placement.count_pods())
+    disk_loads: dict[str, list[Load]] = {}
+    for load in (load for load in loads if load.disk):
+        disk_loads.setdefault(load.subject, []).append(load)
     for machine in topology.machines:
         workload_counts = workloads_by_machine[machine.name]
         machine_fits = [
@@ -89,7 +96,7 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
         ]
         machine_fits += [
             *_check_storage(machine, workload_counts, topology, calculator),
-            *_check_disk_io(machine, workload_counts, topology, calculator, disk_performance),
+            *map(_check_speed, disk_loads.get(machine.name, ())),
         ]
         results += [_flag_assumed_size(machine, fit) for fit in machine_fits]
         results += _check_other_requests(machine, placement)
@@ -102,7 +109,7 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
         *map(_check_replica_space, compute_replica_space(topology, local_bytes)),
         *_check_hosts(topology),
         *_check_pending_pods(topology, placement),
-        *_check_network(topology, workloads_by_machine, calculator),
+        *(_check_speed(load) for load in loads if not load.disk and _is_reported(load)),
         *_check_node_count(topology),
     )
 
@@ -252,7 +259,7 @@ def format_resource_value(resource: str, value: float) -> str:
     """Format an amount without the resource name: ``48 GiB``, ``3,000``."""
     if resource in ("memory", "ephemeral-storage") or resource.startswith(("storage", "hugepages")):
         return humanize_bytes(value)
-    if resource in ("network", "uplink"):
+    if resource in ("network", "uplink", "backup uplink"):
         return humanize_bandwidth(value)
     return f"{humanize_bytes(value)}/s" if resource.startswith("throughput") else f"{value:,g}"
 
@@ -338,6 +345,7 @@ def _compare_with_capacity(
         for requirement in requirements
         if requirement.effective and requirement is not unlisted_requirement
     ]
+    users = list(dict.fromkeys(users))
     shortfall = (
         f"{format_users_need(users)} {format_resource_amount(resource, used)}, "
         f"{subject} has {format_resource_value(resource, available)}"
@@ -435,103 +443,25 @@ def _check_disk_space(
     return replace(fit, fits=not reasons, reason="; ".join(reasons), unknown=missing_input, advice=advice)
 
 
-def _check_disk_io(
-    machine: Machine,
-    workload_counts: WorkloadCounts,
-    topology: Topology,
-    calculator: RequirementCalculator,
-    disk_performance: DiskPerformanceTable,
-) -> Iterator[Fit]:
-    """Check IOPS and throughput. etcd writes to the system disk, and a workload to that of its data volume."""
-    system_disk = next((d for d in machine.disks if d.system), None)
-    data_disk = find_data_disk(machine)
-    writers = [
-        (workload, count, find_volume_disk(topology, machine, workload))
-        for workload, count in workload_counts
-        if workload.volume == "local"
-    ]
-    runs_etcd = any(g.engine == "etcd" and machine.name in g.voters for g in topology.raft_groups)
-    for disk in dict.fromkeys(filter(None, (system_disk, data_disk, *(disk for *_, disk in writers)))):
-        for resource in ("iops", "throughput"):
-            requirements = (
-                [calculator.for_etcd(resource)] if runs_etcd and disk is (system_disk or data_disk) else []
-            )
-            requirements += [
-                calculator.for_workload(workload, resource, count)
-                for workload, count, workload_disk in writers
-                if disk is workload_disk
-            ]
-            requirements = [requirement for requirement in requirements if requirement.effective]
-            if not requirements:
-                continue
-            description = f"{'IOPS' if resource == 'iops' else resource} of {disk.name}"
-            capacity = _get_disk_performance(disk, resource, disk_performance)
-            if capacity:
-                yield _compare_with_capacity(machine.name, description, capacity, requirements)
-            else:
-                yield _make_unknown_fit(machine.name, description, description, resource)
+def _is_reported(load: Load) -> bool:
+    """Return False for traffic that fits and has no minimum, since the forecast covers it."""
+    return bool(load.minimum) or load.is_short or load.is_unknown
 
 
-def _get_disk_performance(disk: Disk, resource: str, disk_performance: DiskPerformanceTable) -> float:
-    """Return a disk's provisioned performance, else the minimum for its medium, else 0."""
-    provisioned = float(getattr(disk, resource))
-    row = disk_performance.get((disk.medium, resource))
-    return provisioned or (row.low * UNIT_SCALE[row.unit] if row else 0.0)
-
-
-def _check_network(
-    topology: Topology, workloads_by_machine: Mapping[str, WorkloadCounts], calculator: RequirementCalculator
-) -> Iterator[Fit]:
-    """Check required bandwidth against each machine's interface and each site's route to the internet."""
-    for machine in topology.machines:
-        yield from _check_bandwidth(
-            machine.name, "network", machine.network_rate, workloads_by_machine[machine.name], calculator
-        )
-    routes = get_internet_routes(topology)
-    for site in topology.sites:
-        bandwidth = routes.compute_bandwidth(site.name)
-        if bandwidth or site.place == "datacentre":
-            site_workloads = [
-                load
-                for machine in topology.machines
-                if site.name in (machine.site, routes.gateways.get(machine.site))
-                for load in workloads_by_machine[machine.name]
-            ]
-            yield from _check_bandwidth(site.name, "uplink", bandwidth, site_workloads, calculator)
-
-
-def _check_bandwidth(
-    subject: str,
-    resource: str,
-    available: float,
-    workload_counts: WorkloadCounts,
-    calculator: RequirementCalculator,
-) -> Iterator[Fit]:
-    # ``bandwidth`` is traffic to the internet; ``network`` stays inside the site.
-    quantities = ("bandwidth", "network") if resource == "network" else ("bandwidth",)
-    requirements = [
-        (workload, requirement)
-        for workload, count in workload_counts
-        for quantity in quantities
-        if (requirement := calculator.for_workload(workload, quantity, count)).known
-    ]
-    if not available and (requirements or any(workload.is_blockchain for workload, _ in workload_counts)):
-        description, key = (
-            ("network speed", "network-rate")
-            if resource == "network"
-            else ("uplink bandwidth", "links[].bandwidth")
-        )
-        yield _make_unknown_fit(subject, resource, description, key)
-    elif requirements:
-        fit = _compare_with_capacity(
-            subject, resource, available, [requirement for _, requirement in requirements]
-        )
-        modes = sorted({calculator.get_assumed_mode(workload) for workload, _ in requirements} - {""})
-        # The shortfall depends on an assumed node mode, so report it as unknown.
-        if modes and not fit.fits:
-            missing_input = f"node mode: as a {' or '.join(modes)}, {fit.reason}; set `mode` in the spec"
-            fit = replace(fit, fits=True, reason="", unknown=missing_input)
-        yield fit
+def _check_speed(load: Load) -> Fit:
+    """Check the IOPS or throughput of a disk, a network interface, or a site's route to the internet."""
+    if load.is_short:
+        return Fit(load.subject, load.resource, load.needed, load.high, False, load.describe())
+    if load.needed > load.low or not load.low:
+        description, key = _SPEED_INPUTS.get(load.quantity, (load.resource, load.quantity))
+        return _make_unknown_fit(load.subject, load.resource, description, key)
+    requirements = [ResourceRequirement(need.name, 0.0, need.least, need.advised) for need in load.needs]
+    fit = _compare_with_capacity(load.subject, load.resource, load.low, requirements)
+    if load.is_unknown:
+        modes = sorted({need.assumed_mode for need in load.needs} - {""})
+        missing_input = f"node mode: as a {' or '.join(modes)}, {fit.reason}; set `mode` in the spec"
+        return replace(fit, fits=True, reason="", unknown=missing_input)
+    return fit
 
 
 def _make_unknown_fit(subject: str, resource: str, description: str, key: str) -> Fit:

@@ -36,8 +36,9 @@ class ExceptedPods:
 
 @dataclass(frozen=True)
 class Exhaustion:
-    """A disk, volume, link or quota that may run out within the horizon. Amounts are in `unit`: ``B`` or ``bps``.
+    """A disk, volume, link or quota that may run out within the horizon. Amounts are in `unit`.
 
+    That is ``B`` or ``bps``, or ``IOPS`` or ``B/s`` for a disk that is too slow.
     `earliest`, `date` and `latest` are as in `Headroom`. With growth at its 90th percentile, it lasts until
     `needed_by`, and `needed` would last until the horizon. `used` and `used_at_end` have the 5th, 50th and 95th
     percentile of today's use and of that at the horizon.

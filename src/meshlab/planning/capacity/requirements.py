@@ -87,13 +87,6 @@ class RequirementCalculator:
             )
         return self._requirements[key]
 
-    def get_assumed_mode(self, workload: Workload) -> str:
-        """Return the mode that a blockchain node is sized for if the spec gives none, or an empty string."""
-        return next(
-            (program.mode for program in self._selectors[workload.name].programs if program.is_mode_assumed),
-            "",
-        )
-
     def get_need(self, workload: Workload, resource: str) -> float:
         """Return the ``cores`` or ``memory`` from which a pod's demand grows. A chain's limit is not its use."""
         requirement = self.for_workload(workload, resource)
@@ -153,10 +146,6 @@ class RequirementCalculator:
             sources.append(row.source)
         return size_bytes, tuple(sources)
 
-    def for_etcd(self, resource: str) -> ResourceRequirement:
-        """Return the disk performance that an etcd member needs."""
-        return self._build_requirement("etcd", 0.0, ETCD_ROW_SELECTOR, resource)
-
     def for_system(self, machine: Machine, resource: str) -> ResourceRequirement:
         """Return Talos' share of ``cores``, ``memory`` or ``disk``: its reservations and system pods.
 
@@ -185,8 +174,7 @@ class RequirementCalculator:
 
     def _get_table_needs(self, selector: RowSelector, resource: str) -> tuple[float, float, tuple[str, ...]]:
         if (selector, resource) not in self._table_needs:
-            rows = [row for _, row in selector.select_rows(self._requirements_table, resource)]
-            minimum = sum(row.low * UNIT_SCALE[row.unit] for row in rows)
-            recommended = sum(max(row.low, row.high) * UNIT_SCALE[row.unit] for row in rows)
-            self._table_needs[selector, resource] = minimum, recommended, tuple(row.source for row in rows)
+            self._table_needs[selector, resource] = selector.sum_requirements(
+                self._requirements_table, resource
+            )
         return self._table_needs[selector, resource]

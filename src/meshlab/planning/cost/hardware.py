@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from meshlab.model import Machine, Topology
+from meshlab.model import Disk, Machine, Topology
+from meshlab.model.loads import get_disk_speed
 from meshlab.planning.cost.line import EBS_TYPES, GIB, HOURS_PER_MONTH, get_billing_category, get_price_region
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.cost.rack import (
@@ -41,22 +42,37 @@ def _estimate_monthly_difference(
     price = sampler.get_median_price
     region = get_price_region(old, topology)
     is_resized = (old.cores, old.memory) != (new.cores, new.memory)
-    added_bytes = [(b.medium, b.size - a.size) for a, b in zip(old.disks, new.disks, strict=True) if a != b]
+    changed_disks = [(a, b) for a, b in zip(old.disks, new.disks, strict=True) if a != b]
     if old.network_rate != new.network_rate:
         return None
     if is_bare_metal(old, topology) and (is_server_sized(old) or not is_resized):
-        disk_bytes = sum(size for _, size in added_bytes)
+        disk_bytes = sum(b.size - a.size for a, b in changed_disks)
         return _price_parts(new.cores - old.cores, new.memory - old.memory, disk_bytes, sampler) / price(
             "server-life"
         )
-    if any(medium not in EBS_TYPES for medium, _ in added_bytes):
-        return None
-    usd = sum(size / GIB * price(medium, region) for medium, size in added_bytes)
+    usd = 0.0
+    for a, b in changed_disks:
+        is_only_resized = (a.medium, a.iops, a.throughput) == (b.medium, b.iops, b.throughput)
+        if a.medium not in EBS_TYPES or not (is_only_resized or {a.medium, b.medium} <= {"gp2", "gp3"}):
+            return None
+        usd += _price_volume(b, region, sampler) - _price_volume(a, region, sampler)
     if old.instance_type == new.instance_type:
         return None if is_resized else usd
     if not all(sampler.has_price(machine.instance_type, region) for machine in (old, new)):
         return None
     return usd + HOURS_PER_MONTH * (price(new.instance_type, region) - price(old.instance_type, region))
+
+
+def _price_volume(disk: Disk, region: str, sampler: PriceSampler) -> float:
+    """Return the monthly USD for the size of an EBS volume, and for the speed of gp3 beyond its baseline."""
+    price = sampler.get_median_price
+    usd = disk.size / GIB * price(disk.medium, region)
+    if disk.medium == "gp3":
+        baseline = Disk(disk.name, disk.size, "gp3")
+        for quantity, unit in (("iops", 1), ("throughput", 2**20)):
+            extra = getattr(disk, quantity) - get_disk_speed(baseline, quantity)[0]
+            usd += max(extra, 0.0) / unit * price(f"gp3-{quantity}")
+    return usd
 
 
 def _price_parts(cores: float, memory: float, disk_bytes: float, sampler: PriceSampler) -> float:

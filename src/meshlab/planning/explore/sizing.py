@@ -332,8 +332,8 @@ def _add_upgrades(
         design = options[0].apply_to_machines(design)
         exhaustions = list_exhaustions(design, demand.day, last_day, demand.growth_factor)
     upgrades = plan_upgrades(design, exhaustions, demand.day)
-    if upgrades and any(map(list_client_volumes, design.workloads)):
-        # New sizes can move a volume to another disk, which may then run out.
+    if any(u.medium for u in upgrades) or (upgrades and any(map(list_client_volumes, design.workloads))):
+        # New sizes and media can move a volume to another disk, which may then run out.
         design = apply_upgrades(design, upgrades)
         exhaustions = list_exhaustions(design, demand.day, last_day, demand.growth_factor)
         dates = {(upgrade.subject, upgrade.part): upgrade.needed_by for upgrade in upgrades}

@@ -1,4 +1,4 @@
-"""Choose a larger disk, volume, link or quota for each one that runs out, and apply it to a design."""
+"""Choose a larger or faster disk, volume, link or quota for each one that runs out, and apply it to a design."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ from typing import Literal
 
 from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
 from meshlab.model.chain_replicas import list_data_volumes, resize_pod
-from meshlab.model.components import Link, Uplink, is_specified
+from meshlab.model.components import Link, Medium, Uplink, is_specified
 from meshlab.model.disks import find_resource_disk, find_volume_disk, list_disk_loads
 from meshlab.model.inputs import Measurement
+from meshlab.model.loads import DISK_QUANTITIES, format_in_unit, get_disk_speed, list_loads
 from meshlab.model.scheduling import place
 from meshlab.model.units import humanize_bandwidth, humanize_bytes
 from meshlab.parameters import Parameters
@@ -22,7 +23,7 @@ from meshlab.planning.capacity.headroom import Exhaustion
 from meshlab.planning.capacity.requirements import get_claim_bytes
 from meshlab.planning.capacity.volume_limits import fills_disk, resize_claim
 from meshlab.planning.cost.hardware import carry_cost, is_bare_metal
-from meshlab.planning.cost.line import GIB
+from meshlab.planning.cost.line import EBS_TYPES, GIB, get_billing_category
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore.data_centre import list_internet_links
 from meshlab.planning.usage.limits import find_component, format_resource_name, get_spec_limit
@@ -35,6 +36,12 @@ _DRIVE_WRITES = 1_825
 """The endurance of a read-intensive disk, in multiples of its size: one drive write per day for five years."""
 _PORT_RATES_BPS = (1e9, 10e9, 25e9, 100e9)
 _SUGGESTED_MAX_QUOTA_BYTES = 8 * GIB
+_MIB = 2**20
+_GP3_MAX_IOPS = 80_000
+_GP3_MAX_THROUGHPUT = 2_000 * _MIB
+_EBS_BYTES_PER_IOPS = _MIB / 4
+_EBS_IOPS_PER_GIB = 500
+"""An EBS volume's IOPS limit its throughput, and its size limits its IOPS."""
 
 
 @dataclass(frozen=True)
@@ -42,7 +49,8 @@ class Upgrade:
     """A new `size`, in bytes, cores or bits per second, for a `part` of the component `subject`.
 
     The kind ``measured`` is a file system that only a measurement describes, and ``limit`` the ``cores`` or ``memory``
-    of a chain pod. `endurance` is that of a new disk.
+    of a chain pod. `endurance` is that of a new disk. A disk that is too slow gets a `medium`, with `iops` and
+    `throughput` (bytes per second) as in `Disk`.
     """
 
     kind: Kind
@@ -53,6 +61,9 @@ class Upgrade:
     endurance: float = 0.0
     resources: tuple[str, ...] = ()
     """The resources of the subject that would otherwise run out."""
+    medium: Medium | None = None
+    iops: int = 0
+    throughput: float = 0.0
 
     def apply(self, topology: Topology, sampler: PriceSampler) -> Topology:
         """Return the topology with the new size."""
@@ -86,11 +97,26 @@ class Upgrade:
     def _change_machine(self, machine: Machine) -> Machine:
         if self.kind == "network":
             return replace(machine, network_rate=self.size)
-        disks = (
-            replace(d, size=self.size, endurance=self.endurance) if d.name == self.part else d
-            for d in machine.disks
-        )
+        disks = (self._change_disk(disk) if disk.name == self.part else disk for disk in machine.disks)
         return replace(machine, disks=tuple(disks))
+
+    def _change_disk(self, disk: Disk) -> Disk:
+        if self.medium:
+            disk = replace(disk, medium=self.medium, iops=self.iops, throughput=self.throughput)
+        return replace(disk, size=self.size, endurance=self.endurance)
+
+    def get_new_limit(self, resource: str) -> float:
+        """Return the amount of one of its `resources` after the upgrade."""
+        quantity = resource.partition(" ")[0].lower()
+        if quantity in DISK_QUANTITIES:
+            return get_disk_speed(self._change_disk(Disk(self.part, self.size)), quantity)[0]
+        return self.endurance if quantity == "endurance" else self.size
+
+    def _describe_speed(self) -> str:
+        """Return text such as ``gp3 with 20,000 IOPS and 800 MiB/s``."""
+        amounts = ((self.iops, "IOPS"), (self.throughput, "B/s"))
+        speeds = " and ".join(format_in_unit(amount, unit) for amount, unit in amounts if amount)
+        return f"{'NVMe' if self.medium == 'nvme' else self.medium}{speeds and f' with {speeds}'}"
 
     def is_free(self, topology: Topology) -> bool:
         """Return whether this only changes a setting: a quota, a limit, or a claim on the cluster's own disks."""
@@ -121,8 +147,11 @@ class Upgrade:
         machine = topology.machine(self.subject)
         disk = next(disk for disk in machine.disks if disk.name == self.part)
         if not _is_physical(disk, machine, topology):
-            return f"expand the disk {self.part} of {self.subject} to {size}"
-        rating = f" rated for {self.endurance / 1e15:.3g} PB written" if self.endurance else ""
+            if not self.medium:
+                return f"expand the disk {self.part} of {self.subject} to {size}"
+            return f"change the disk {self.part} of {self.subject} to {size} of {self._describe_speed()}"
+        rating = f" of {self._describe_speed()}" if self.medium else ""
+        rating += f" rated for {self.endurance / 1e15:.3g} PB written" if self.endurance else ""
         phrases = [f"replace the disk {self.part} of {self.subject} with {self.size / 1e12:g} TB{rating}"]
         phrases += ["on an instance type that has it"] if machine.instance_type else []
         phrases += [
@@ -238,7 +267,7 @@ def _state_need(
         volume = item.resource.partition(" ")[2] or component.claims[0].name
         return replace(need, kind="volume", part=measurement.part if measurement else volume)
     if not isinstance(component, Machine):
-        return replace(need, kind="uplink")
+        return replace(need, kind="uplink", part="uplink")
     if item.resource == "network":
         return replace(need, kind="network")
     disk = find_resource_disk(item.resource, component)
@@ -246,6 +275,10 @@ def _state_need(
     if measurement and measurement.part in ("/", "/var"):
         disk = next((other for other in component.disks if other.system), disk)
     need = replace(need, kind="disk", part=disk.name)
+    if item.unit == "IOPS":
+        return replace(need, size=0.0, iops=math.ceil(item.needed))
+    if item.unit == "B/s":
+        return replace(need, size=0.0, throughput=item.needed)
     return replace(need, size=0.0, endurance=item.needed) if item.resource.startswith("endurance") else need
 
 
@@ -270,6 +303,8 @@ def _choose_sizes(topology: Topology, needs: Sequence[Upgrade]) -> tuple[Upgrade
             first,
             size=max(first.size, need.size),
             endurance=max(first.endurance, need.endurance),
+            iops=max(first.iops, need.iops),
+            throughput=max(first.throughput, need.throughput),
             resources=tuple(dict.fromkeys((*first.resources, *need.resources))),
         )
     return tuple(_round_up(topology, need) for need in merged.values())
@@ -284,6 +319,9 @@ def _round_up(topology: Topology, need: Upgrade) -> Upgrade:
         return replace(need, size=math.ceil(size / GIB) * GIB)
     machine = topology.machine(need.subject)
     disk = next(disk for disk in machine.disks if disk.name == need.part)
+    if need.iops or need.throughput:
+        need = _choose_speed(topology, machine, disk, need)
+        size = max(size, need.iops / _EBS_IOPS_PER_GIB * GIB if need.medium in EBS_TYPES else 0.0)
     drive_writes = max(disk.endurance / (disk.size or math.inf), _DRIVE_WRITES)
     size = max(size, disk.size, need.endurance / NEARLY_FULL_FRACTION / drive_writes)
     size = (
@@ -292,6 +330,34 @@ def _round_up(topology: Topology, need: Upgrade) -> Upgrade:
         else math.ceil(size / GIB) * GIB
     )
     return replace(need, size=size, endurance=size * drive_writes if disk.endurance else 0.0)
+
+
+def _choose_speed(topology: Topology, machine: Machine, disk: Disk, need: Upgrade) -> Upgrade:
+    """Return the medium and the speed that meet every need of a disk: a faster EBS volume on EC2, otherwise NVMe."""
+    needs = {
+        load.quantity: load.needed / NEARLY_FULL_FRACTION
+        for load in list_loads(topology, place(topology).count_pods())
+        if (load.subject, load.disk) == (machine.name, disk.name)
+    }
+    iops = math.ceil(needs.get("iops", 0.0) / 1_000) * 1_000
+    throughput = float(math.ceil(needs.get("throughput", 0.0) / (25 * _MIB)) * 25 * _MIB)
+    is_ebs = disk.medium in EBS_TYPES or (
+        get_billing_category(machine, topology) == "aws" and not _is_physical(disk, machine, topology)
+    )
+    medium: Medium = "nvme"
+    if is_ebs:
+        iops = max(iops, disk.iops, math.ceil(throughput / _EBS_BYTES_PER_IOPS))
+        throughput = max(throughput, disk.throughput)
+        fits_gp3 = iops <= _GP3_MAX_IOPS and throughput <= _GP3_MAX_THROUGHPUT
+        medium = "gp3" if fits_gp3 and disk.medium not in ("io1", "io2") else "io2"
+    # Only what exceeds the medium's default is stated.
+    default = Disk(disk.name, disk.size, medium)
+    return replace(
+        need,
+        medium=medium,
+        iops=iops if iops > get_disk_speed(default, "iops")[0] else 0,
+        throughput=throughput if throughput > get_disk_speed(default, "throughput")[0] else 0.0,
+    )
 
 
 def _double_until(size: float, minimum: float) -> float:

@@ -28,7 +28,7 @@ class Consequence(Enum):
 
 
 RULES_BY_CONSEQUENCE = {
-    Consequence.BROKEN: ("node-not-ready",),
+    Consequence.BROKEN: ("disk-too-slow", "network-too-slow", "node-not-ready"),
     Consequence.CLUSTER_OUTAGE: (
         "asg-around-etcd",
         "discovery-down-reboot",
@@ -49,6 +49,7 @@ RULES_BY_CONSEQUENCE = {
         "shamir-seal-needs-people",
         "single-uplink",
         "tolerates-lost-node",
+        "uplink-too-slow",
     ),
     Consequence.EXHAUSTION: ("disk-too-small", "etcd-quota", "host-overcommitted"),
     Consequence.BLOCKED_MAINTENANCE: ("budget-blocks-drain",),

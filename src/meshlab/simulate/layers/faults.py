@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from meshlab.model.internet import Hop, cuts_off_gateway, get_internet_routes
+from meshlab.model.shortages import get_chain_shortages
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
 from meshlab.model.units import humanize_duration
@@ -72,6 +73,8 @@ class FaultTracks:
     events: list[Event] = field(default_factory=list)
     offline: dict[str, Track[bool]] = field(default_factory=dict)
     """Whether a machine has no route to the internet."""
+    saturated: dict[str, list[Window]] = field(default_factory=dict)
+    """By site, when the uplinks that remain are too slow for its chain nodes."""
 
     def get_offline(self, machine: str) -> Track[bool]:
         return self.offline.get(machine) or _NEVER
@@ -165,6 +168,8 @@ def apply_faults(
     if discovery and discovery.within and discovery.within in faults.broken:
         faults.broken.setdefault(discovery.name, faults.broken[discovery.within])
     faults.offline = _build_offline_tracks(fault_effects, topology)
+    for site, hops in get_chain_shortages(topology).narrowed_hops.items():
+        faults.saturated[site] = [w for hop in hops.values() for w in list_hop_outages(hop, fault_effects)]
     for machine in topology.machines:
         if machine.name in fault_effects.powered_off:
             disks_locked = None

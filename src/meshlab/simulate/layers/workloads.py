@@ -17,6 +17,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from meshlab.model.reachability import cannot_join_cluster
+from meshlab.model.shortages import get_chain_shortages
 from meshlab.model.states import State
 from meshlab.model.timeline import Event, Interval, IntervalBuilder
 from meshlab.simulate.layers.chains import ChainSync
@@ -144,9 +145,11 @@ def simulate_chain_replica(
     if cannot_join_cluster(topology, topology.machine(machine)):
         cause = f"{machine} cannot reach the control plane, so it runs no pods"
         return IntervalBuilder(workload.name, State.DOWN, cause)
+    if load := get_chain_shortages(topology).stale.get((workload.name, machine)):
+        return IntervalBuilder(workload.name, State.DOWN, f"stale: {load.describe()}")
     sync = ChainSync(workload, parameters, faults.get_halted(workload.name))
     builder = IntervalBuilder(workload.name)
-    outages = _list_outages(workload, machine, parameters, faults, control_plane, streams)
+    outages = _list_outages(workload, machine, topology, parameters, faults, control_plane, streams)
     for index, (start, end, cause, recovery) in enumerate(outages):
         if start >= horizon:
             break
@@ -169,6 +172,7 @@ def simulate_chain_replica(
 def _list_outages(
     workload: Workload,
     machine: str,
+    topology: Topology,
     parameters: Parameters,
     faults: FaultTracks,
     control_plane: ControlPlaneHistory,
@@ -189,6 +193,8 @@ def _list_outages(
     for start, end, is_active, cause in faults.get_offline(machine).spans(FOREVER):
         if is_active:
             spans.append((start, end, f"stale: {machine} cannot reach its peers ({cause})", "resume"))
+    for start, end, cause in faults.saturated.get(topology.machine(machine).site, ()):
+        spans.append((start, end, f"stale: the remaining uplink is too slow ({cause})", "resume"))
     for start, end, is_active, cause in faults.get_broken(workload.name).spans(FOREVER):
         if is_active:
             restarted_at = faults.find_kubelet_up_time(

@@ -32,6 +32,7 @@ from meshlab.model.serving import (
     services_available,
     storage_available,
 )
+from meshlab.model.shortages import get_chain_shortages
 from meshlab.model.states import State
 
 if TYPE_CHECKING:
@@ -52,7 +53,7 @@ class WorkloadState:
     `nodes` has the machine of each ready pod, and `moved` counts the rescheduled pods. `interrupted` means that the
     workload serves again only after the eviction delay or the promotion of a replica. `cause` is a key of
     `model.platform.pod_replacement.REASONS`, ``pending``, ``dependency``, ``storage``, ``no-leader``, ``other-pods``,
-    ``not-ready``, ``no-internet``, ``failed`` or empty; `detail` describes it.
+    ``not-ready``, ``no-internet``, ``too-slow``, ``failed`` or empty; `detail` describes it.
     The state is that of the workload's `ServingGroup`.
     """
 
@@ -306,6 +307,10 @@ def _explain_workload(
     if stale_node := next(
         (node for node in bound_nodes if node and not failures.can_serve(workload, node)), ""
     ):
+        if load := get_chain_shortages(topology).stale.get((workload.name, stale_node)):
+            return "too-slow", load.describe()
+        if failures.reaches_internet(stale_node):
+            return "too-slow", f"{stale_node} falls behind, because the remaining uplink is too slow"
         return "no-internet", f"{stale_node} cannot reach the internet, so it receives no new blocks"
     for replica in sorted(failures.find_unready_replicas(workload)):
         if node := failures.get_initial_nodes(workload)[replica]:

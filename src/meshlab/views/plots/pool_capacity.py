@@ -20,6 +20,7 @@ _REQUESTS_COLOUR = "#0072b2"
 _LIMIT_COLOUR = "#b3261e"
 _FIX_COLOUR = "#007a58"
 _CAPTION = "Totals. The date comes from scheduling each pod, so it can precede the crossing."
+_RATE_UNITS = {"bps": ("Gbps", 1e9), "B/s": ("MiB/s", 2**20), "IOPS": ("IOPS", 1)}
 _MAX_EXHAUSTIONS = 4
 
 
@@ -55,8 +56,7 @@ def plot_purchases(
 
 def _draw_exhaustion(ax: Axes, item: Exhaustion, schedule: Schedule) -> None:
     unit, scale = ("TB", 1e12) if item.limit >= 5e11 else ("GiB", 2**30)
-    if item.unit == "bps":
-        unit, scale = "Gbps", 1e9
+    unit, scale = _RATE_UNITS.get(item.unit, (unit, scale))
     days: Any = [schedule.day, schedule.end]
     low, mid, high = ([a / scale, b / scale] for a, b in zip(item.used, item.used_at_end, strict=True))
     ax.fill_between(days, low, high, color=_REQUESTS_COLOUR, alpha=0.18, lw=0)
@@ -65,7 +65,7 @@ def _draw_exhaustion(ax: Axes, item: Exhaustion, schedule: Schedule) -> None:
     limits = [item.limit / scale]
     for order in schedule.orders:
         new_limits = (
-            (upgrade.endurance if item.resource.startswith("endurance") else upgrade.size) / scale
+            upgrade.get_new_limit(item.resource) / scale
             for upgrade in order.change.upgrades
             if upgrade.subject == item.subject and item.resource in upgrade.resources
         )
