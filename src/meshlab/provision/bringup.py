@@ -48,7 +48,7 @@ from meshlab.provision.systems.chains.deployed import load_deployed
 from meshlab.provision.systems.chains.volumes import require_room_to_grow
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.unknown_nodes import find_unknown_nodes
-from meshlab.provision.systems.omni.steps import describe_omni_leftovers
+from meshlab.provision.systems.omni.steps import describe_omni_leftovers, load_config_layout
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.secret_store.steps import SECRET_STORE_DURATION
 from meshlab.provision.systems.table import SYSTEMS
@@ -104,6 +104,7 @@ def plan_bringup(
     report_only: bool = False,
     drain: bool | None = None,
     omni_rollout: bool = False,
+    read_layout: bool = False,
 ) -> Plan:
     """Return the plan that reconciles the target with the topology. An imported cluster is only checked.
 
@@ -127,6 +128,9 @@ def plan_bringup(
         Whether to drain a node before a config change reboots it. By default, if Kubernetes is bound.
     omni_rollout
         Let Omni roll out config changes itself, without drains or a test on one machine first.
+    read_layout
+        Ask Omni for the config layout that patches must have, even in a preview. Otherwise a preview asks only about
+        a cluster that this state has created, and an export is for a new cluster.
     """
     created_by_meshlab = not is_adopted(topology, target)
 
@@ -158,6 +162,8 @@ def plan_bringup(
             load_deployed(builder, observed.context)
         if not report_only:
             require_room_to_grow(builder, observed.context)
+        if compare_live or read_layout or ("omni/cluster" in builder.completed_steps and not for_export):
+            load_config_layout(builder, observed.context, is_required=compare_live and not report_only)
         for system in SYSTEMS:
             system.bring_up(builder)
         if not report_only:
@@ -250,7 +256,9 @@ def doctor(topology: Topology, target: Target, mode: Mode | None = None) -> Chec
         context = observed.context
         try:
             _require_supported_mode(builder)
-            plan = plan_bringup(topology, target, builder.mode, fresh=True, compare_live=False)
+            plan = plan_bringup(
+                topology, target, builder.mode, fresh=True, compare_live=False, read_layout=True
+            )
         except (CannotPlan, InputError) as error:
             return check_unplannable(error, context, builder)
         return check_plan(plan, topology, context)
@@ -342,7 +350,7 @@ def plan_adoption(
     if only_workloads:
         steps += workloads.plan_workloads(topology, target, report_only=True)
     elif not is_adopted(topology, target):
-        steps += plan_bringup(topology, target, mode, fresh=True, compare_live=False)
+        steps += plan_bringup(topology, target, mode, fresh=True, compare_live=False, read_layout=True)
         steps += destroy(topology, target, mode, fresh=True, compare_live=False)
 
     def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:

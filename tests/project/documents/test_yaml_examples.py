@@ -51,10 +51,19 @@ def test_yaml_example_is_accepted(block: CodeBlock, tmp_path: Path) -> None:
     for name, text in NAMED_FILES.items():
         (tmp_path / name).write_text(text)
     base = next((spec for word, spec in BASE_SPECS.items() if word in block.text), "reference.yaml")
-    file.write_text(yaml.safe_dump(merge(yaml.safe_load((ROOT / "data" / base).read_text()), fragment)))
-    cluster = meshlab.load(file)
+    spec = merge(yaml.safe_load((ROOT / "data" / base).read_text()), fragment)
+    file.write_text(yaml.safe_dump(spec))
+    meshlab.load(file)
     if block.document == "docs/patches.md":  # only a plan reads patches
-        assert len(cluster.plan().to_frame()) > 0
+        for mode, talos in (
+            ("direct", "v1.13.9"),
+            ("direct", "v1.14.1"),
+            ("omni", "v1.13.9"),
+            ("omni", "v1.14.1"),
+        ):
+            spec["versions"]["talos"] = talos
+            file.write_text(yaml.safe_dump(spec))
+            assert len(meshlab.load(file).plan(mode=mode).to_frame()) > 0
 
 
 def test_registry_login_example_is_accepted(tmp_path: Path) -> None:

@@ -124,10 +124,9 @@ def test_direct_export_has_the_settings_that_need_talos_1_14() -> None:
         patches=[{"apiVersion": "v1alpha1", "kind": "KubeNodeConfig", "labels": {"a": "b"}}]
     )
     versions = replace(cluster.versions, talos="v1.14.1", flannel_policies=True)
-    assert (
-        "KubeNodeConfig"
-        in export_files(replace(cluster, versions=versions), Target.live(), "direct")[README_FILE]
-    )
+    files = export_files(replace(cluster, versions=versions), Target.live(), "direct")
+    assert "KubeNodeConfig" in files["talos/master-1-layout.yaml"]
+    assert "@talos/master-1-layout.yaml --config-patch=@talos/master-1-patch-01.yaml" in files[README_FILE]
 
     default = replace(reference(), versions=versions)
     cluster = replace(default, networks=replace(default.networks, pod_mtu=1310))

@@ -27,6 +27,7 @@ _PUBLIC_PATH_PATTERN = re.compile(
     | (?:StaticHost|TimeSync|RoutingRule|BlackholeRoute|NetworkRule|NetworkDefaultAction|KubeSpan\w*)Config
     | (?:Wireguard|RegistryMirror|WatchdogTimer|OOM|Zswap|Sysctl|Sysfs|KernelModule|TCPProbe)Config
     | (?:Kubelet|Kube(?:Node|Network|Proxy|Prism|CoreDNS|FlannelCNI|Scheduler|ControllerManager|APIServer))Config
+    | Kube(?:AdmissionControl|AuditPolicy)Config
     | \w*VolumeConfig\.(?:provisioning|filesystem|mount|volumeType|encryption\.(?:provider|cipher|keys\.(?:slot|kms)))
     | ExtensionServiceConfig\.configFiles\.mountPath
     )(?:\..*)?""",

@@ -71,12 +71,15 @@ def build_flannel_patch(cluster: ClusterSettings) -> list[Document]:
     )
 
 
-def validate_known_documents(documents: Sequence[Document], version: str) -> None:
-    """Raise `ConfigError` for an invalid config. Documents of a kind that meshlab does not know are left to Talos."""
+def validate_known_documents(documents: Sequence[Document], version: str, *, installs: bool = True) -> None:
+    """Raise `ConfigError` for an invalid config. Documents of a kind that meshlab does not know are left to Talos.
+
+    Only a config that `installs` Talos needs an install disk.
+    """
     from meshlab.live.talos.config_schema.validation import is_known_kind, validate
 
     known = [document for document in documents if "kind" not in document or is_known_kind(document["kind"])]
-    validate(yaml_text.dump_all(known), version=version)
+    validate(yaml_text.dump_all(known), mode="metal" if installs else "cloud", version=version)
 
 
 def build_documents(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings) -> list[Document]:

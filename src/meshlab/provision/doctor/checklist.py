@@ -24,6 +24,7 @@ from meshlab.provision.systems.aws.reachability import require_reachable_machine
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.images import check_images
 from meshlab.provision.systems.omni.checks import check_omni
+from meshlab.provision.systems.omni.steps import load_config_layout
 from meshlab.provision.systems.talos.disks import OccupiedDisk
 from meshlab.provision.systems.talos.layout import check_volume_sizes
 from meshlab.provision.systems.talos.sizes import check_assumed_sizes
@@ -99,6 +100,7 @@ def check_plan(plan: Plan, topology: Topology, context: OperationContext) -> Che
     builder = PlanBuilder(
         topology, context.target, list(plan), mode="omni" if plan.mode == "omni" else "direct"
     )
+    load_config_layout(builder, context, is_required=False)
     groups: dict[str, CheckGroup] = {"aws.unchecked": run_aws_checks, "omni.unchecked": check_omni}
     is_existing_cluster = cluster_exists(context)
     if (

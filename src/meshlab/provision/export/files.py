@@ -11,19 +11,20 @@ from typing import Any
 from meshlab.importers.configs.omni_template import CLASSES_FILE
 from meshlab.live import yaml_text
 from meshlab.live.omni import install_disks, machine_labels
+from meshlab.live.talos.config_layout.folding import list_replacing_kinds
 from meshlab.live.talos.config_schema.documents import split_v1alpha1
 from meshlab.live.talos.config_schema.images import set_images
 from meshlab.live.talos.config_schema.minors import get_default_installer, get_minor
 from meshlab.live.talos.config_secrets import mask_secrets
-from meshlab.live.talos.machine_config import build_flannel_patch
+from meshlab.live.talos.machine_config import build_flannel_patch, build_patch_base
 from meshlab.live.talos.patch import Document, apply_patch_document, parse_documents
-from meshlab.live.talos.settings import ClusterSettings
+from meshlab.live.talos.settings import ClusterSettings, NodeSettings
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.compare import is_wait_step
 from meshlab.provision.export.aws import build_terraform_config
-from meshlab.provision.export.readme import format_talosctl_command, render_readme
+from meshlab.provision.export.readme import KINDS_WITH_KEYS, format_talosctl_command, render_readme
 from meshlab.provision.plan.builder import Mode
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.omni import rendering
@@ -168,7 +169,12 @@ def _export_talos_patches(settings: Mapping[str, Any]) -> dict[str, str]:
     }
     set_images(documents[0], cluster.images, cluster.kubernetes_version, control_plane=False)
     files[f"talos/{node.hostname}.yaml"] = yaml_text.dump_all(documents)
-    for number, text in enumerate(_read_redacted_patches(settings["node"]), 1):
+    texts = _read_redacted_patches(settings["node"])
+    if layout := _build_layout_patch(
+        cluster, node, [item for text in texts for item in parse_documents(text)]
+    ):
+        files[f"talos/{node.hostname}-layout.yaml"] = yaml_text.dump_all(layout)
+    for number, text in enumerate(texts, 1):
         files[f"talos/{node.hostname}-patch-{number:02d}.yaml"] = _PATCH_HEADER + text
     return files
 
@@ -181,6 +187,30 @@ def _build_network_patch(cluster: ClusterSettings) -> list[Document]:
     _, *documents = split_v1alpha1([{"cluster": {"network": network}}], {"KubeFlannelCNIConfig"})
     deletion = {"cluster": {"network": {"$patch": "delete"}}}
     return [deletion, *reduce(apply_patch_document, build_flannel_patch(cluster), documents)]
+
+
+def _build_layout_patch(
+    cluster: ClusterSettings, node: NodeSettings, patches: list[Document]
+) -> list[Document]:
+    """Return the patch that moves generated settings into the Talos 1.14 documents that the user's patches have."""
+    from meshlab.provision.systems.talos.patches.validation import build_placeholder_bundle
+
+    def build_deletions(old: Document, new: Document) -> Document:
+        return {
+            key: build_deletions(value, new[key]) if key in new else {"$patch": "delete"}
+            for key, value in old.items()
+            if value != new.get(key)
+        }
+
+    movable = [patch for patch in patches if patch.get("kind") not in KINDS_WITH_KEYS]
+    if not list_replacing_kinds(movable):
+        return []
+    before, after = (
+        build_patch_base(build_placeholder_bundle(), cluster, node, kinds) for kinds in ([], movable)
+    )
+    deletions = build_deletions(before[0], after[0])
+    moved = [document for document in after[1:] if document not in before]
+    return [deletions, *moved] if deletions else moved
 
 
 def _read_redacted_patches(node: Mapping[str, Any]) -> list[str]:

@@ -21,6 +21,9 @@ from meshlab.provision.systems.talos.patches.references import list_planned_docu
 
 _EXPORTED_OPERATIONS = frozenset({*EXPORTERS, "aws.vpc-dns", "omni.cluster", "talos.config"})
 
+KINDS_WITH_KEYS = frozenset({"KubeClusterConfig", "KubeServiceAccountConfig"})
+"""Using these documents moves the service account's key, which an export does not have."""
+
 
 def format_talosctl_command(settings: Mapping[str, Any], patch_files: Sequence[str]) -> str:
     """Return the command that generates one machine's config. It holds the settings that the patches do not."""
@@ -79,7 +82,7 @@ def _describe_differences(step: Step) -> Iterator[str]:
         return
     yield "The registry logins of a target file are not exported"
     if step.operation == "talos.config":
-        for kind in sorted(list_replacing_kinds(list_planned_documents([step]))):
+        for kind in sorted(list_replacing_kinds(list_planned_documents([step])) & KINDS_WITH_KEYS):
             yield f"{kind} replaces {', '.join(REPLACED_FIELDS[kind])}: move any such generated settings into it"
     if any(node.get("patches") for node in settings.get("nodes", {}).values()):
         yield "Patch ids are those of a new cluster; on a running one, apply keeps the ids that Omni has"

@@ -50,6 +50,8 @@ class PlanBuilder:
     """The data that steps erase without wiping a machine."""
     report_only: bool = False
     """Whether the plan only reports differences, so that none of them is a reason to refuse it."""
+    initial_talos_version: str = ""
+    """The Talos version that Omni created the cluster with, if it was read."""
 
     def __post_init__(self) -> None:
         self.topology = without_observed_hardware(self.topology)
@@ -82,6 +84,11 @@ class PlanBuilder:
             )
         )
         return id
+
+    @property
+    def omni_layout_version(self) -> str:
+        """The Talos version in whose layout Omni generates the machine configs; empty in direct mode."""
+        return (self.initial_talos_version or self.topology.versions.talos) if self.mode == "omni" else ""
 
     @property
     def leaf_steps(self) -> list[str]:

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from meshlab.live.talos.config_layout.key_paths import read_path, write_path
+from meshlab.model.parsing import PlainScalar
 
 Document = dict[str, Any]
 
@@ -85,7 +86,7 @@ def _keep(value: Any) -> Any:
 
 
 def _negate(value: Any) -> bool:
-    return not value
+    return not (value.value if isinstance(value, PlainScalar) else value)
 
 
 def decode_pem(value: Any) -> str:
@@ -98,7 +99,7 @@ def _encode_pem(value: Any) -> str:
 
 
 @dataclass(frozen=True)
-class _Field:
+class Field:
     """A v1alpha1 field at `path` that has the counterpart `key` in a document."""
 
     path: str
@@ -107,50 +108,50 @@ class _Field:
     to_v1alpha1: Callable[[Any], Any] = _keep
 
 
-def _same_names(section: str, names: str) -> tuple[_Field, ...]:
-    return tuple(_Field(f"{section}.{name}", name) for name in names.split())
+def _same_names(section: str, names: str) -> tuple[Field, ...]:
+    return tuple(Field(f"{section}.{name}", name) for name in names.split())
 
 
-def _enabled(section: str) -> _Field:
-    return _Field(f"{section}.disabled", "enabled", _negate, _negate)
+def _enabled(section: str) -> Field:
+    return Field(f"{section}.disabled", "enabled", _negate, _negate)
 
 
-def _pem(path: str, key: str) -> _Field:
-    return _Field(path, key, decode_pem, _encode_pem)
+def _pem(path: str, key: str) -> Field:
+    return Field(path, key, decode_pem, _encode_pem)
 
 
-FIELDS: Mapping[str, tuple[_Field, ...]] = {
-    "DiscoveryIdentityConfig": (_Field("cluster.id", "clusterID"), _Field("cluster.secret", "clusterSecret")),
+FIELDS: Mapping[str, tuple[Field, ...]] = {
+    "DiscoveryIdentityConfig": (Field("cluster.id", "clusterID"), Field("cluster.secret", "clusterSecret")),
     "KubeAggregatorCAConfig": (
         _pem("cluster.aggregatorCA.crt", "issuingCA.cert"),
         _pem("cluster.aggregatorCA.key", "issuingCA.key"),
     ),
     "KubeAPIServerConfig": (
         *_same_names("cluster.apiServer", "image extraArgs env resources"),
-        _Field("cluster.apiServer.certSANs", "certExtraSANs"),
-        _Field("cluster.controlPlane.localAPIServerPort", "apiPort"),
+        Field("cluster.apiServer.certSANs", "certExtraSANs"),
+        Field("cluster.controlPlane.localAPIServerPort", "apiPort"),
     ),
-    "KubeAuditPolicyConfig": (_Field("cluster.apiServer.auditPolicy", "configuration"),),
+    "KubeAuditPolicyConfig": (Field("cluster.apiServer.auditPolicy", "configuration"),),
     "KubeClusterConfig": (
-        _Field("cluster.clusterName", "clusterName"),
-        _Field("cluster.controlPlane.endpoint", "endpoint"),
+        Field("cluster.clusterName", "clusterName"),
+        Field("cluster.controlPlane.endpoint", "endpoint"),
     ),
     "KubeControllerManagerConfig": (
         *_same_names("cluster.controllerManager", "image extraArgs env resources"),
         _enabled("machine.controlPlane.controllerManager"),
     ),
-    "KubeCoreDNSConfig": (_Field("cluster.coreDNS.image", "image"), _enabled("cluster.coreDNS")),
-    "KubeCredentialProviderConfig": (_Field("machine.kubelet.credentialProviderConfig", "configuration"),),
+    "KubeCoreDNSConfig": (Field("cluster.coreDNS.image", "image"), _enabled("cluster.coreDNS")),
+    "KubeCredentialProviderConfig": (Field("machine.kubelet.credentialProviderConfig", "configuration"),),
     "KubeletConfig": (
         *_same_names("machine.kubelet", "image extraArgs clusterDNS defaultRuntimeSeccompProfileEnabled"),
-        _Field("machine.kubelet.extraConfig", "config"),
+        Field("machine.kubelet.extraConfig", "config"),
     ),
     "KubeNetworkConfig": _same_names("cluster.network", "dnsDomain podSubnets serviceSubnets"),
     "KubeNodeConfig": (
         *_same_names("machine.kubelet", "nodeIP registerWithFQDN skipNodeRegistration"),
-        _Field("machine.nodeLabels", "labels"),
-        _Field("machine.nodeAnnotations", "annotations"),
-        _Field("machine.nodeTaints", "taints"),
+        Field("machine.nodeLabels", "labels"),
+        Field("machine.nodeAnnotations", "annotations"),
+        Field("machine.nodeTaints", "taints"),
     ),
     "KubeProxyConfig": (*_same_names("cluster.proxy", "image mode extraArgs"), _enabled("cluster.proxy")),
     "KubeSchedulerConfig": (
@@ -158,10 +159,10 @@ FIELDS: Mapping[str, tuple[_Field, ...]] = {
         _enabled("machine.controlPlane.scheduler"),
     ),
     "KubeServiceAccountConfig": (_pem("cluster.serviceAccount.key", "issuer.privateKey"),),
-    "ResolverConfig": (_Field("machine.features.hostDNS", "hostDNS"),),
+    "ResolverConfig": (Field("machine.features.hostDNS", "hostDNS"),),
     "UnattendedInstallConfig": (
-        _Field("machine.install.image", "installer.image"),
-        _Field("machine.install.wipe", "provisioning.wipe"),
+        Field("machine.install.image", "installer.image"),
+        Field("machine.install.wipe", "provisioning.wipe"),
     ),
 }
 """Fields that convert one to one. Folding and splitting each have code for the others."""

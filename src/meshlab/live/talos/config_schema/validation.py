@@ -36,6 +36,30 @@ _KUBERNETES_COMPONENTS = (
     "cluster.scheduler",
 )
 _COMPONENTS_WITH_EXTRA_ARGS = (*_KUBERNETES_COMPONENTS, "cluster.proxy", "cluster.etcd")
+_FIELDS_OF_EARLIER_DOCUMENTS = (
+    ("ResolverConfig", "machine.network.nameservers", "nameservers: [{address: 192.0.2.53}]"),
+    ("ResolverConfig", "machine.network.searchDomains", "searchDomains: {domains: [example.com]}"),
+    ("ResolverConfig", "machine.network.disableSearchDomain", "searchDomains: {disableDefault: true}"),
+    ("TimeSyncConfig", "machine.time.servers", "ntp: {servers: [192.0.2.123]}"),
+    ("TimeSyncConfig", "machine.time.disabled", "enabled: false"),
+    ("TimeSyncConfig", "machine.time.bootTimeout", "bootTimeout: 2m"),
+)
+"""A document that predates Talos 1.14, a v1alpha1 field that conflicts with it, and that setting in the document."""
+_AUTHENTICATION_EXAMPLE = (
+    "{apiVersion: v1alpha1, kind: KubeAuthenticationConfig, configuration: {anonymous: {enabled: true, conditions:"
+    " [{path: /livez}, {path: /readyz}, {path: /healthz}]}, jwt: [{issuer: {url: 'https://issuer.example', audiences:"
+    " [kubernetes]}, claimMappings: {username: {claim: email, prefix: ''}}}]}}"
+)
+AUTHORIZER_EXAMPLE = (
+    "{apiVersion: v1alpha1, kind: KubeAuthorizerConfig, name: policy, type: Webhook, webhook: {timeout: 3s,"
+    " subjectAccessReviewVersion: v1, failurePolicy: NoOpinion, connectionInfo: {type: KubeConfigFile,"
+    " kubeConfigFile: /path/to/kubeconfig}}}"
+)
+_DENIED_API_SERVER_FLAGS = {
+    ("anonymous-auth", "oidc-", "authentication-config"): _AUTHENTICATION_EXAMPLE,
+    ("authorization-config", "authorization-mode", "authorization-webhook-"): AUTHORIZER_EXAMPLE,
+}
+"""The prefixes that `KubeAPIServerConfig` denies (v1.14.1 types/k8s/apiserver.go), with what replaces them."""
 _ALL_KINDS = keys.KEYS_BY_DOCUMENT_KIND.keys() | keys.UNCHECKED_DOCUMENT_KINDS
 
 
@@ -75,6 +99,8 @@ def validate(text: str | Secret[str], *, mode: Mode = "metal", version: str = TA
     problems = [
         *_check_version_features(view, minor),
         *_check_replacing_documents(documents, view),
+        *_check_earlier_documents(view),
+        *_check_api_server_flags(view),
         *_check_images(view, version),
         *_check_semantics(view, mode, minor),
     ]
@@ -175,6 +201,24 @@ def _check_replacing_documents(documents: list[Any], view: ConfigView) -> Iterat
                 yield f"{kind}: only on a control plane"
     if list_replacing_kinds(documents):
         yield from values.check_values(view.main, "")
+
+
+def _check_earlier_documents(view: ConfigView) -> Iterator[str]:
+    for kind, path, setting in _FIELDS_OF_EARLIER_DOCUMENTS:
+        if view.document(kind) and view.get_value(path):
+            yield f"{path}: {kind} is there too; write it as `{{apiVersion: v1alpha1, kind: {kind}, {setting}}}`"
+    for volume in view.get_documents("VolumeConfig"):
+        path = f"machine.systemDiskEncryption.{str(volume.get('name')).lower()}"
+        if volume.get("encryption") and view.get_value(path):
+            yield f"VolumeConfig.encryption: {path} is there too, from a patch or `disk-encryption`; keep one of them"
+
+
+def _check_api_server_flags(view: ConfigView) -> Iterator[str]:
+    arguments = read_path(view.document("KubeAPIServerConfig"), "extraArgs")
+    flags = [str(flag) for flag in arguments] if isinstance(arguments, Mapping) else []
+    for prefixes, example in _DENIED_API_SERVER_FLAGS.items():
+        if denied := [flag for flag in flags if flag.startswith(prefixes)]:
+            yield f"KubeAPIServerConfig.extraArgs: {', '.join(denied)} cannot be set; use a document like `{example}`"
 
 
 def _check_images(view: ConfigView, talos: str) -> Iterator[str]:

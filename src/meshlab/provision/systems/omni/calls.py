@@ -45,6 +45,14 @@ def connect_to_omni(
         raise StepFailed(f"{action}: {error}", reaction, silent=error.silent) from None
 
 
+def read_initial_talos_version(omni: OmniClient, cluster: str) -> str:
+    """Return the Talos version whose config layout Omni keeps for a cluster; empty if it has no such cluster."""
+    from meshlab.live.omni.resources import CLUSTER_STATUS
+
+    status = omni.find(CLUSTER_STATUS, cluster)
+    return str(status.spec.initial_talos_version) if status else ""
+
+
 def list_eligible_machines(context: OperationContext, omni: OmniClient) -> list[Resource]:
     """Return the machines that belong to this cluster, are labelled for it, or are unassigned.
 

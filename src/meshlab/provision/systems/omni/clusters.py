@@ -19,6 +19,7 @@ from meshlab.provision.systems.omni.calls import (
     find_offline_machines,
     get_machine_uuid,
     has_address,
+    read_initial_talos_version,
 )
 from meshlab.provision.systems.omni.checks import check_backups
 from meshlab.provision.systems.omni.differences import diff_resource
@@ -137,8 +138,7 @@ class SyncOmniCluster(Operation):
 
         machines = self._get_uuids(context)
         # Omni keeps the config layout of the version that a cluster was created with, so the patches must too.
-        status = omni.find(types.CLUSTER_STATUS, context.cluster)
-        initial_version = {"initial_talos_version": status.spec.initial_talos_version if status else ""}
+        initial_version = {"initial_talos_version": read_initial_talos_version(omni, context.cluster)}
         settings = {**self.settings, "cluster": {**self.settings["cluster"], **initial_version}}
         settings = with_volume_encryption(context, omni, settings, machines)
         live_patches = omni.resources(types.CONFIG_PATCH, {types.LABEL_CLUSTER: context.cluster})

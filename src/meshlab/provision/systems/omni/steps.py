@@ -4,13 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.model import Machine, Orchestrator, State, Topology
+from meshlab.live.talos.config_schema.minors import get_nearest_minor
+from meshlab.model import Machine, MeshlabError, Orchestrator, State, Topology
 from meshlab.model.components import MachineGroup
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.omni.calls import connect_to_omni, read_initial_talos_version
 from meshlab.provision.systems.omni.extensions import build_extension_settings, list_all_extensions
 from meshlab.provision.systems.talos.disks import build_disk_settings
+from meshlab.provision.systems.talos.patches.resolution import read_machine_patches
 from meshlab.provision.systems.talos.settings import (
     build_cluster_settings,
     build_node_settings,
@@ -29,6 +33,32 @@ CLUSTER_READY_DURATION = StepDuration(300.0, 0.4, 15.0)
 JOIN_TOKEN_STEP = "omni/join-token"
 """The step after which machines can join. EC2 instances receive the token in their user data."""
 KUBECONFIG_STEP = "omni/kubeconfig"
+
+
+def load_config_layout(builder: PlanBuilder, context: OperationContext, *, is_required: bool) -> None:
+    """Read the Talos version that Omni created the cluster with, if the form of a patch depends on it.
+
+    Raises
+    ------
+    CannotPlan
+        The answer `is_required`, and Omni gives none.
+    """
+    topology = builder.topology
+    if (
+        builder.mode != "omni"
+        or "omni" not in context.connections.systems
+        or not get_nearest_minor(topology.versions.talos).generates_kubernetes_documents
+        or not any(read_machine_patches(builder, machine) for machine in topology.machines)
+    ):
+        return
+    try:
+        with connect_to_omni(context, "reading the cluster from Omni") as omni:
+            builder.initial_talos_version = read_initial_talos_version(omni, topology.name)
+    except MeshlabError as error:
+        if is_required:
+            raise CannotPlan(
+                f"the patches cannot be validated without Omni, which knows their config layout: {error}"
+            ) from None
 
 
 def add_omni_steps(builder: PlanBuilder) -> None:

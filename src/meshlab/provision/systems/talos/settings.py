@@ -166,8 +166,14 @@ def build_node_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any
     if ("validated patches", machine) not in builder.cache:
         from meshlab.provision.systems.talos.patches.validation import validate_patches
 
-        cluster = parse_cluster_settings({"cluster": build_cluster_settings(builder)})
-        validate_patches(patches.patches, cluster, parse_node_settings({"node": node}))
+        layout = {"initial_talos_version": builder.omni_layout_version}
+        omni = builder.topology.orchestrator
+        validate_patches(
+            patches.patches,
+            parse_cluster_settings({"cluster": build_cluster_settings(builder) | layout}),
+            parse_node_settings({"node": node}),
+            omni_encrypts=bool(omni and omni.disk_encryption),
+        )
         builder.cache["validated patches", machine] = True
     return node | {"patches": list(patches.references)}
 

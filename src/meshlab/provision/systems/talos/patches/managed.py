@@ -115,6 +115,8 @@ def _list_identity_settings(topology: Topology, machine: Machine, omni: bool) ->
     yield from _define("machine.type", "set the machine's `role` in the spec", _equals(role))
     yield from _define("machine.network.hostname", name_hint, _equals(machine.name, deletable=True))
     yield from _define("HostnameConfig.hostname", name_hint, _equals(machine.name, deletable=True))
+    # The machine's name overrides either value, and Talos rejects `true` beside a HostnameConfig.
+    yield from _define("machine.features.stableHostname", name_hint, _equals(True, False, deletable=True))
     yield from _define("HostnameConfig.auto", name_hint, _equals("off", deletable=True))
     yield from _define(
         "cluster.clusterName KubeClusterConfig.clusterName", "set `name` in the spec", _equals(topology.name)

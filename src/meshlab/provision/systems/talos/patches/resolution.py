@@ -90,6 +90,11 @@ def _resolve(
     ]
     if machine.address:
         check_static_addresses(patches, machine)
+    if builder.omni_layout_version:
+        from meshlab.provision.systems.talos.patches.conversion import convert_patch
+
+        versions = builder.omni_layout_version, topology.versions.talos
+        patches = [convert_patch(patch, *versions, is_worker=machine.role == "worker") for patch in patches]
     disks = [read_path(document, "machine.install.disk") for patch in written for document in patch.documents]
     return MachinePatches(
         tuple(patches),

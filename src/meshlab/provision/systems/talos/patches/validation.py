@@ -7,8 +7,11 @@ from collections.abc import Sequence
 from functools import cache
 
 from meshlab.live.secret import Secret
+from meshlab.live.talos.config_layout.key_paths import read_path
+from meshlab.live.talos.config_schema.documents import OMNI_KINDS, split_v1alpha1
+from meshlab.live.talos.config_schema.minors import get_nearest_minor
 from meshlab.live.talos.config_schema.validation import ConfigError, is_known_kind
-from meshlab.live.talos.machine_config import build_patch_base, validate_known_documents
+from meshlab.live.talos.machine_config import build_documents, build_patch_base, validate_known_documents
 from meshlab.live.talos.patch import Document, KeyPath, PatchError, apply_patch_document
 from meshlab.live.talos.pki import create_ca
 from meshlab.live.talos.secrets_bundle import SecretsBundle
@@ -19,7 +22,7 @@ _PATH_PATTERN = re.compile(r"\b(?:machine|cluster|[A-Z]\w+Config)((?:\.[\w-]+|\[
 
 
 @cache
-def _build_placeholder_bundle() -> SecretsBundle:
+def build_placeholder_bundle() -> SecretsBundle:
     """Return keys that only pass validation. A real bundle takes a second to generate, and may not exist yet."""
     authority = create_ca("ed25519", organization="placeholder")
     key = Secret("A" * 43 + "=")
@@ -29,15 +32,35 @@ def _build_placeholder_bundle() -> SecretsBundle:
     )
 
 
-def validate_patches(patches: Sequence[Patch], cluster: ClusterSettings, node: NodeSettings) -> None:
-    """Raise `InputError` if Talos would reject a patch, or the config that results."""
+def _build_omni_base(cluster: ClusterSettings, node: NodeSettings, *, is_encrypted: bool) -> list[Document]:
+    """Return the config that Omni generates, with meshlab's own patches (Omni b1ea5df2, ``machineconfig.go``)."""
+    documents = build_documents(build_placeholder_bundle(), cluster, node)
+    if is_encrypted:
+        encryption = {"provider": "luks2", "keys": [{"slot": 0, "kms": {"endpoint": "https://omni.invalid"}}]}
+        documents[0]["machine"]["systemDiskEncryption"] = {"state": encryption, "ephemeral": encryption}
+    if not get_nearest_minor(cluster.initial_talos_version).generates_kubernetes_documents:
+        return documents
+    del documents[0]["machine"]["install"]
+    return split_v1alpha1(documents, OMNI_KINDS)
+
+
+def validate_patches(
+    patches: Sequence[Patch], cluster: ClusterSettings, node: NodeSettings, *, omni_encrypts: bool = False
+) -> None:
+    """Raise `InputError` if Talos would reject a patch, or the config that results.
+
+    If the cluster has an `initial_talos_version`, Omni generates the config, and may encrypt the system disk.
+    """
     steps = [
         (patch, index, document)
         for patch in patches
         for index, document in enumerate(patch.documents)
         if document
     ]
-    documents = build_patch_base(_build_placeholder_bundle(), cluster, node, [step[2] for step in steps])
+    if cluster.initial_talos_version:
+        documents = _build_omni_base(cluster, node, is_encrypted=omni_encrypts)
+    else:
+        documents = build_patch_base(build_placeholder_bundle(), cluster, node, [step[2] for step in steps])
     versions = [documents]
     for patch, index, document in steps:
         try:
@@ -52,7 +75,9 @@ def validate_patches(patches: Sequence[Patch], cluster: ClusterSettings, node: N
     for (patch, index, _), before in zip(reversed(steps), reversed(versions[:-1]), strict=True):
         if problems[0] not in _find_problems(before, cluster):
             message = f"the config of {node.hostname} would be invalid: {'; '.join(problems)}"
-            raise patch.make_error(index, _parse_path(problems[0]), message)
+            is_incomplete = problems[0].startswith("machine.install.disk:") and cluster.initial_talos_version
+            hint = "remove machine.install: Omni installs Talos" if is_incomplete else ""
+            raise patch.make_error(index, _parse_path(problems[0]), message, hint)
     raise ConfigError(problems)
 
 
@@ -68,8 +93,9 @@ def list_unknown_kinds(documents: Sequence[Document]) -> list[str]:
 
 
 def _find_problems(documents: Sequence[Document], cluster: ClusterSettings) -> list[str]:
+    installs = not cluster.initial_talos_version or read_path(documents[0], "machine.install") is not None
     try:
-        validate_known_documents(documents, cluster.talos_version)
+        validate_known_documents(documents, cluster.talos_version, installs=installs)
     except ConfigError as error:
         return error.problems
     return []
