@@ -155,7 +155,8 @@ def test_every_view_gives_the_same_date_and_orders(small_disks):
     report = cluster.report(samples=100)
     editor = render_purchases(cluster, HORIZON_S, 1.0)
     compared_date = comparison.to_frame()["n_plus_one_date"].iloc[0].date()
-    assert sizing.date == capacity.headroom.date == report.sizing.headroom.date == compared_date
+    assert sizing.date == capacity.headroom.first_limit.date == compared_date
+    assert report.sizing.headroom.first_limit.date == compared_date
     pd.testing.assert_frame_equal(capacity.schedule(), sizing.schedule())
     pd.testing.assert_frame_equal(comparison.schedule().loc["today"], sizing.schedule())
     assert report.schedule.to_dict() == sizing.to_dict()["schedule"]

@@ -174,8 +174,8 @@ class DesignComparison(Result):
                 (
                     design.label,
                     len(design.topology.machines),
-                    headroom.status if headroom else "unknown",
-                    headroom.date if headroom else None,
+                    headroom.first_limit.status if headroom else "unknown",
+                    headroom.first_limit.date if headroom else None,
                     design.downtime_min_per_year,
                     *(design.get_p99_ms(request) for request in self._requests),
                     design.usd_per_month,
@@ -222,7 +222,7 @@ class DesignComparison(Result):
         return {
             "machines": [f"{len(design.topology.machines):,}" for design in designs],
             "N+1 capacity": [
-                describe_status(design.result.headroom) if design.result.headroom else "unknown"
+                describe_status(design.result.headroom.first_limit) if design.result.headroom else "unknown"
                 for design in designs
             ],
             "downtime (min/year)": [_format_number(design.downtime_min_per_year) for design in designs],
@@ -249,7 +249,7 @@ class DesignComparison(Result):
 def _list_notes(design: EvaluatedDesign) -> list[str]:
     notes = list(compute_scope(design.topology).notes)
     if headroom := design.result.headroom:
-        notes += [headroom.answer] if headroom.limited_by == GROWTH else []
+        notes += [headroom.answer] if headroom.first_limit.limited_by == GROWTH else []
         notes += headroom.omissions
     if design.services:
         notes.append(f"Downtime is the sum over {format_name_list(design.services, 12)}")

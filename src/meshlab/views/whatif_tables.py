@@ -64,10 +64,10 @@ def build_statements(result: WhatIfResult) -> list[tuple[str, str]]:
     elif capacity.unknown:
         statements = []
     if headroom := result.headroom:
-        if headroom.status == "lost" and not capacity.shortages:
+        if headroom.first_limit.status == "lost" and not capacity.shortages:
             statements = []  # that the pods fit without a loss would read as a contradiction
         symbol = {"lost": BAD_SYMBOL, "ends": BAD_SYMBOL, "unknown": WARNING_SYMBOL}.get(
-            headroom.status, GOOD_SYMBOL
+            headroom.first_limit.status, GOOD_SYMBOL
         )
         statements.insert(bool(capacity.shortages), (symbol, headroom.answer))
     if result.first is not None:

@@ -1,7 +1,6 @@
 """Forecasts from measured series, checked against dates that follow from arithmetic."""
 
 import json
-from datetime import date
 
 import numpy as np
 import pytest
@@ -69,13 +68,12 @@ def test_command_uses_measured_usage_and_limits(tmp_path):
     use = {(r["component"], r["resource"]): (r["requested"], r["peak"]) for r in output["usage"]}
     assert use["web", "memory"] == (3 * GIB, 2 * GIB)
     assert use["web", "cores"] == pytest.approx((0.5, 0.25))
-    n_plus_one = max(pool["usage_date"] or "" for pool in output["headroom"]["pools"])
-    assert (date.fromisoformat(n_plus_one) - DAY).days == pytest.approx(
-        150, abs=1
-    )  # three pods of 5 GiB fill a node
-    assert output["headroom"]["days"] == pytest.approx(100, abs=1)  # the volume runs out before N+1 ends
+    headroom, limit = output["headroom"], output["headroom"]["first_limit"]
+    assert headroom["days"] == pytest.approx(150, abs=1)  # three pods of 5 GiB fill a node
+    assert {pool["name"]: pool["date"] for pool in headroom["pools"]}[headroom["pool"]] == headroom["date"]
+    assert (limit["days"], limit["limited_by"]) == (pytest.approx(100, abs=1), "growth")  # the volume
     answer = CliRunner().invoke(app, arguments).stdout.splitlines()[0]
-    assert answer.index("data-db-0") < answer.index(output["headroom"]["date"]) < answer.index(n_plus_one)
+    assert answer.index("data-db-0") < answer.index(limit["date"]) < answer.index(headroom["date"])
 
 
 @pytest.mark.parametrize(

@@ -110,7 +110,7 @@ class Capacity(Result):
 
     @cached_property
     def headroom(self) -> Headroom:
-        """The date on which a node pool stops surviving a single loss, or a disk, volume, link or quota runs out."""
+        """The date on which a node pool stops surviving a single loss. Its `first_limit` adds disks and links."""
         with NotebookProgressBar("Finding the N+1 date") as bar:
             return find_first_limit(self._demand, self._horizon_s, progress=self._progress or bar.update)
 
@@ -179,7 +179,7 @@ class Capacity(Result):
 
     def _list_findings(self) -> list[str]:
         """Return the answer, one sentence each: whatever fails first, and then the rest."""
-        headroom = self.headroom
+        headroom = self.headroom.first_limit
         findings = [(headroom.days, headroom.summary)]
         if shortages := self._list_shortages():
             findings.append((0.0, f"Does not fit: {shortages[0]}"))
@@ -235,13 +235,13 @@ class Capacity(Result):
     def _list_fix_lines(self) -> list[str]:
         if self._sizing:
             return [*self._sizing.fix_lines, *self._sizing.pool_lines]
-        if self.headroom.date:
+        if self.headroom.first_limit.date:
             return ["For the fix and its price, add --schedule or call size_workers()"]
         return []
 
     def _describe_verdict(self) -> str:
         """Return whether everything fits today. That is not claimed beside a lack of N+1 capacity."""
-        if self.headroom.status == "lost" and not self._fit_summary.shortages:
+        if self.headroom.first_limit.status == "lost" and not self._fit_summary.shortages:
             return "no N+1 capacity today"
         return self._fit_summary.verdict
 
@@ -312,7 +312,7 @@ class Capacity(Result):
 
     def to_dict(self) -> dict[str, Any]:
         """Return the JSON document of ``meshlab capacity``."""
-        at_risk = self.headroom.date or self.headroom.quorum_lost or self.headroom.autoscaling
+        at_risk = self.headroom.first_limit.date or self.headroom.quorum_lost or self.headroom.autoscaling
         recovery = recoveries(self._topology, samples=self._samples, seed=self._seed)
         headroom = self.headroom.to_dict()
         if self._sizing:

@@ -236,8 +236,8 @@ class WorkerSizing(Table):
         self.budget_date = self._schedule.budget_date
         self.budget_status = self._schedule.budget_status
         self.total_usd = self._schedule.usd_total
-        self.status = sizing.headroom.status
-        self.date = sizing.headroom.date
+        self.status = sizing.headroom.first_limit.status
+        self.date = sizing.headroom.first_limit.date
         self.pools = sizing.pools
         self.fixed = sizing.fix.apply(cluster) if sizing.fix else None
         rows = [

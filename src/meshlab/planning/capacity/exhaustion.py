@@ -39,7 +39,7 @@ _INTERVAL = (0.05, MEDIAN, 0.95)
 
 
 def find_first_limit(demand: ClusterDemand, horizon: float, progress: Progress | None = None) -> Headroom:
-    """Return the N+1 result, with the status and the dates of a disk, volume, link or quota that runs out earlier."""
+    """Return the N+1 result, whose `first_limit` is a disk, volume, link or quota if that runs out earlier."""
     headroom = find_headroom(demand, horizon, progress=progress)
     last_day = count_horizon_days(horizon, demand.day)
     exhaustions = list_exhaustions(demand.design, demand.day, last_day, demand.growth_factor)
@@ -49,13 +49,20 @@ def find_first_limit(demand: ClusterDemand, horizon: float, progress: Progress |
         exhaustions=exhaustions,
         omissions=tuple(_iter_omissions(demand.design, exhaustions)),
         pools=tuple(sorted(pools, key=lambda pool: pool.date or date.max)),
+    )
+    return headroom.with_first_limit(_find_earlier_limit(headroom, demand)) if exhaustions else headroom
+
+
+def _find_earlier_limit(headroom: Headroom, demand: ClusterDemand) -> Headroom:
+    """Return an N+1 result with the status and the dates of its first exhaustion, if those are earlier."""
+    exhaustions = headroom.exhaustions
+    headroom = replace(
+        headroom,
         earliest=min(
             filter(None, (headroom.earliest, *(item.earliest for item in exhaustions))), default=None
         ),
         latest=min(filter(None, (headroom.latest, *(item.latest for item in exhaustions))), default=None),
     )
-    if not exhaustions:
-        return headroom
     first = exhaustions[0]
     answer = _describe(first, demand.day)
     if first.date is None or (headroom.date and headroom.date <= first.date):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from datetime import date as Date
 from typing import Any
 
@@ -13,6 +13,7 @@ from meshlab.planning.capacity.autoscaling import AutoscalerMaxima
 
 GROWTH = "growth"
 """The `limited_by` of a disk, volume, link or quota."""
+_LIMIT_KEYS = ("status", "date", "earliest", "latest", "days", "pool", "resource", "limited_by")
 _EXCEPTION_LABELS = {
     "pinned": "Replicas that cannot move off a lost node or zone",
     "irreplaceable": "Running, but no node would accept a replacement",
@@ -97,8 +98,8 @@ class PoolHeadroom:
 class Headroom:
     """Until when the pods of any one lost node, host, zone or site fit on the remaining nodes.
 
-    The status, the dates and their cause are those of the pool that loses N+1 capacity first. In the result of
-    `exhaustion.find_first_limit`, they are those of a disk, volume, link or quota if that runs out earlier.
+    The status, the dates and their cause are those of the pool that loses N+1 capacity first. A disk, volume,
+    link or quota that runs out earlier is in `first_limit`, and leads `answer` and `summary`.
 
     Attributes
     ----------
@@ -113,8 +114,7 @@ class Headroom:
     pool, pools
         The name of the pool that `date` belongs to, and the result of every pool, earliest first.
     resource, limited_by
-        The resource that is lacking on `date`, and whether for the ``requests`` or at ``measured use``. For a
-        disk, volume, link or quota, `limited_by` is ``growth``.
+        The resource that is lacking on `date`, and whether for the ``requests`` or at ``measured use``.
     domain, pending
         The loss that fails first (empty if capacity is lacking without any loss), and the workloads left Pending.
     exceptions
@@ -176,6 +176,19 @@ class Headroom:
     unmeasured_nodes: tuple[str, ...] = ()
     exhaustions: tuple[Exhaustion, ...] = ()
     omissions: tuple[str, ...] = ()
+    _first_limit: Headroom | None = field(default=None, repr=False, kw_only=True)
+
+    @property
+    def first_limit(self) -> Headroom:
+        """This result with the status, the dates and the cause of whatever runs out first, including N+1 capacity.
+
+        For a disk, volume, link or quota, `limited_by` is ``growth``, and `pool` is empty unless a node has it.
+        """
+        return self._first_limit or self
+
+    def with_first_limit(self, limit: Headroom) -> Headroom:
+        """Return this result with another `first_limit`, and with the answer of that."""
+        return replace(self, answer=limit.answer, summary=limit.summary, _first_limit=limit)
 
     @property
     def caveats(self) -> list[str]:
@@ -204,8 +217,9 @@ class Headroom:
 
     def to_dict(self) -> dict[str, Any]:
         """Return JSON data, with ISO dates and None for infinite days."""
+        limit = _convert_fields(self.first_limit)
         return _convert_fields(self) | {
-            "days": self.days if self.date else None,
+            "first_limit": {key: limit[key] for key in _LIMIT_KEYS},
             "nodes": self.nodes and self.nodes.to_dict(),
             "coverage": self.coverage and self.coverage.to_dict(),
             "pools": [pool.to_dict() for pool in self.pools],
@@ -217,10 +231,12 @@ class Headroom:
 
 
 def _convert_fields(result: Headroom | PoolHeadroom | Exhaustion) -> dict[str, Any]:
-    data = dict(vars(result))
-    for key, value in vars(result).items():
+    data = {key: value for key, value in vars(result).items() if not key.startswith("_")}
+    for key, value in data.items():
         if isinstance(value, Date):
             data[key] = str(value)
+        elif key == "days" and not result.date:
+            data[key] = None
         elif isinstance(value, tuple):
             data[key] = list(value)
     return data

@@ -57,7 +57,7 @@ class PoolTotals:
 
 def compute_pool_totals(sizing: Sizing, orders: Sequence[WorkerChange] = ()) -> PoolTotals | None:
     """Return the totals of the pool and resource that run out first; None if sizes or requests are unknown."""
-    if not sizing.pools or sizing.headroom.status == "unknown":
+    if not sizing.pools or sizing.headroom.first_limit.status == "unknown":
         return None
     pool = min(
         sizing.pools,

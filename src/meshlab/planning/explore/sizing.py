@@ -180,7 +180,7 @@ class Sizing:
             if pool.is_optional and pool.advice:
                 lines.append(f"{pool.headroom.summary}. Optional fix: {pool.advice}")
             elif pool.advice and required_count > 1:
-                is_mentioned = name == self.headroom.pool or not pool.headroom.date
+                is_mentioned = name == self.headroom.first_limit.pool or not pool.headroom.date
                 result = "" if is_mentioned else f"{pool.headroom.summary}. "
                 lines.append(f"{result}Fix for pool {name}: {pool.advice}")
         return lines

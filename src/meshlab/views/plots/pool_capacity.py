@@ -32,7 +32,7 @@ def plot_purchases(
 
     is_sample = SAMPLE_USAGE_NOTE in sizing.demand.topology.inputs.notes
     exhaustions = sizing.headroom.exhaustions[:_MAX_EXHAUSTIONS]
-    if ax is not None and sizing.headroom.limited_by == GROWTH:
+    if ax is not None and sizing.headroom.first_limit.limited_by == GROWTH:
         _draw_exhaustion(ax, exhaustions[0], schedule)
         return cast("Figure", ax.figure)
     if ax is not None or not exhaustions:

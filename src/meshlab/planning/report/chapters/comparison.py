@@ -69,7 +69,9 @@ def cite_design(line: Line, name: str, sources: Sources) -> Line:
 def _format_n_plus_one(design: Answers, sources: Sources) -> Line:
     if design.sizing is None:
         return ("unknown",)
-    return numbered(redundancy.describe_status(design.sizing.headroom), redundancy.get_basis(design, sources))
+    return numbered(
+        redundancy.describe_status(design.sizing.headroom.first_limit), redundancy.get_basis(design, sources)
+    )
 
 
 def _format_cost(design: Answers, sources: Sources) -> Line:

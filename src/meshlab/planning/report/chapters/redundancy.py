@@ -86,7 +86,7 @@ def _list_tables(
     sizing: Sizing, losses: Sequence[Loss]
 ) -> Iterator[tuple[str, tuple[str, ...], list[tuple[str, ...]]]]:
     """Yield the caption, headings and rows of each table."""
-    headroom = sizing.headroom
+    headroom = sizing.headroom.first_limit
     yield (
         "N+1 capacity by node pool, earliest end first",
         ("pool", "nodes", "N+1 capacity", "limit", "fix"),

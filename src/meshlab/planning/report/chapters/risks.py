@@ -48,8 +48,8 @@ def _list_review_risks(results: Answers, sources: Sources, severity: str) -> Ite
     repeated_rules = {"import-incomplete"}
     if (
         results.sizing
-        and results.sizing.headroom.status == "lost"
-        and results.sizing.headroom.limited_by != GROWTH
+        and results.sizing.headroom.first_limit.status == "lost"
+        and results.sizing.headroom.first_limit.limited_by != GROWTH
     ):
         repeated_rules.add("pods-pending-after-loss")
     if _list_machine_shortfalls(results):
@@ -133,7 +133,7 @@ def _list_single_loss_risks(results: Answers, sources: Sources) -> Iterator[Risk
     """Yield the effects of losing one node, host or zone that the N+1 fix does not prevent."""
     if results.sizing is None:
         return
-    headroom = results.sizing.headroom
+    headroom = results.sizing.headroom.first_limit
     basis = redundancy.get_basis(results, sources)
     is_reviewed = any(
         f.rule in _QUORUM_RULES and "etcd" in f.message and not f.lacks_input for f in results.findings

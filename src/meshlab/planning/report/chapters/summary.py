@@ -66,7 +66,10 @@ def summarise(
         ]
         verdicts = [
             Verdict(
-                "Is there N+1 capacity?", "", (verdict.assess_n_plus_one(sizing.headroom.status),), answer
+                "Is there N+1 capacity?",
+                "",
+                (verdict.assess_n_plus_one(sizing.headroom.first_limit.status),),
+                answer,
             ),
             Verdict("What is the fix?", "", (fix_mark,), fix),
         ]
@@ -156,7 +159,7 @@ def build_sections(summary: Summary, results: Answers, sources: Sources) -> tupl
 
 def _describe_fix(sizing: Sizing) -> tuple[str, str]:
     """Return a verdict, and the fix with its price or the reason that there is none."""
-    status = sizing.headroom.status
+    status = sizing.headroom.first_limit.status
     if sizing.is_automatic:
         return "● none needed", sizing.fix_lines[0]
     if fix := sizing.fix:
@@ -171,7 +174,7 @@ def _describe_fix(sizing: Sizing) -> tuple[str, str]:
 
 def _list_details(sizing: Sizing) -> Iterator[str]:
     """Yield the qualifications of the answer. Problems that more workers do not solve are risks instead."""
-    headroom = sizing.headroom
+    headroom = sizing.headroom.first_limit
     if sizing.fix:
         yield f"The fix gives {sizing.goal}"
     yield from sizing.fix_lines[1 if sizing.fix or headroom.date else 0 :]
@@ -189,7 +192,7 @@ def _list_details(sizing: Sizing) -> Iterator[str]:
 
 def _describe_earlier_limit(results: Answers, sources: Sources) -> Iterator[Line]:
     """Yield the CPU or memory of one node, if it probably runs out before the date of the answer."""
-    n_plus_one_days = results.sizing.headroom.days if results.sizing else float("inf")
+    n_plus_one_days = results.sizing.headroom.first_limit.days if results.sizing else float("inf")
     for runout in results.runouts:
         resource = runout.resource
         if resource.within_horizon > 0.5 and runout.p50 < n_plus_one_days and resource.resource in RESOURCES:

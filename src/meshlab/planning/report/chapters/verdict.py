@@ -79,7 +79,7 @@ def assess_priority(results: Answers, risks: Sequence[Risk], fix: Line, sources:
     """Return the N+1 `fix` if N+1 capacity ends and the review has no error, or else the worst risk and its remedy."""
     question = "What to change first?"
     error_count = sum(finding.severity == "error" for finding in results.findings)
-    if results.sizing and results.sizing.headroom.date and not (error_count and risks):
+    if results.sizing and results.sizing.headroom.first_limit.date and not (error_count and risks):
         return Verdict(question, "", (NEEDED,), fix)
     if not risks:
         return Verdict(
@@ -96,7 +96,7 @@ def assess_priority(results: Answers, risks: Sequence[Risk], fix: Line, sources:
 
 
 def _assess_capacity(results: Answers, sources: Sources) -> Assessment:
-    status = results.sizing.headroom.status if results.sizing else "unknown"
+    status = results.sizing.headroom.first_limit.status if results.sizing else "unknown"
     if shortfalls := find_shortfalls(results.fits, (runout.resource for runout in results.runouts)):
         text = formatting.capitalise(shortfalls[0].reason)
         if len(shortfalls) > 1:
@@ -125,7 +125,7 @@ def _assess_capacity(results: Answers, sources: Sources) -> Assessment:
 
 def _assess_horizon(results: Answers, sources: Sources) -> Assessment:
     mark, answer = _assess_runouts(results, sources)
-    headroom = results.sizing.headroom if results.sizing else None
+    headroom = results.sizing.headroom.first_limit if results.sizing else None
     if headroom and headroom.limited_by == GROWTH:
         return BAD, numbered(headroom.answer, redundancy.get_basis(results, sources))
     if headroom and headroom.date:
