@@ -90,7 +90,7 @@ workloads:
     replicas: 3
     machines: *control-plane
     image: "openbao/openbao:2.7.2"
-    seal: awskms  # a restarted pod unseals itself; outside EC2, or for --only workloads, use shamir
+    seal: awskms  # a restarted pod unseals itself; outside EC2, use shamir, as --only workloads does
     cores: 2
     memory: 8GiB
     storage: 10GiB

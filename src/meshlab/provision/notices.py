@@ -196,7 +196,15 @@ def _format_workload_notices(plan: Plan, topology: Topology) -> list[str]:
         effect = "a StorageClass may erase their data; local folders keep it"
         return [f"deletes the claims {join_truncated(claims, 20)}: {effect}"] if claims else []
     paths = sorted({item["spec"]["local"]["path"] for item in manifests if "local" in item.get("spec", {})})
+    uses_shamir = any(step.settings.get("seal") == "shamir" for step in plan)
     return [
+        *(
+            f"{workload.name} gets the Shamir seal, because only a full bring-up creates the key and role for `seal:"
+            " awskms`. A restarted pod stays sealed until `meshlab apply --only workloads`; set `seal: shamir` so that"
+            " reviews and simulations assume that too"
+            for workload in topology.workloads
+            if workload.seal == "awskms" and uses_shamir
+        ),
         *([f"these folders must exist on their workload's nodes: {', '.join(paths)}"] if paths else []),
         *format_protection_notices(plan, topology),
         *_describe_workload_omissions(topology),

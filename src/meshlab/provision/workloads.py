@@ -82,7 +82,9 @@ def plan_workloads(
             load_deployed(builder, context)
         if is_own_cluster and not report_only:
             require_room_to_grow(builder, context)
-        workloads = _select_workloads(builder, is_own_cluster)
+        if not is_own_cluster:
+            builder.topology = with_shamir_seal(builder.topology)
+        workloads = _select_workloads(builder)
         _add_prerequisites(builder, _read_server(context) if compare_live else "", workloads)
         if not all(workload.storage_class for workload in workloads):
             reason = "Volumes are on local disks, so binding waits until the pod is scheduled."
@@ -125,7 +127,13 @@ def require_default_storage(topology: Topology) -> None:
             )
 
 
-def _select_workloads(builder: PlanBuilder, is_own_cluster: bool) -> list[Workload]:
+def with_shamir_seal(topology: Topology) -> Topology:
+    """Replace the ``awskms`` seal, whose key and instance role only a full bring-up creates. The plan says so."""
+    vault = next((workload for workload in topology.workloads if workload.seal == "awskms"), None)
+    return topology.with_component(replace(vault, seal="shamir")) if vault else topology
+
+
+def _select_workloads(builder: PlanBuilder) -> list[Workload]:
     candidates = (builder.find_vault(), *builder.list_chain_workloads())
     workloads = [workload for workload in candidates if workload and workload.machines]
     if not workloads and not get_deployed(builder).list_departing(()):
@@ -137,11 +145,6 @@ def _select_workloads(builder: PlanBuilder, is_own_cluster: bool) -> list[Worklo
             raise CannotPlan(f"{workload.name}: set `image` and `storage` (such as 10GiB) in the spec")
         if workload.storage_class and workload.storage_path:
             raise CannotPlan(f"{workload.name}: set either `storage-class` or `storage-path`")
-        if workload.seal == "awskms" and not is_own_cluster:
-            raise CannotPlan(
-                f"{workload.name}: `seal: awskms` needs a KMS key and an instance role, which only a full bring-up"
-                " creates. Set `seal: shamir` in the spec; `meshlab apply` then unseals a restarted pod"
-            )
     return workloads
 
 

@@ -13,6 +13,7 @@ import meshlab
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.notices import format_approval_notices
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan, sort_topologically
 from meshlab.provision.request import PlanRequest
@@ -122,7 +123,6 @@ def test_local_volumes_are_below_the_storage_path(cluster: Topology, target: Tar
         {"machines": ()},
         {"storage": 0},
         {"image": ""},
-        {"seal": "awskms"},
         {"storage_class": "a", "storage_path": "/b"},
     ],
     ids=str,
@@ -132,6 +132,17 @@ def test_undeployable_workloads_are_refused(
 ) -> None:
     with pytest.raises(CannotPlan):
         preview(cluster, target, **changes)
+
+
+def test_the_kms_seal_becomes_the_shamir_seal_with_a_notice(target: Target) -> None:
+    starter = meshlab.starter()
+    vault = next(workload for workload in starter.workloads if workload.seal == "awskms")
+    plans, notices = [], []
+    for cluster in (starter, starter.with_component(replace(vault, seal="shamir"))):
+        plans.append(plan_workloads(cluster, target, compare_live=False))
+        notices.append([line for line in format_approval_notices(plans[-1], cluster) if "Shamir" in line])
+    assert plans[0].steps == plans[1].steps
+    assert [len(lines) for lines in notices] == [1, 0]
 
 
 @pytest.mark.parametrize("plan", [plan_workloads, plan_workload_removal])

@@ -18,6 +18,7 @@ from meshlab.provision.systems.vault.steps import (
     VOTERS_DURATION,
     add_vault_steps,
 )
+from meshlab.provision.workloads import has_only_workloads, with_shamir_seal
 
 
 def plan_vault_recovery(topology: Topology, target: Target) -> Plan:
@@ -38,6 +39,8 @@ def plan_vault_recovery(topology: Topology, target: Target) -> Plan:
         workload = builder.find_vault()
         if workload is None:
             raise CannotPlan("the spec has no Vault workload")
+        if has_only_workloads(topology, target):
+            builder.topology = with_shamir_seal(builder.topology)
         pods = vault.list_pod_names(workload.replicas)
         _add_recovery_steps(builder, pods, _select_survivors(observed.read_vault_statuses(pods)))
 
