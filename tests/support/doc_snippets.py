@@ -55,15 +55,19 @@ def find_block(language: str, words: str) -> CodeBlock:
 
 def find_blocks(language: str = "") -> list[CodeBlock]:
     """Return the fenced blocks of all documents, optionally filtered by language."""
-    all_blocks = [block for document in DOCUMENTS for block in _parse_blocks(document)]
+    all_blocks = [
+        block
+        for document in DOCUMENTS
+        for block in parse_blocks(document.relative_to(ROOT).as_posix(), read_written_part(document))
+    ]
     return [block for block in all_blocks if block.language == language] if language else all_blocks
 
 
-def _parse_blocks(document: Path) -> Iterator[CodeBlock]:
-    text = read_written_part(document)
+def parse_blocks(name: str, text: str) -> Iterator[CodeBlock]:
+    """Yield the fenced blocks in the text of a document."""
     for match in re.finditer(r"^```(\w*)\n(.*?)^```$", text, re.M | re.S):
         line = text[: match.start()].count("\n") + 2
-        yield CodeBlock(document.relative_to(ROOT).as_posix(), line, match[1], match[2])
+        yield CodeBlock(name, line, match[1], match[2])
 
 
 def iter_inline_code() -> Iterator[tuple[str, str]]:

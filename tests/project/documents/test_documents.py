@@ -3,27 +3,30 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import shutil
 import subprocess
-import sys
-import zipfile
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
-from unittest.mock import create_autospec
 
 import pytest
 from command_tree import get_option_defaults, get_root_command, list_commands, parse
 
-from fakes import amber, sample_evidence
-from meshlab import Cluster, cli, load
-from meshlab.api.provisioning.plans import ClusterPlan
-from meshlab.api.provisioning.runs import Run
+from meshlab import load
 from meshlab.cli import GROUPS
 from meshlab.commands.incidents.group import DEFAULT_COMMAND
 from meshlab.live.target import Target, TargetTimeouts
+from support.doc_runner import (
+    NEEDS_SYSTEMS,
+    find_parse_only_words,
+    run_command,
+    run_shell_block,
+    run_snippet,
+    select_runnable,
+    write_reader_files,
+)
 from support.doc_snippets import (
     DOCUMENTS,
     ROOT,
@@ -39,76 +42,7 @@ from support.e2e_cluster import load_isolated_reference
 # Kernels compile on first use, which can take minutes on a busy machine.
 pytestmark = pytest.mark.timeout(900)
 LANGUAGES = {"sh", "dockerfile", "python", "yaml", "json", "toml", "diff", "mermaid", "text"}
-NEEDS_SYSTEMS = {
-    *("emulate", "plan", "doctor", "apply", "destroy", "drift", "status", "pause", "media", "snapshot"),
-    *(
-        "credentials",
-        "backup",
-        "restore",
-        "share",
-        "journal",
-        "observe",
-        "calibrate",
-        "demo",
-        "lab",
-        "validate",
-    ),
-    *("incident collect", "incident watch", "incident serve", "incident incident"),
-    *("--from-cluster", "--live", "--scheduler"),
-}
-"""Commands and options that need a cluster, a recording or a server.
-
-Other test files run their examples in the guides. Their examples in `--help` are only parsed.
-"""
 OTHER_PROGRAMS = {"make", "pip", "kubectl", "talosctl", "bao", "cp", "dask", "source", "cd", "kill", "tail"}
-FAST_ARGUMENTS = {
-    "simulate": ("--replicates", "2"),
-    "latency": ("--samples", "100"),
-    "capacity": ("--samples", "100"),
-    "cost": ("--samples", "100"),
-    "explore": ("--samples", "200"),
-    "report": ("--samples", "100"),
-    "site": ("--samples", "100"),
-}
-FAST_OPTION_VALUES = {"--half-width": "50%", "--samples": "1000"}
-SMALL_SEARCH = ("--vary", "masters=3")
-"""Replaces the default search over all design options."""
-
-
-def add_fast_options(words: Sequence[str]) -> list[str]:
-    """Append options that make a command finish in seconds."""
-    command, *rest = words
-    overrides = list(FAST_ARGUMENTS.get(command, ()))
-    for option, value in FAST_OPTION_VALUES.items():
-        if option in rest and option not in overrides:
-            overrides += [option, value]
-    if command == "explore" and "--vary" not in rest:
-        overrides += SMALL_SEARCH
-    return [command, *rest, *overrides]
-
-
-def find_parse_only_words(words: Sequence[str]) -> set[str]:
-    """Return the entries of `NEEDS_SYSTEMS` that apply to a command."""
-    options = [word for word in words if word.startswith("--")]
-    return {*words[:1], " ".join(words[:2]), *options} & NEEDS_SYSTEMS
-
-
-def select_runnable(block: CodeBlock) -> list[ShellCommand]:
-    """Return a block's runnable commands. Python commands run only if nothing before them was skipped."""
-    run = []
-    skipped_any = False
-    for shell_command in split_commands(block.text):
-        is_runnable = shell_command.words[0] == "meshlab" and not find_parse_only_words(
-            shell_command.words[1:]
-        )
-        python = shell_command.words[0] == "python" and shell_command.words[1:3] != ("-m", "venv")
-        if is_runnable or shell_command.words[0] == "cd" or (python and not skipped_any):
-            run.append(shell_command)
-        else:
-            skipped_any = True
-    return run
-
-
 SHELL = find_blocks("sh")
 RUNNABLE = [block for block in SHELL if select_runnable(block)]
 
@@ -116,67 +50,14 @@ RUNNABLE = [block for block in SHELL if select_runnable(block)]
 @pytest.fixture
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Return a folder with a reader's own files, and nothing from a checkout."""
-    shutil.copytree(ROOT / "data" / "scenarios", tmp_path / "scenarios")
-    shutil.copy(ROOT / "data" / "reference.yaml", tmp_path / "cluster.yaml")
-    shutil.copy(ROOT / "data" / "reference.yaml", tmp_path / "main.yaml")
-    shutil.copy(ROOT / "tests" / "commands" / "own-design.yaml", tmp_path / "cheaper.yaml")
-    shutil.copy(ROOT / "tests" / "data" / "design.md", tmp_path / "design.md")
-    (tmp_path / "pair.yaml").write_text(find_block("yaml", "two-things-at-once").text)
-    (tmp_path / "talconfig.yaml").write_text(TALCONFIG)
-    (tmp_path / "tree.xml").write_text(TREE)
-    (tmp_path / "cluster-template.yaml").write_text(amber.TEMPLATE)
-    (tmp_path / "tfplan.json").write_text(amber.render_terraform_state(amber.make_terraform_resources()))
-    (tmp_path / "cluster.json").write_text(amber.render_cluster_objects())
-    for name in ("yesterday.zip", "now.zip"):
-        with zipfile.ZipFile(tmp_path / name, "w") as archive:
-            archive.write(tmp_path / "cluster.json", "cluster.json")
-    sample_evidence.write_evidence(tmp_path / "saved")
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("MESHLAB_STATE", str(tmp_path / "state"))
+    write_reader_files(tmp_path, monkeypatch)
     return tmp_path
-
-
-TALCONFIG = """clusterName: prod
-endpoint: https://192.168.1.10:6443
-nodes:
-  - {hostname: cp-1, ipAddress: 192.168.1.10, controlPlane: true, installDisk: /dev/sda}
-"""
-TREE = """<opsa-mef>
-<define-fault-tree name="two-of-three"><define-gate name="top"><atleast min="2">
-<basic-event name="a"/><basic-event name="b"/><basic-event name="c"/></atleast></define-gate></define-fault-tree>
-<model-data>
-<define-basic-event name="a"><float value="0.01"/></define-basic-event>
-<define-basic-event name="b"><float value="0.02"/></define-basic-event>
-<define-basic-event name="c"><float value="0.03"/></define-basic-event>
-</model-data>
-</opsa-mef>
-"""
 
 
 @pytest.fixture
 def run(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> Callable[[ShellCommand], str]:
     """A function that runs a command and returns its stdout. meshlab runs in-process."""
-
-    def run_command(shell_command: ShellCommand) -> str:
-        program, *rest = shell_command.words
-        if program == "cd":
-            os.chdir(*rest)
-            return ""
-        if program == "python":
-            return subprocess.run([sys.executable, *rest], check=True, capture_output=True, text=True).stdout
-        monkeypatch.setattr(sys, "argv", ["meshlab", *add_fast_options(rest)])
-        capfd.readouterr()
-        with pytest.raises(SystemExit) as exit_info:
-            cli.main()
-        out, err = capfd.readouterr()
-        # The reference design has a deliberate error, so `review` exits with 1.
-        allowed_codes = (0, 1) if rest[:1] == ["review"] else (0,)
-        assert exit_info.value.code in allowed_codes, f"{' '.join(shell_command.words)}\n{err[-2000:]}"
-        if shell_command.output:
-            Path(shell_command.output).write_text(out)
-        return out
-
-    return run_command
+    return partial(run_command, monkeypatch=monkeypatch, capfd=capfd)
 
 
 def test_blocks_declare_language() -> None:
@@ -216,10 +97,7 @@ def assert_command_exists(words: Sequence[str]) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("block", RUNNABLE, ids=lambda block: block.name)
 def test_every_command_runs(block: CodeBlock, folder: Path, run: Callable[[ShellCommand], str]) -> None:
-    if "incident cause" in block.text:
-        run(ShellCommand(("meshlab", "incident", "ingest", "saved", "-o", "night")))
-    for shell_command in select_runnable(block):
-        run(shell_command)
+    run_shell_block(block, run)
 
 
 def find_help_examples(name: str) -> list[tuple[str, ...]]:
@@ -292,12 +170,8 @@ def test_inline_scripts_and_targets_exist() -> None:
 
 @pytest.mark.parametrize("block", find_blocks("python"), ids=lambda block: block.name)
 def test_every_snippet_runs(block: CodeBlock, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Plans are offline here and only the signatures of a run are checked; the next test uses the emulator."""
-    run = create_autospec(Run, instance=True)
-    run.resume.return_value = run
-    monkeypatch.setattr(Cluster, "emulate", lambda cluster: cluster)
-    monkeypatch.setattr(ClusterPlan, "apply", create_autospec(ClusterPlan.apply, return_value=run))
-    exec(compile(block.text, block.name, "exec"), {"__name__": "snippet"})
+    """Plans are offline here; the next test uses the emulator."""
+    run_snippet(block, monkeypatch)
 
 
 @pytest.mark.long
