@@ -105,6 +105,7 @@ def plan_bringup(
     drain: bool | None = None,
     omni_rollout: bool = False,
     read_layout: bool = False,
+    created_with: str = "",
 ) -> Plan:
     """Return the plan that reconciles the target with the topology. An imported cluster is only checked.
 
@@ -131,6 +132,8 @@ def plan_bringup(
     read_layout
         Ask Omni for the config layout that patches must have, even in a preview. Otherwise a preview asks only about
         a cluster that this state has created, and an export is for a new cluster.
+    created_with
+        The Talos version that Omni created the cluster with, for a preview that cannot ask. By default, the spec's.
     """
     created_by_meshlab = not is_adopted(topology, target)
 
@@ -162,6 +165,7 @@ def plan_bringup(
             load_deployed(builder, observed.context)
         if not report_only:
             require_room_to_grow(builder, observed.context)
+        builder.initial_talos_version = created_with
         if compare_live or read_layout or ("omni/cluster" in builder.completed_steps and not for_export):
             load_config_layout(builder, observed.context, is_required=compare_live and not report_only)
         for system in SYSTEMS:

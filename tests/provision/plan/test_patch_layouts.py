@@ -165,6 +165,13 @@ def test_an_upgraded_cluster_keeps_its_patches(tmp_path, omni_target, omni) -> N
     assert yaml_text.load_all(sent) == yaml_text.load_all(EXTRA_MOUNT)
 
 
+def test_a_preview_can_be_told_the_layout(tmp_path, target) -> None:
+    plan = plan_bringup(
+        write_spec(tmp_path, EXTRA_MOUNT), target, "omni", compare_live=False, created_with=OLD
+    )
+    configure(plan["omni/cluster"].settings, OLD)
+
+
 def test_a_live_plan_is_refused_while_the_layout_is_unknown(tmp_path, omni_target, omni) -> None:
     omni.initial_talos_version = ""
     with pytest.raises(CannotPlan, match="layout"):
