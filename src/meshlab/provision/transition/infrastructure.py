@@ -88,7 +88,7 @@ def _compare_aws_resources(before: Draft, after: Draft, transition: Transition) 
 
 
 def _compare_machine(old: Machine, new: Machine, is_instance: bool, transition: Transition) -> None:
-    fixed = {"role": (old.role, new.role)}
+    fixed: dict[str, tuple[str, str]] = {"role": (old.role, new.role)}
     if is_instance or old.role == "control-plane":
         fixed["address"] = (old.address, new.address)
     if is_instance:
