@@ -179,3 +179,18 @@ def test_an_internal_service_does_not_outweigh_the_workloads() -> None:
     result = cluster.check(against=base, on="2027-01-01")
     assert result.passed and any("mesh" in note for note in result.to_dict()["notes"])
     assert "management" in find_problems(base.update("omni", fails="4/y"), base)["downtime"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "passed"),
+    [
+        ({"kubelet": {"extraConfig": {"maxPods": 2}}}, False),
+        ({"kubelet": {"extraConfig": {"maxPods": 200}}}, True),
+        ({"kubelet": {"extraConfig": {"systemReserved": {"memory": "32Gi"}}}}, False),
+        ({"nodeTaints": {"maintenance": "true:NoExecute"}}, False),
+    ],
+)
+def test_a_patch_counts_in_the_analyses(settings: dict[str, Any], passed: bool) -> None:
+    cluster = meshlab.load("hardened").update("worker-3", patches=[{"machine": settings}])
+    result = cluster.check(against="hardened", on="2027-01-01")
+    assert result.passed == passed and result.to_dict()["reconfigured"] == ["worker-3"]

@@ -13,6 +13,7 @@ from meshlab.api.result import Result, build_frame
 from meshlab.model import Topology
 from meshlab.model.sanitize import format_count, join_names, join_truncated
 from meshlab.model.scope import compute_scope
+from meshlab.model.spec.talos_options import resolve_talos_options
 from meshlab.planning.capacity.volume_limits import describe_small_requests
 from meshlab.planning.cost.line import USER_PRICES_LABEL
 from meshlab.planning.cost.price_notes import list_bill_notes
@@ -27,6 +28,7 @@ from meshlab.planning.regressions import (
 )
 from meshlab.planning.report.formatting import span
 from meshlab.provision.transition.draft import Transition
+from meshlab.provision.transition.patched_nodes import with_patched_nodes
 from meshlab.provision.transition.preview import preview_transition
 from meshlab.reporting.markdown import escape_around_code
 from meshlab.review.table import DATA_LOSS_RISK
@@ -55,9 +57,9 @@ class DesignCheck(Result):
         self._budget = arguments.check_budget(budget)
         self._horizon_s = horizon
         progress(0, 3, "the design")
-        self._after = DesignResults(topology, day, horizon)
+        self._after = DesignResults(with_patched_nodes(topology), day, horizon)
         progress(1, 3, "the base")
-        self._before = None if base is None else DesignResults(base, day, horizon)
+        self._before = None if base is None else DesignResults(with_patched_nodes(base), day, horizon)
         progress(2, 3, "the plan")
         self._transition = preview_transition(base, topology)
         self._answers = (
@@ -94,6 +96,9 @@ class DesignCheck(Result):
 
     def _iter_limits(self) -> Iterator[str]:
         before, after = self._before, self._after
+        has_patches = any(resolve_talos_options(after.topology, m).patches for m in after.topology.machines)
+        if has_patches and (self._transition.reconfigured or self._transition.reboots):
+            yield "Of the settings in patches, only pod limits, reservations, labels and taints are analyzed."
         if refusal := self._transition.old_refusal:
             scope = " Its restarts may be incomplete." if before else ""
             yield f"`plan` refuses {'both specs' if before else 'the spec'}: {_first_sentence(refusal)}.{scope}"
@@ -151,6 +156,7 @@ class DesignCheck(Result):
             "notes": list(self._limits),
             "restarts": list(self._transition.restarts),
             "reboots": list(dict.fromkeys(self._transition.reboots)),
+            "reconfigured": list(self._transition.reconfigured),
             "outages": list(self._transition.outages),
             "erased": [{"name": loss.name, "machine": loss.machine} for loss in self._transition.losses],
             "operations": list(self._transition.operations),
@@ -194,6 +200,7 @@ def _answer_plan(transition: Transition, base: Topology | None, topology: Topolo
     counts = {
         "restart": len(transition.restarts),
         "reboot": len(set(transition.reboots)),
+        "reconfigured machine": len(transition.reconfigured),
         "erased volume": len(transition.losses),
     }
     after = ", ".join(format_count(count, noun) for noun, count in counts.items() if count)
@@ -208,6 +215,7 @@ def _iter_effects(transition: Transition) -> Iterator[str]:
         "Takes down": transition.outages,
         "Restarts": transition.restarts,
         "Reboots": list(dict.fromkeys(transition.reboots)),
+        "Restarts or reconfigures components of": transition.reconfigured,
         "Needs `meshlab apply` with": [f"`{option}`" for option in transition.operations],
     }
     for verb, items in lists.items():

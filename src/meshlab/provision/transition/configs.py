@@ -55,6 +55,7 @@ def compare_configs(before: Draft, after: Draft, transition: Transition) -> None
         transition.refusals.append(SHARED_PATCH_MESSAGE.format(join_truncated(list(shared), 3), edit.path))
     reboots = select_reboots(machines, Rollout(edits, healthy=True), can_stage=is_direct)
     transition.reboots += [machine.name for machine in machines if machine.name in reboots]
+    transition.reconfigured += [name for name in edits if needs_turn(edits[name]) and name not in reboots]
 
 
 def _index_settings(draft: Draft) -> dict[str, Settings]:

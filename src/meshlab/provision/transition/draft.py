@@ -18,7 +18,7 @@ from meshlab.provision.systems.table import SYSTEMS
 
 @dataclass
 class Transition:
-    """What applying a change does. All fields except `losses` and `reboots` hold names or complete statements.
+    """What applying a change does.
 
     Attributes
     ----------
@@ -27,7 +27,9 @@ class Transition:
     old_refusal
         Why `plan` refuses the spec, if that is not new. The other fields can then be incomplete.
     restarts, reboots
-        The replicas and Vault pods that restart, and the machines that reboot or are otherwise interrupted.
+        The replicas and Vault pods that restart, and the machines that reboot.
+    reconfigured
+        The other machines whose new config restarts a component or can interrupt them.
     outages
         How long each workload without a spare replica is down.
     losses
@@ -42,6 +44,7 @@ class Transition:
     old_refusal: str = ""
     restarts: list[str] = field(default_factory=list)
     reboots: list[str] = field(default_factory=list)
+    reconfigured: list[str] = field(default_factory=list)
     outages: list[str] = field(default_factory=list)
     losses: list[DataLoss] = field(default_factory=list)
     last_copies: list[str] = field(default_factory=list)
@@ -77,12 +80,14 @@ class Draft:
 
 def build_draft(topology: Topology, target: Target, mode: Mode, running: Draft | None = None) -> Draft:
     """Plan a bring-up system by system, on an empty cluster or on one that has the chain replicas of `running`."""
-    builder = PlanBuilder(topology, target, mode=mode)
+    # Omni keeps the config layout of the Talos version that it created the cluster with.
+    created_with = running.topology.versions.talos if running else ""
+    builder = PlanBuilder(topology, target, mode=mode, initial_talos_version=created_with)
     if running is not None and "chains" not in running.refusals:
         assume_deployed(builder, running.builder)
     refusals = {}
     try:
-        plan_bringup(topology, target, mode, fresh=True, compare_live=False)
+        plan_bringup(topology, target, mode, fresh=True, compare_live=False, created_with=created_with)
     except (CannotPlan, InputError) as error:
         refusals["bring-up"] = str(error)
     for system in SYSTEMS:

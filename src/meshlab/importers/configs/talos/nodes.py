@@ -140,7 +140,7 @@ def _build_machine(node: ConfiguredNode) -> list[PartialComponent]:
         PartialComponent(
             c.Machine,
             node.spec_name,
-            {**fields, **_build_scheduling_fields(config), **placement, **node.extra_fields},
+            {**fields, **build_scheduling_fields(config), **placement, **node.extra_fields},
             node.where,
             tuple(gaps),
             node.ids,
@@ -149,7 +149,7 @@ def _build_machine(node: ConfiguredNode) -> list[PartialComponent]:
     ]
 
 
-def _build_scheduling_fields(config: TalosSettings) -> dict[str, Any]:
+def build_scheduling_fields(config: TalosSettings) -> dict[str, Any]:
     """Return the machine's labels, taints, pod limit and reserved resources, where they are set."""
     taints = []
     for key, taint_text in config.node_taints.items():
