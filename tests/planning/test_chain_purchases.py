@@ -136,9 +136,9 @@ def test_replicas_resync_in_turn_and_a_slow_backup_uplink_is_named(small_disks):
         .update("dc-1", uplinks=uplinks)
     )
     result = cluster.update("ethereum", replicas=2, machines=["worker-2", "worker-4"]).size_workers(on=DAY)
-    first, second = result.schedule()["needed_by"]
-    assert second - first == timedelta(1)
-    assert any("radio" in note for note in result.to_dict()["omissions"])
+    backup, first, second = result.schedule().itertuples()
+    assert second.needed_by - first.needed_by == timedelta(1)
+    assert "radio" in backup.change
 
 
 def test_a_new_chain_server_has_a_price():

@@ -169,3 +169,26 @@ def test_an_unreadable_table_is_named_and_does_not_stop_a_failure_analysis(tmp_p
     (tmp_path / "requirements.csv").write_text("workload,quantity,minimum,unit\nsolana,iops,many,IOPS\n")
     assert "requirements-unreadable" in {finding.rule for finding in review(cluster)}
     assert any("requirements.csv" in note for note in cluster.fail("worker-1").notes)
+
+
+@pytest.mark.parametrize(
+    ("cluster", "short"),
+    [
+        (HARDENED.update("solana", memory="64GiB"), ("solana", "memory")),
+        (
+            HARDENED.update(
+                "worker-1", disks=[SYSTEM_DISK | {"size": "4GB"}, {"name": "sdb", "size": "8TB"}]
+            ),
+            ("worker-1", "disk space of sda"),
+        ),
+        (
+            with_disk("worker-2", HARDENED.update("ethereum", chain_network="sepolia"), size="1TB"),
+            ("worker-2", "disk space"),
+        ),
+    ],
+)
+def test_a_shortage_without_a_forecast_does_not_hold(cluster: Cluster, short: tuple[str, str]) -> None:
+    sizing = cluster.size_workers("3mo", on=DAY)
+    assert sizing.status == "lost"
+    assert [(item["subject"], item["resource"]) for item in sizing.to_dict()["exhaustions"]] == [short]
+    assert not list_misfits(sizing.fixed)

@@ -78,7 +78,7 @@ def test_a_disk_too_small_for_talos_does_not_fit() -> None:
     cluster = reference()
     disks = (Disk("sda", 8 * GIB, "ssd", True), Disk("nvme0n1", 7.68e12))
     small = cluster.with_component(replace(cluster.machine("worker-3"), disks=disks))
-    storage = find_fit(small, "worker-3", "storage")
+    storage = find_fit(small, "worker-3", "storage of sda")
     assert not storage.fits and all(part in storage.reason for part in ("10 GiB", "sda", "8 GiB"))
 
 

@@ -12,8 +12,7 @@ import numpy as np
 from meshlab.model import Topology
 from meshlab.model.components import is_specified
 from meshlab.model.disks import find_volume_disk
-from meshlab.model.loads import format_in_unit, list_loads
-from meshlab.model.scheduling import place
+from meshlab.model.loads import format_in_unit
 from meshlab.model.scheduling.redundancy import first_few
 from meshlab.model.shortages import get_chain_shortages
 from meshlab.model.tables.loading import load_growth_table
@@ -26,15 +25,14 @@ from meshlab.planning.capacity.dated_demand import (
     without_planned,
     without_workloads,
 )
-from meshlab.planning.capacity.fits import fits
 from meshlab.planning.capacity.forecast import compute_days_left, pick_quantiles
 from meshlab.planning.capacity.headroom import GROWTH, Exhaustion, Headroom, PoolHeadroom
+from meshlab.planning.capacity.present_shortages import iter_present_shortages
 from meshlab.planning.capacity.projection import count_horizon_days, find_headroom
 from meshlab.planning.progress import Progress
 from meshlab.planning.sampling import CONFIDENCE, DEFAULT_SAMPLE_COUNT, GrowthSampler
 
 _HOLDING = ("holds", "no-growth-data")
-_DISK_SPEED_UNITS = ("IOPS", "B/s")
 _INTERVAL = (0.05, MEDIAN, 0.95)
 
 
@@ -111,7 +109,7 @@ def _describe(item: Exhaustion, day: date) -> str:
     if item.date is None:
         return f"{subject} runs out on {item.earliest} if growth is at the top of its range"
     if item.date == day:
-        return f"{subject} is too {'low' if item.unit in _DISK_SPEED_UNITS else 'small'} today"
+        return f"{subject} is too {'low' if item.unit in ('IOPS', 'B/s') else 'small'} today"
     spread = (
         "" if item.earliest == item.latest else f" ({item.earliest} to {item.latest or 'beyond the horizon'})"
     )
@@ -119,7 +117,7 @@ def _describe(item: Exhaustion, day: date) -> str:
 
 
 def list_exhaustions(design: Topology, day: date, last_day: int, growth: float) -> tuple[Exhaustion, ...]:
-    """Return what may run out within `last_day` days other than CPU and memory, earliest first.
+    """Return what may run out within `last_day` days, earliest first, apart from the nodes' CPU and memory.
 
     The samples are always the same, so that every analysis gives the same dates. A workload counts from its start.
     """
@@ -129,50 +127,20 @@ def list_exhaustions(design: Topology, day: date, last_day: int, growth: float) 
     found: dict[tuple[str, str], Exhaustion] = {}
     for start in sorted(start for start in starts if start <= last_day):
         topology = without_planned(design, day + timedelta(start))
-        minimums = _find_unmet_minimums(topology, day)
+        shortages = {
+            (item.subject, item.resource): item
+            for item in iter_present_shortages(topology, day, day + timedelta(start))
+        }
         for consumption in sample_consumption(topology, sampler, None):
             key = (consumption.subject, consumption.resource)
+            minimum = shortages.pop(key).needed if key in shortages else 0.0
             scaled = replace(consumption, daily=growth * consumption.daily)
-            item = _find_exhaustion(scaled, minimums.get(key, 0.0), day, start, last_day)
+            item = _find_exhaustion(scaled, minimum, day, start, last_day)
             if item and not _is_generic(consumption):
                 found[key] = _merge(found.get(key, item), item)
-        for item in _iter_speed_shortages(topology, day + timedelta(start)):
-            key = (item.subject, item.resource)
-            found[key] = _merge(found.get(key, item), item)
+        for key, shortage in shortages.items():
+            found[key] = _merge(found.get(key, shortage), shortage)
     return tuple(sorted(found.values(), key=lambda item: (item.date or date.max, item.earliest, item.name)))
-
-
-def _iter_speed_shortages(topology: Topology, day: date) -> Iterator[Exhaustion]:
-    """Yield each disk, network interface and uplink that is too slow from `day` on. An assumed disk gets no order."""
-    for load in list_loads(topology, place(topology).count_pods()):
-        if load.is_short and not (load.disk and load.is_assumed):
-            interval = (load.needed,) * len(_INTERVAL)
-            yield Exhaustion(
-                load.subject,
-                load.resource,
-                load.unit,
-                load.users,
-                load.high,
-                load.needed,
-                earliest=day,
-                needed_by=day,
-                date=day,
-                latest=day,
-                used=interval,
-                used_at_end=interval,
-                is_measured=False,
-            )
-
-
-def _find_unmet_minimums(topology: Topology, day: date) -> dict[tuple[str, str], float]:
-    """Return the claims and the vendors' minimums that a cluster of blockchain nodes does not meet."""
-    if not any(workload.is_blockchain for workload in topology.workloads):
-        return {}
-    return {
-        (fit.machine, fit.resource.replace("storage", "disk space")): fit.used
-        for fit in fits(topology, day)
-        if not fit.fits and fit.used > fit.available
-    }
 
 
 def _is_generic(consumption: ResourceConsumption) -> bool:
@@ -236,9 +204,7 @@ def _iter_omissions(design: Topology, exhaustions: Sequence[Exhaustion]) -> Iter
             )
         if names := [workload.name for workload in chains if workload.name in step.workloads]:
             yield f"{subject} the data and the traffic of {first_few(names)}, which follow the chain"
-    if names := [
-        item.name for item in exhaustions if item.unit not in _DISK_SPEED_UNITS and not item.is_measured
-    ]:
+    if names := [item.name for item in exhaustions if item.used != item.used_at_end and not item.is_measured]:
         yield f"Forecast from the growth table, not from measurements: {first_few(names)}"
     unknown: dict[str, list[str]] = {}
     for name, chain in {

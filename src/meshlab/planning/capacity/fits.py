@@ -395,6 +395,16 @@ def _check_storage(
             if volume == DATA_VOLUME and fit.fits and needs_second_disk(topology, workload, machine.name)
         ]
         yield replace(fit, advice="; ".join(filter(None, (fit.advice, *advice))))
+    system_disk = next((disk for disk in machine.disks if disk.system), None)
+    if system_disk and all(load.disk is not system_disk for load in loads):
+        minimum = calculator.for_system(machine, "disk").least
+        if system_disk.size < minimum:
+            reason = (
+                f"Talos needs {humanize_bytes(minimum)}, "
+                f"{machine.name}'s {system_disk.name} has {humanize_bytes(system_disk.size)}"
+            )
+            resource = name_disk_resource("storage", machine, system_disk)
+            yield Fit(machine.name, resource, minimum, system_disk.size, False, reason)
 
 
 def _check_disk_space(
@@ -428,19 +438,12 @@ def _check_disk_space(
         requirements.insert(0, talos)
     resource = name_disk_resource("storage", machine, load.disk)
     fit = _compare_with_capacity(machine.name, resource, load.size, requirements)
-    reasons = [fit.reason] if fit.reason else []
-    if is_largest and system_disk and system_disk is not load.disk and system_disk.size < talos.least:
-        reasons.append(
-            f"Talos needs {humanize_bytes(talos.least)}, "
-            f"{machine.name}'s {system_disk.name} has {humanize_bytes(system_disk.size)}"
-        )
     missing_input = (
         f"data size of {', '.join(dict.fromkeys(unsized_workloads))}; add it to the growth table"
         if unsized_workloads
         else ""
     )
-    advice = "" if reasons else "; ".join(recommendations)
-    return replace(fit, fits=not reasons, reason="; ".join(reasons), unknown=missing_input, advice=advice)
+    return replace(fit, unknown=missing_input, advice="" if fit.reason else "; ".join(recommendations))
 
 
 def _is_reported(load: Load) -> bool:

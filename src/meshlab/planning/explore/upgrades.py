@@ -189,7 +189,7 @@ def plan_upgrades(topology: Topology, exhaustions: Sequence[Exhaustion], day: da
     needs = [
         _state_need(topology, item, item.needed_by, measurements.get((item.subject, item.resource)))
         for item in exhaustions
-        if item.needed_by
+        if item.needed_by and item.resource != "memory"  # `pod_limits.plan_limits` raises a limit.
     ]
     volumes = [upgrade for upgrade in _choose_sizes(topology, needs) if upgrade.kind == "volume"]
     upgrades = _choose_sizes(topology, [*needs, *_iter_needs_of_claims(topology, volumes, day)])
