@@ -220,10 +220,12 @@ def resolve_target(name: str, topology: Topology, *, download: bool = True) -> T
 
     if name != "embedded":
         target = target_for(name, topology)
-        if download and target.state is not None:
+        if target.state is not None:
             from meshlab.provision.run.handover import try_download_state
+            from meshlab.provision.state.shared.sync import require_own_directory
 
-            if problem := try_download_state(target, topology.name):
+            require_own_directory(target, topology.name)
+            if download and (problem := try_download_state(target, topology.name)):
                 print_notice(f"warning: {problem}")
         return target
     try:

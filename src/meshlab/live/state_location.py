@@ -15,7 +15,7 @@ DEFAULT_KMS_KEY = "alias/meshlab-state"
 
 _PATTERNS_AND_EXAMPLES = {
     "url": (r"s3://[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](?:/[\w=-][\w.=-]*)*/?", "s3://bucket/prefix"),
-    "kms_key": (r"[\w:/-]*", DEFAULT_KMS_KEY),
+    "kms_key": (r"(?:arn:[\w-]+:kms:[a-z0-9-]+:\d{12}:)?[\w/-]*", DEFAULT_KMS_KEY),
     "passphrase_file": (r"[^\0]*", "~/state.passphrase"),
     "endpoint": (r"|https?://[^\s/?#@]+/?", "https://s3.example.com"),
     "region": (r"[a-z0-9-]*", "us-east-1"),
@@ -73,6 +73,17 @@ class StateLocation:
     @property
     def bucket(self) -> str:
         return self.url.split("/")[2]
+
+    @property
+    def server(self) -> str:
+        """The `endpoint` in a form that can be compared."""
+        return self.endpoint.rstrip("/").lower()
+
+    @property
+    def kms_region_and_account(self) -> tuple[str, str] | None:
+        """The region and account of the KMS key, if it is given as an ARN."""
+        parts = self.kms_key.split(":")
+        return (parts[3], parts[4]) if len(parts) == 6 else None
 
     @property
     def has_passphrase(self) -> bool:

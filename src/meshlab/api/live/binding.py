@@ -34,6 +34,7 @@ from meshlab.model.snapshot.kinds import IMPORT_KINDS, KUBERNETES_KINDS
 from meshlab.model.suggestions import suggest_names
 from meshlab.provision.plan.builder import Mode
 from meshlab.provision.run.handover import try_download_state
+from meshlab.provision.state.shared.sync import require_own_directory
 from meshlab.review.interface import is_specified
 
 __all__ = ["Binding", "InitialClusterState", "bind"]
@@ -228,6 +229,7 @@ def bind(
     directory = None if state_dir is None else Path(state_dir).expanduser().absolute()
     base_target = _resolve_target(topology, target, directory)
     base_target = replace(base_target, state=_resolve_state(state, base_target))
+    require_own_directory(base_target, topology.name)
     try:
         account, endpoint = arguments.resolve_omni_access(omni, base_target.omni_endpoint)
         clients = Clients(

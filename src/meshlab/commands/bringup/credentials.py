@@ -242,13 +242,16 @@ def write_kubeconfig(target: Target, cluster: str, path: Path, machine: str) -> 
 
 def open_secret_store(target: Target, cluster: str) -> SecretStore:
     """Return a cluster's secret store, after downloading the shared state if the target has one."""
-    from meshlab.provision.run.handover import try_download_state
+    from meshlab.provision.run.handover import download_state, try_download_state
     from meshlab.provision.state.secret_store import SecretStore
     from meshlab.provision.state.workspace import Workspace
 
-    if problem := try_download_state(target, cluster):
+    workspace = Workspace.locate(target, cluster)
+    if target.state is None or not workspace.sync_record.exists():
+        download_state(target, cluster)  # Only a copy of this target's state can stand in for the bucket.
+    elif problem := try_download_state(target, cluster):
         print_notice(f"warning: the local copy may be outdated: {problem}")
-    return SecretStore.for_workspace(Workspace.locate(target, cluster))
+    return SecretStore.for_workspace(workspace)
 
 
 def _point_talosconfig_at(talosconfig: Secret[bytes], target: Target) -> str:

@@ -46,7 +46,13 @@ def share(
     folder = live_target.cluster_directory(topology.name)
     old_stores = set(folder.glob("strongbox-*.bin"))
     with show_activity("uploading the state"):
-        revision = share_state(topology, live_target, discard_local=discard_local, new_key=new_key)
+        revision = share_state(
+            topology,
+            live_target,
+            discard_local=discard_local,
+            new_key=new_key,
+            from_other_target=source is not None,
+        )
     assert live_target.state is not None
     url = live_target.state.url
     text = (

@@ -10,7 +10,7 @@ from typing import Any
 
 from meshlab.live import permission
 from meshlab.live.aws.credentials import AwsCredentials
-from meshlab.live.aws.errors import AwsError, ErrorKind
+from meshlab.live.aws.errors import AwsError, ErrorKind, classify
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
@@ -152,8 +152,11 @@ class Bucket:
         except (Boto3Error, BotoCoreError, ClientError) as error:
             # The SDK's message can quote credentials, so only the error code is kept.
             cause = error if isinstance(error, ClientError) else error.__context__
-            code = cause.response["Error"]["Code"] if isinstance(cause, ClientError) else type(error).__name__
-            raise AwsError(ErrorKind.UNREACHABLE, code, f"the transfer of {name} failed") from None
+            kind, code = ErrorKind.UNREACHABLE, type(error).__name__
+            if isinstance(cause, ClientError):
+                code = cause.response["Error"]["Code"]
+                kind = classify(code, "", cause.response["ResponseMetadata"]["HTTPStatusCode"])
+            raise AwsError(kind, code, f"the transfer of {name} failed") from None
 
     def _call(self, operation: str, name: str, **parameters: Any) -> dict[str, Any]:
         # These calls are the fence, so they must not wait for its permission.

@@ -74,13 +74,21 @@ def _build_state_statements(state: StateLocation, cluster: str, region: str) -> 
     """Yield the permissions for shared state. Without ListBucket, S3 reports a missing object as denied."""
     bucket = f"arn:aws:s3:::{state.bucket}"
     yield IamStatement("FindState", ("s3:ListBucket",), (bucket,))
-    yield IamStatement(
-        "ShareState", ("s3:GetObject", "s3:PutObject"), (f"{bucket}/{state.get_prefix(cluster)}*",)
-    )
+    objects = f"{bucket}/{state.get_prefix(cluster)}*"
+    yield IamStatement("ShareState", ("s3:GetObject", "s3:PutObject"), (objects,))
+    if not state.endpoint:
+        # The bucket's own key and region are unknown offline. With S3 Bucket Keys, the context names the bucket.
+        through_s3 = {
+            "kms:ViaService": ("s3.*.amazonaws.com",),
+            "kms:EncryptionContext:aws:s3:arn": (bucket, objects),
+        }
+        actions = ("kms:Decrypt", "kms:GenerateDataKey")
+        yield IamStatement("UseBucketKey", actions, ("arn:aws:kms:*:*:key/*",), through_s3)
     if key := state.effective_kms_key:
         # IAM does not accept an alias as the resource of these actions.
         key_id = "*" if "alias/" in key else key.rpartition("/")[2]
-        keys = (f"arn:aws:kms:{state.region or region}:*:key/{key_id}",)
+        key_region, account = state.kms_region_and_account or (state.region or region, "*")
+        keys = (f"arn:aws:kms:{key_region}:{account}:key/{key_id}",)
         context = {f"kms:EncryptionContext:{KMS_CONTEXT_KEY}": (cluster,)}
         yield IamStatement("EncryptState", ("kms:Decrypt", "kms:Encrypt"), keys, context)
         yield IamStatement("CheckStateKey", ("kms:ListResourceTags",), keys)

@@ -259,7 +259,16 @@ class StepAttempt:
             natural_key=self._step.natural_key,
             data={"owner": context.ownership.owner_id()} if marks_resources else {},
         )
-        self._on_boundary("after-intent", self._step.id)
+        try:
+            self._on_boundary("after-intent", self._step.id)
+        except JournalError:
+            # An earlier attempt whose intent is still open may have had an effect.
+            if find_open_intent(self._read_history()[:-1]) is None:
+                reason = "not started, because its intent could not be uploaded"
+                self._journal.add(
+                    self._run, self._step.id, RecordKind.NEVER_HAPPENED, reason, attempt=self._attempts
+                )
+            raise
         if self._step.intent == "remove":
             result = self._operation.undo(context)
         else:

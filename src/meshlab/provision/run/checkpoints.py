@@ -16,7 +16,7 @@ from meshlab.provision.run.lease_backends import LeaseBackend
 from meshlab.provision.run.staleness import LocalCopy
 from meshlab.provision.state.revision import Revision, digest_keys, make_identity
 from meshlab.provision.state.secret_store import SecretStore
-from meshlab.provision.state.shared.sync import SharedState, SyncRecord
+from meshlab.provision.state.shared.sync import BucketOutage, SharedState, SyncRecord
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.outcome import StepFailed
 
@@ -71,6 +71,17 @@ class Checkpoints:
         """Raise the error of a failed upload. No request may follow it, from any step."""
         if self._failure is not None:
             raise self._failure
+
+    def suspend(self, outage: BucketOutage) -> None:
+        """Fail every request and upload until `resume`, so that no step acts on what it saw before the outage."""
+        self._failure = self._failure or outage
+
+    def resume(self) -> None:
+        """Upload what an outage held back. No step may be in flight."""
+        with self._store.lock:
+            if isinstance(self._failure, BucketOutage):
+                self._failure = None
+            self.upload()
 
     def upload(self) -> None:
         """Upload the state if it is shared."""

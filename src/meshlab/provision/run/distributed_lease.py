@@ -218,7 +218,7 @@ class DistributedLease:
         """Raise `Fenced` after a takeover, or `JournalError` if a required lease may expire and cannot be renewed."""
         while self._required and not self.other_holder and self._get_age_s() > self._lease_s / 2:
             if self.try_acquire_or_renew() == "unknown":
-                raise JournalError(str(self._error))
+                raise self._error if isinstance(self._error, JournalError) else JournalError(str(self._error))
         if self._lag:
             raise Fenced(self._lag)
         if self.other_holder:

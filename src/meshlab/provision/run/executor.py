@@ -2,12 +2,17 @@
 
 A failed or unreachable step blocks only its dependents. A failed chain rollout also blocks every step that would stop
 a serving replica. Resources that the plan found in place are adopted early, without waiting for their dependencies.
+
+An outage of the shared state's bucket interrupts every step at its next request. Afterwards the steps start again from
+the journal, as after a crash, so the guards judge the cluster as it is then.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextlib import suppress
 
 from meshlab.live import permission
 from meshlab.model import MeshlabError, Topology
@@ -21,6 +26,7 @@ from meshlab.provision.run.attempt import BoundaryHook, StepAttempt, StepStopped
 from meshlab.provision.run.stops import StopPoints
 from meshlab.provision.state.journal import Fenced, Journal, JournalError
 from meshlab.provision.state.records import Outcome, RecordKind
+from meshlab.provision.state.shared.sync import BucketOutage, BucketUnavailable
 from meshlab.provision.systems.chains.rollout import stops_serving_replica
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
@@ -32,6 +38,8 @@ HOLD_POLL_S = 0.2
 STOPS_POLL_S = 1.0
 """How soon a moved stop point is noticed while a long step is running."""
 STOPPED_MESSAGE = "the runner was stopped"
+MAX_INTERRUPTIONS = 10
+"""How often one step starts again after an outage. A transfer can keep failing while the bucket responds."""
 
 
 def ignore_boundary(boundary: str, step: str) -> None:
@@ -59,6 +67,8 @@ class Executor:
         Reads the current stop points; called before each step starts.
     on_pause, on_paused
         Called before and after a pause is journaled, with no step in flight.
+    on_outage
+        Returns when the bucket is back, or raises. Called with no step in flight. Without it, an outage ends the run.
     """
 
     def __init__(
@@ -77,7 +87,10 @@ class Executor:
         on_pause: Callable[[], None] = lambda: None,
         application_gate: ApplicationGate | None = None,
         on_paused: Callable[[], None] = lambda: None,
+        on_outage: Callable[[BucketOutage], None] | None = None,
     ) -> None:
+        self._on_outage = on_outage
+        self._interruptions: Counter[str] = Counter()
         self._application_gate = application_gate
         self._plan = plan
         self._context = with_discovery_delay(context, plan)
@@ -112,12 +125,10 @@ class Executor:
             This runner may no longer act.
         """
         run = self._plan.run
-        self._results = {step: dict(data) for step, data in self._journal.read_results(run).items()}
-        self._journal.set_outcome(run, Outcome.RUNNING)
         with ThreadPoolExecutor(self._workers, thread_name_prefix="step") as pool:
             try:
-                while self._submit_ready_steps(pool) or self._in_flight:
-                    self._collect_finished_steps()
+                while outage := self._run_until_outage(pool):
+                    self._wait_out(outage)
             except BaseException:
                 self._context.stop.set()
                 raise
@@ -127,6 +138,28 @@ class Executor:
             self._outcome_message += f"; also failed: {', '.join(self._failed_steps[1:])}"
         self._journal.set_outcome(run, self._outcome, self._outcome_message)
         return self._outcome
+
+    def _run_until_outage(self, pool: ThreadPoolExecutor) -> BucketOutage | None:
+        """Run the steps that the journal lacks. Return the outage that interrupted them, if any."""
+        run = self._plan.run
+        self._results = {step: dict(data) for step, data in self._journal.read_results(run).items()}
+        self._journal.set_outcome(run, Outcome.RUNNING)
+        try:
+            while self._submit_ready_steps(pool) or self._in_flight:
+                self._collect_finished_steps()
+        except BucketOutage as outage:
+            return outage
+        return None
+
+    def _wait_out(self, outage: BucketOutage) -> None:
+        """Let the steps in flight end, and wait for the bucket."""
+        if self._on_outage is None:
+            raise outage
+        while self._in_flight:
+            with suppress(BucketOutage):
+                self._collect_finished_steps()
+        self._on_outage(outage)
+        self._destroy_gate = DestroyGate(self._plan, self._topology)
 
     def _submit_ready_steps(self, pool: ThreadPoolExecutor) -> bool:
         """Start as many steps as possible, and return whether any is in flight."""
@@ -225,11 +258,12 @@ class Executor:
             self._destroy_gate,
         )
         with permission.guard_requests(self._ensure_lease):
-            return (
-                attempt.execute()
-                if all(need in results for need in step.needs)
-                else attempt.try_adopt_early()
-            )
+            try:
+                is_ready = all(need in results for need in step.needs)
+                return attempt.execute() if is_ready else attempt.try_adopt_early()
+            except StepFailed:
+                self._ensure_lease()  # A step may have taken a blocked request for a failure of the cluster.
+                raise
 
     def _collect_finished_steps(self) -> None:
         if not self._in_flight:
@@ -243,6 +277,11 @@ class Executor:
                     self._strictly_ordered_steps.add(step.id)
                 else:
                     self._results[step.id] = result
+            except BucketOutage as outage:
+                self._interruptions[step.id] += 1
+                if self._interruptions[step.id] > MAX_INTERRUPTIONS:
+                    raise BucketUnavailable(f"{step.title} was interrupted too often: {outage}") from None
+                raise
             except (Fenced, JournalError):
                 self._context.stop.set()
                 raise

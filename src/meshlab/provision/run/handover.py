@@ -9,13 +9,19 @@ from datetime import UTC, datetime
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, LiveError, MeshlabError, Topology
+from meshlab.model.parsing import read_json
 from meshlab.provision.run.distributed_lease import LEASE_S, DistributedLease, get_other_holder
 from meshlab.provision.run.lease_backends import BucketLeaseBackend
 from meshlab.provision.run.staleness import iter_recorded_revisions, require_current
 from meshlab.provision.state.lease import exclude_runners
-from meshlab.provision.state.revision import Revision, StaleState
+from meshlab.provision.state.revision import ForeignState, Revision, StaleState
 from meshlab.provision.state.secret_store import SecretStore
-from meshlab.provision.state.shared.sync import SharedState, SyncRecord
+from meshlab.provision.state.shared.sync import (
+    OWN_DIRECTORY_HINT,
+    SharedState,
+    SyncRecord,
+    require_own_directory,
+)
 from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.state.workspace import Workspace
 
@@ -33,15 +39,19 @@ def open_shared_state(target: Target, cluster: str) -> Iterator[SharedState | No
     ------
     StaleState
         The local state has moved to a bucket that the target does not name, or there is no copy to use offline.
+    ForeignState
+        The target's directory is the copy of another location.
     """
     if target.state is not None and not target.state.offline:
         with closing(SharedState(target, cluster)) as shared:
             yield shared
         return
+    require_own_directory(target, cluster)
     url = SyncRecord.read(Workspace.locate(target, cluster)).url
     if url and target.state is None:
         raise StaleState(
-            f"the state of {cluster} has moved to {url}: use a target file with that `state` (Python: state=)"
+            f"the state of {cluster} has moved to {url}: use a target file with that `state` (Python: state=)."
+            f" For another cluster of that name, {OWN_DIRECTORY_HINT}"
         )
     if target.state is not None and not url:
         raise StaleState(
@@ -70,9 +80,17 @@ def download_state(target: Target, cluster: str) -> str:
 
 
 def try_download_state(target: Target, cluster: str) -> str:
-    """Update the local copy for a command that only reads. Return why that failed, or ""."""
+    """Update the local copy for a command that only reads. Return why that failed, or "".
+
+    Raises
+    ------
+    ForeignState
+        The local copy is not this target's.
+    """
     try:
         download_state(target, cluster)
+    except ForeignState:
+        raise
     except MeshlabError as error:
         return str(error)
     return ""
@@ -126,7 +144,12 @@ def _holding_lease(shared: SharedState, *, new_key: bool = False) -> Iterator[No
 
 
 def share_state(
-    topology: Topology, target: Target, *, discard_local: bool = False, new_key: bool = False
+    topology: Topology,
+    target: Target,
+    *,
+    discard_local: bool = False,
+    new_key: bool = False,
+    from_other_target: bool = False,
 ) -> Revision:
     """Make the bucket and the local copy equal, and return their revision.
 
@@ -136,6 +159,8 @@ def share_state(
         Continue from the bucket's version, although this copy has changes that it lacks.
     new_key
         Encrypt with a new data key, under the target's present KMS key and passphrase.
+    from_other_target
+        The user has named the directory, so its runs may have used another target.
     """
     with open_shared_state(target, topology.name) as shared:
         if shared is None:
@@ -149,6 +174,9 @@ def share_state(
                 f"there is no state of {topology.name} to share",
                 "name its directory with --from. A new cluster or a second operator does not need this command",
             )
+        is_location_known = SyncRecord.read(workspace).endpoint is not None
+        if not (from_other_target or is_location_known):
+            _require_same_target(workspace, target)
         with _holding_lease(shared, new_key=new_key):
             store = SecretStore.for_workspace(workspace)
             local = Revision.read(store)
@@ -159,6 +187,18 @@ def share_state(
             revision = shared.upload()
             EncryptedSnapshotStore(workspace, store, target).upload_missing()
             return revision
+
+
+def _require_same_target(workspace: Workspace, target: Target) -> None:
+    """Refuse local state that only other targets have used. An empty prefix cannot show whose it is."""
+    saved_targets = (read_json(path, "delete it") for path in workspace.directory.glob("runs/*/target.json"))
+    names = {str(saved.get("name")) for saved in saved_targets if isinstance(saved, dict)}
+    if names and target.name not in names:
+        raise ForeignState(
+            f"the state in {workspace.directory} was made with the target {', '.join(sorted(names))}, not"
+            f" {target.name}. If these are different clusters, {OWN_DIRECTORY_HINT}. If they are one cluster, add"
+            f" --from {target.directory}"
+        )
 
 
 def accept_loss(topology: Topology, target: Target) -> Revision:

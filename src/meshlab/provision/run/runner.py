@@ -37,6 +37,7 @@ from meshlab.provision.run.lease_backends import (
     has_aws_steps,
     needs_aws_lease,
 )
+from meshlab.provision.run.outage import wait_for_bucket
 from meshlab.provision.run.status import format_lease_status
 from meshlab.provision.run.stops import StopPoints
 from meshlab.provision.state.connections import Connections
@@ -46,6 +47,7 @@ from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.revision import get_operator
 from meshlab.provision.state.seal import seal
 from meshlab.provision.state.secret_store import SecretStore, SecretStoreError
+from meshlab.provision.state.shared.sync import BucketOutage
 from meshlab.provision.state.workspace import ClientsRequired, RunDirectory
 from meshlab.provision.systems.aws.account import (
     PREFLIGHT_STEP_ID,
@@ -142,8 +144,22 @@ def execute_run(
             def ensure_leases_held() -> None:
                 lease.ensure_held()
                 checkpoints.ensure_uploaded()
+                try:
+                    for distributed_lease in distributed_leases:
+                        distributed_lease.ensure_held()
+                except BucketOutage as outage:
+                    checkpoints.suspend(outage)
+                    raise
+
+            def reconnect() -> None:
+                lease.ensure_held()
                 for distributed_lease in distributed_leases:
                     distributed_lease.ensure_held()
+                checkpoints.resume()
+
+            def wait_out(outage: BucketOutage) -> None:
+                report = partial(journal.add, plan.run, "", RecordKind.RUN)
+                wait_for_bucket(outage, reconnect=reconnect, report=report, stop=stop)
 
             def seal_journal() -> None:
                 # On failure the previous seal remains, and the next approval is verified against it.
@@ -164,6 +180,7 @@ def execute_run(
                 on_pause=seal_journal,
                 on_paused=checkpoints.upload,
                 application_gate=ApplicationGate(plan, topology, observer),
+                on_outage=wait_out,
             )
             try:
                 if problem := _find_account_problem(plan, context, journal) or _find_destroy_problem(
@@ -186,7 +203,10 @@ def execute_run(
                     stack.enter_context(checkpoints)
                     with observer:
                         outcome = executor.run()
-                    seal_journal()  # This also uploads shared state.
+                    try:
+                        seal_journal()  # This also uploads shared state.
+                    except BucketOutage as outage:
+                        wait_out(outage)
                 return outcome
             except MeshlabError as error:
                 if not lease.lost.is_set():  # Otherwise another local runner has the journal.

@@ -19,6 +19,7 @@ from meshlab.provision.run.stops import StopPoints, format_pause_warnings, is_ir
 from meshlab.provision.state.journal import Journal, JournalRun
 from meshlab.provision.state.lease import is_runner_alive
 from meshlab.provision.state.records import Outcome, Record, RecordKind
+from meshlab.provision.state.revision import ForeignState
 from meshlab.provision.state.workspace import Workspace
 
 CLOSED_OUTCOMES = (Outcome.DONE, Outcome.SUPERSEDED)
@@ -344,5 +345,7 @@ def find_remote_runner(target: Target, cluster: str) -> str:
     """Return the result of `download_state`. If that fails, the local copy is all that can be shown."""
     try:
         return download_state(target, cluster)
+    except ForeignState:
+        raise
     except MeshlabError:
         return ""

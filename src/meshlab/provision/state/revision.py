@@ -24,6 +24,10 @@ class StaleState(MeshlabError):
     """This copy of the state must not be used until it has caught up. The message says how."""
 
 
+class ForeignState(StaleState):
+    """The state directory belongs to another cluster or location than the target. It must not even be read."""
+
+
 @dataclass(frozen=True)
 class Revision:
     """A version vector. A serial number alone would not tell two diverged copies apart.
@@ -114,6 +118,15 @@ def fingerprint_entries(entries: Mapping[str, bytes]) -> dict[str, str]:
 
 def digest_keys(store: SecretStore) -> str:
     return hashlib.sha256(json.dumps(fingerprint_entries(store.read_all())).encode()).hexdigest()[:16]
+
+
+def list_owners(entries: Mapping[str, bytes]) -> set[str]:
+    """Return the owner id, and those that the state had before each destroy."""
+    return {
+        json.loads(value)["owner"]
+        for name, value in entries.items()
+        if name.rpartition("/")[2] == OWNERSHIP_ENTRY
+    }
 
 
 def get_owner(entries: Mapping[str, bytes]) -> str:

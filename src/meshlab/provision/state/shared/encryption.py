@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+from contextlib import closing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -44,7 +45,7 @@ class Envelope:
             salt = os.urandom(16)
             fields |= {"salt": salt.hex(), "passphrase": _encrypt(derive_key(passphrase, salt), key).hex()}
         if location.effective_kms_key:
-            fields["kms"] = _encrypt_with_kms(aws, location.effective_kms_key, cluster, key).hex()
+            fields["kms"] = _encrypt_with_kms(aws, location, cluster, key).hex()
         return cls(Secret(key, name="data key"), b"%b\n%b\n" % (_FORMAT_LINE, json.dumps(fields).encode()))
 
     @classmethod
@@ -73,13 +74,14 @@ class Envelope:
                 problem = "the passphrase is wrong"
         if "kms" in fields and location.effective_kms_key:
             # Without KeyId, whoever can write the bucket could supply a state under a key of their own.
-            reply = aws.call(
-                "kms",
-                "decrypt",
-                KeyId=location.effective_kms_key,
-                CiphertextBlob=bytes.fromhex(fields["kms"]),
-                EncryptionContext={KMS_CONTEXT_KEY: cluster},
-            )
+            with _open_kms(aws, location) as kms:
+                reply = kms.call(
+                    "kms",
+                    "decrypt",
+                    KeyId=location.effective_kms_key,
+                    CiphertextBlob=bytes.fromhex(fields["kms"]),
+                    EncryptionContext={KMS_CONTEXT_KEY: cluster},
+                )
             return cls(Secret(reply["Plaintext"]), header)
         if "passphrase" not in fields:
             raise InputError.single(
@@ -102,19 +104,37 @@ def _read_passphrase(location: StateLocation) -> Secret[str]:
     return Secret(os.environ[PASSPHRASE_VARIABLE], name="passphrase")
 
 
-def _encrypt_with_kms(aws: AwsSession, kms_key: str, cluster: str, key: bytes) -> bytes:
+def _open_kms(aws: AwsSession, location: StateLocation) -> closing[AwsSession]:
+    """Return a session for the key's region. KMS serves a key in no other."""
+    region, _ = location.kms_region_and_account or (aws.region, "")
+    return closing(aws.in_region(region))
+
+
+def _read_key_tags(kms: AwsSession, key_arn: str) -> list[str]:
+    """Return a key's tag names. Another account's cannot be read, and `meshlab destroy` cannot delete its keys."""
     try:
-        reply = aws.call(
-            "kms", "encrypt", KeyId=kms_key, Plaintext=key, EncryptionContext={KMS_CONTEXT_KEY: cluster}
-        )
-        tags = aws.rows("kms", "list_resource_tags", "Tags", KeyId=reply["KeyId"])
+        return [tag["TagKey"] for tag in kms.rows("kms", "list_resource_tags", "Tags", KeyId=key_arn)]
+    except LiveError:
+        if kms.identity().account == key_arn.split(":")[4]:
+            raise
+        return []
+
+
+def _encrypt_with_kms(aws: AwsSession, location: StateLocation, cluster: str, key: bytes) -> bytes:
+    kms_key = location.effective_kms_key
+    try:
+        with _open_kms(aws, location) as kms:
+            reply = kms.call(
+                "kms", "encrypt", KeyId=kms_key, Plaintext=key, EncryptionContext={KMS_CONTEXT_KEY: cluster}
+            )
+            tags = _read_key_tags(kms, reply["KeyId"])
     except LiveError as error:
         raise InputError.single(
             "state",
             f"cannot encrypt the shared state with the KMS key {kms_key}: {error}",
             f"name a usable key in `kms_key`, or {_PASSPHRASE_HINT}",
         ) from None
-    if any(tag["TagKey"] == "meshlab:cluster" for tag in tags):
+    if "meshlab:cluster" in tags:
         raise InputError.single(
             "state",
             f"`meshlab destroy` would delete the KMS key {kms_key}",

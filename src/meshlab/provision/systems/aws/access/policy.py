@@ -56,7 +56,7 @@ _KMS_ACTIONS_VIA_EC2 = [
 
 @dataclass(frozen=True)
 class IamStatement:
-    """An IAM Allow statement. Each condition key must have one of its listed values."""
+    """An IAM Allow statement. Each condition key must have one of its listed values, which may contain `*`."""
 
     name: str
     actions: tuple[str, ...]
@@ -72,7 +72,9 @@ class IamStatement:
             "Resource": list(self.resources),
         }
         for key, values in self.conditions.items():
-            operator = "ForAllValues:StringEquals" if key.startswith("route53:") else "StringEquals"
+            operator = "StringLike" if any("*" in value for value in values) else "StringEquals"
+            if key.startswith("route53:"):
+                operator = "ForAllValues:StringEquals"
             statement.setdefault("Condition", {}).setdefault(operator, {})[key] = list(values)
         return statement
 
