@@ -22,13 +22,14 @@ from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.secret import Secret
 from meshlab.live.state_location import PASSPHRASE_VARIABLE, StateLocation
 from meshlab.model import LiveError, Topology
-from meshlab.provision.run import distributed_lease, handover, runner
+from meshlab.provision.run import distributed_lease, handover, outage, runner
 from meshlab.provision.run.attach import RunHandle, find_open_plan
 from meshlab.provision.run.lease_backends import KubernetesLeaseBackend
 from meshlab.provision.run.start import PauseOptions, start_if_new
 from meshlab.provision.state.journal import JournalError
 from meshlab.provision.state.secret_store import SecretStore
-from meshlab.provision.state.shared import encryption
+from meshlab.provision.state.shared import archive, encryption
+from meshlab.provision.state.shared.encryption import Envelope
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Absent, Found
@@ -38,13 +39,22 @@ TOPOLOGY = Topology("hybrid", ())
 
 
 class Team:
-    """The shared systems. `on_event` is called before and after each of their calls, to inject faults."""
+    """The shared systems. `on_event` is called before and after each of their calls, to inject faults.
+
+    A team made `beside` another manages a second cluster of the same name, under its own prefix. The operators start
+    with the same directories. Requests reach the cluster of `Team.current`.
+    """
 
     current: Team
 
-    def __init__(self, folder, patch, *, shared=True):
+    def __init__(self, folder, patch, *, shared=True, beside=None):
         Team.current = self
-        self.clock = ManualClock()
+        self.clock = beside.clock if beside else ManualClock()
+        prefix = "staging" if beside else "prod"
+        self.by_prefix = beside.by_prefix if beside else {}
+        self.by_prefix[f"{prefix}/hybrid/"] = self
+        self.stop = None
+        """The event that stops the latest runner."""
         self.versions = {}
         """The bodies of each object in the bucket, oldest first."""
         self.lease = {"metadata": {"resourceVersion": 0}}
@@ -57,26 +67,30 @@ class Team:
         self.leases = []
         self.on_event = lambda name: None
         self.on_wait = lambda: None
-        state = StateLocation("s3://bucket/prod") if shared else None
+        state = StateLocation(f"s3://bucket/{prefix}") if shared else None
         self.alice, self.bob = (Operator(folder / name, state) for name in ("alice", "bob"))
-        self._install(patch)
+        if beside is None:
+            self._install(patch)
 
     def _install(self, patch):
-        team = self
-
         class VirtualEvent(threading.Event):
             def wait(self, timeout=None):
-                team.clock.sleep(timeout)
-                team.on_wait()
+                Team.current.clock.sleep(timeout)
+                Team.current.on_wait()
+                return self.is_set()
 
         def make_thread(target, **_):
             return SimpleNamespace(
-                start=lambda: team.leases.append(target.__self__),
-                join=lambda: team.leases.remove(target.__self__),
+                start=lambda: Team.current.leases.append(target.__self__),
+                join=lambda: Team.current.leases.remove(target.__self__),
             )
 
         def run_inline(handle):
-            runner.execute_run(handle._directory, threading.Event(), target=handle.target)
+            Team.current.stop = VirtualEvent()
+            runner.execute_run(handle._directory, Team.current.stop, target=handle.target)
+
+        def call_s3(bucket, *args, **kwargs):
+            return self.by_prefix[bucket._prefix]._call_s3(*args, **kwargs)
 
         lease_class = distributed_lease.DistributedLease
         threads = SimpleNamespace(Event=VirtualEvent, Lock=threading.RLock, Thread=make_thread)
@@ -85,9 +99,10 @@ class Team:
         patch.setitem(lease_class.__init__.__kwdefaults__, "clock", self.clock.now)
         patch.setattr(lease_class, "renew_soon", lease_class.try_acquire_or_renew)
         patch.setattr(handover, "LEASE_S", 0)
-        patch.setattr(KubernetesLeaseBackend, "read", lambda _: self._read_lease())
-        patch.setattr(KubernetesLeaseBackend, "write", lambda _, lease: self._write_lease(lease))
-        patch.setattr(bucket.Bucket, "_call", lambda _, *args, **kwargs: self._call_s3(*args, **kwargs))
+        patch.setattr(KubernetesLeaseBackend, "read", lambda _: Team.current._read_lease())
+        patch.setattr(KubernetesLeaseBackend, "write", lambda _, lease: Team.current._write_lease(lease))
+        patch.setattr(bucket.Bucket, "_call", call_s3)
+        patch.setattr(outage, "time", SimpleNamespace(monotonic=self.clock.now))
         patch.setattr(bucket, "RETRY_DELAYS_S", (0, 0, 0))
         patch.setattr(
             encryption, "derive_key", lambda text, salt: hashlib.sha256(text.reveal_bytes() + salt).digest()
@@ -128,6 +143,13 @@ class Team:
         self.on_event(f"after {operation} {name}")
         return {"ETag": _compute_etag(parameters["Body"])}
 
+    def read_secrets(self, version=-1):
+        """Return the secrets in one version of the bucket's state."""
+        body = self.versions["state"][version]
+        return archive.read_secrets(
+            Envelope.open(body, self.alice.target.state, None, "hybrid").decrypt(body)
+        )
+
     def send(self, context, step):
         """Send a request to the cluster, as the live clients do."""
         self.on_event("before request")
@@ -150,8 +172,15 @@ def make_lost_response():
 class Operator:
     def __init__(self, directory, state):
         self.target = replace(make_fast_target(directory), state=state)
-        self.workspace = Workspace.locate(self.target, "hybrid")
         self.warnings = []
+
+    @property
+    def workspace(self):
+        return Workspace.locate(self.target, "hybrid")
+
+    def use_own_directory(self):
+        """Follow the advice to give the target another directory."""
+        self.target = replace(self.target, directory=self.target.directory / os.urandom(4).hex())
 
     @property
     def store(self):

@@ -225,7 +225,7 @@ def test_snapshots():
 
 @pytest.mark.parametrize(
     ("rotate", "export"),
-    [read_example("--rotate-ca talos"), read_example("--rekey 3/5")],
+    [read_example("prod.json --rotate-ca talos"), read_example("prod.json --rekey 3/5")],
     ids=["CA", "shares"],
 )
 def test_rotation_changes_the_credentials(rotate, export):

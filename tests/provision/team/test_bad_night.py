@@ -17,6 +17,7 @@ import pytest
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import SupervisorClient
 from meshlab.live.aws.credentials import KEY_FILE
+from meshlab.live.state_location import PASSPHRASE_VARIABLE
 from meshlab.live.target import Target
 from meshlab.model import LiveError, Topology
 from meshlab.model.spec import data_file, load
@@ -206,3 +207,36 @@ def test_backups_alone_restore_the_whole_control_plane(night):
     bob.apply(*restore_vault)
     bob.apply()
     assert_data_is_there(bob)
+
+
+def test_colleague_leaves(night):
+    """Her kubeconfig, talosconfig and passphrase no longer work. The root token needs its own step."""
+    bob = night.bob
+    bob.run("credentials", "--shares", "-o", "hers")
+    shutil.copytree(bob.home / "clusters", bob.home / "hers/clusters")
+    shutil.copy(bob.home / "team.json", bob.home / "hers")
+    her_target = Target.load(bob.home / "hers/team.json")
+    her_passphrase = bob.environment[PASSPHRASE_VARIABLE]
+
+    def list_working_credentials():
+        working = set()
+        with open_context(her_target, night.spec.name) as context:
+            with suppress(LiveError):
+                context.connections.kubernetes.list("v1", "Node")
+                working.add("kubeconfig")
+            with suppress(LiveError), context.connections.talos(night.spec.control_plane[0].address) as talos:
+                talos.machine_configuration()
+                working.add("talosconfig")
+        return working
+
+    assert list_working_credentials() == {"kubeconfig", "talosconfig"}
+    bob.environment[PASSPHRASE_VARIABLE] = "a passphrase that she never had"
+    for command in read_example("# invalidates their kubeconfig"):
+        run(bob, command)
+    assert list_working_credentials() == set()
+    hers, ours = (
+        json.loads((bob.home / name / "vault-shares.json").read_text()) for name in ("hers", "credentials")
+    )
+    assert hers != ours and hers["root_token"] == ours["root_token"]
+    bob.environment[PASSPHRASE_VARIABLE] = her_passphrase
+    assert bob.call("share", "--from", "hers").returncode == 2

@@ -16,20 +16,29 @@ import meshlab
 from fakes.awslab import lab, make_lab  # noqa: F401
 from fakes.fake_operations import CANARY, make_plan, make_step
 from meshlab.cli import app
+from meshlab.emulate.aws.iam.policies import IamRequest, allows
 from meshlab.live.aws import keys
-from meshlab.live.aws.session import AwsSession
+from meshlab.live.aws.errors import AwsError, ErrorKind
+from meshlab.live.aws.session import AwsSession, CallerIdentity
+from meshlab.live.secret import Secret
 from meshlab.live.state_location import DEFAULT_KMS_KEY, PASSPHRASE_VARIABLE, StateLocation
 from meshlab.live.target import Target
 from meshlab.model import InputError, MeshlabError
+from meshlab.model.spec import dump
 from meshlab.provision.export.policies import IAM_FILE, export_policies
 from meshlab.provision.run.attach import RunHandle, attach
 from meshlab.provision.run.start import PauseOptions, start_if_new
 from meshlab.provision.run.status import read_run_status
+from meshlab.provision.state.ownership import Ownership
 from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.revision import ForeignState
 from meshlab.provision.state.seal import verify
+from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.shared.encryption import Envelope
 from meshlab.provision.state.shared.sync import BucketUnavailable, SharedState
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.session import open_context
+from meshlab.provision.systems.vault.keys import INIT_REPLY
 from support.doc_snippets import find_block, read_example
 from support.s3_server import PASSPHRASE, make_environment, run_s3_server
 
@@ -110,11 +119,119 @@ def test_state_of_0_3_0_moves_as_the_guide_says(server, log_in, tmp_path, monkey
             return status.plan.hash, status.stops, context.journal.records(), secrets
 
     before = read_state(old_target)
-    for _, *words in read_example("meshlab share"):
+    for _, *words in read_example("# each run, and who approved it"):
         result = CliRunner().invoke(app, [*words, "--json"], catch_exceptions=False)
     assert json.loads(result.stdout)["runs"][0]["approvals"][0]["by"] == "operator"
     log_in("bob")
     assert read_state(replace(target, directory=tmp_path / "bob")) == before
+
+
+@pytest.mark.long
+def test_two_targets_in_one_folder_are_refused_and_work_in_two(
+    server, log_in, cluster, tmp_path, monkeypatch
+):
+    """In 0.4.0, following the warnings of these commands gave production the keys of staging."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("meshlab.provision.run.staleness.list_lease_backends", lambda *_: [])
+    Path("cluster.yaml").write_text(dump(cluster))
+    log_in("alice")
+
+    def write_target(folder, name):
+        Path(folder).mkdir(exist_ok=True)
+        path = Path(folder, f"{name}.json")
+        settings = {"name": "hybrid", "real": False, "aws_endpoint": server.url}
+        path.write_text(json.dumps(settings | {"state": server.get_state(f"two/{name}")}))
+        return path
+
+    def run(command, target_file, *options):
+        return CliRunner().invoke(app, [command, "cluster.yaml", "--target", str(target_file), *options])
+
+    def read_unseal_keys(target_file):
+        assert run("credentials", target_file, "--shares").exit_code == 0
+        keys = Path("credentials/vault-shares.json").read_text()
+        shutil.rmtree("credentials")
+        return keys
+
+    for name in ("prod", "staging"):
+        target_file = write_target(f"{name}-admin", name)
+        store = SecretStore.for_workspace(workspace := Workspace.ensure(Target.load(target_file), "hybrid"))
+        store.put(INIT_REPLY, Secret(f"keys of {name}"))
+        with workspace.open_journal() as journal:
+            journal.hold(False)
+            Ownership(store, journal).owner_id()
+        assert run("share", target_file).exit_code == 0
+    before = server.read_all_versions("two/")
+
+    prod, staging = write_target("both", "prod"), write_target("both", "staging")
+    assert read_unseal_keys(prod) == "keys of prod"
+    for command, *options in (
+        ("credentials", "--shares"),
+        ("share", "--discard-local"),
+        ("share",),
+        ("backup",),
+        ("status",),
+        ("plan", "--offline"),
+    ):
+        result = run(command, staging, *options)
+        assert isinstance(result.exception, ForeignState), command
+    assert not Path("credentials").exists()
+    assert read_unseal_keys(prod) == "keys of prod"
+    assert read_unseal_keys(write_target("own-folder", "staging")) == "keys of staging"
+    log_in("bob")
+    assert read_unseal_keys(write_target("bob", "prod")) == "keys of prod"
+    assert server.read_all_versions("two/") == before
+
+
+@pytest.mark.long
+def test_key_in_another_region_or_account(lab, monkeypatch):  # noqa: F811
+    with (
+        closing(
+            AwsSession("us-east-1", endpoint_url=lab.cloud.endpoint, credentials=lab.cloud.credentials)
+        ) as aws,
+        closing(aws.in_region("eu-west-1")) as europe,
+    ):
+        location = StateLocation("s3://bucket", europe.call("kms", "create_key")["KeyMetadata"]["Arn"])
+        regions = set()
+        call = AwsSession.call
+
+        def call_without_tags(session, service, operation, **parameters):
+            regions.add(session.region)
+            if operation == "list_resource_tags":
+                raise AwsError(ErrorKind.DENIED, "AccessDeniedException", "")
+            return call(session, service, operation, **parameters)
+
+        monkeypatch.setattr(AwsSession, "call", call_without_tags)
+        with pytest.raises(InputError):  # In the caller's own account, the tags must be checked.
+            Envelope.create(location, aws, "hybrid")
+        monkeypatch.setattr(AwsSession, "identity", lambda _: CallerIdentity("999999999999", "", True))
+        body = Envelope.create(location, aws, "hybrid").encrypt(b"content")
+        assert Envelope.open(body, location, aws, "hybrid").decrypt(body) == b"content"
+    assert regions == {"eu-west-1"}
+
+
+@pytest.mark.parametrize("name", ["key/1234", "alias/state"])
+def test_policy_covers_a_foreign_key_and_the_buckets_key_through_s3_only(cluster, name):
+    account = "arn:aws:kms:eu-west-1:999999999999"
+    location = StateLocation.parse({"url": "s3://bucket/prod", "kms_key": f"{account}:{name}"}, Path())
+    statements = json.loads(export_policies(make_plan(), cluster, "us-east-1", location)[IAM_FILE])[
+        "Statement"
+    ]
+
+    def is_allowed(action, key, context):
+        return allows(statements, IamRequest(action, key, {f"kms:{k}": [v] for k, v in context.items()}))
+
+    state = {"EncryptionContext:meshlab:state": "hybrid"}
+    assert is_allowed("kms:Decrypt", f"{account}:key/1234", state)
+    assert not is_allowed("kms:Decrypt", "arn:aws:kms:eu-west-1:111111111111:key/1234", state)
+    bucket_key = "arn:aws:kms:us-west-2:111111111111:key/5678"
+    for path, expected in {"": True, "/prod/hybrid/state": True, "/staging/hybrid/state": False}.items():
+        context = {"EncryptionContext:aws:s3:arn": f"arn:aws:s3:::bucket{path}"}
+        for action in ("kms:GenerateDataKey", "kms:Decrypt"):
+            assert not is_allowed(action, bucket_key, context)
+            assert (
+                is_allowed(action, bucket_key, context | {"ViaService": "s3.us-west-2.amazonaws.com"})
+                is expected
+            )
 
 
 @pytest.mark.long
@@ -144,7 +261,7 @@ def test_either_key_decrypts_and_the_policy_names_each_call(lab, cluster, monkey
     policy = json.loads(export_policies(make_plan(), cluster, "us-east-1", location)[IAM_FILE])
     kms_actions = {"kms:" + call.operation.removeprefix("kms.").title().replace("_", "") for call in calls}
     allowed = {action for statement in policy["Statement"] for action in statement["Action"]}
-    assert allowed == {*kms_actions, "s3:GetObject", "s3:PutObject", "s3:ListBucket"}
+    assert allowed == {*kms_actions, "kms:GenerateDataKey", "s3:GetObject", "s3:PutObject", "s3:ListBucket"}
 
 
 @pytest.mark.parametrize(
