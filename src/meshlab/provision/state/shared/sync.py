@@ -89,7 +89,7 @@ def require_own_directory(target: Target, cluster: str) -> None:
         return
     raise ForeignState(
         f"{workspace.directory} is the copy of {theirs}, but this target's state is {ours}. Each location needs its"
-        f" own copy: correct `state` if it is mistyped; otherwise {OWN_DIRECTORY_HINT}"
+        f" own copy: {OWN_DIRECTORY_HINT}"
     )
 
 
