@@ -10,8 +10,6 @@ libraries.
 
 The last rows compare wall time on all cores and on one. They read all four logs, then a sixteenth of their
 lines in CRI format, where classified lines are parsed in full. `--small` uses 6,000 lines.
-
-Masking is also timed on text that repeats the start of a secret, at two sizes. If it is linear, both rates agree.
 """
 
 from __future__ import annotations
@@ -23,7 +21,6 @@ import shutil
 import subprocess
 import tempfile
 import timeit
-from collections import Counter
 from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import islice
@@ -31,24 +28,12 @@ from pathlib import Path
 
 from common import Document, Row, parse_options, print_results, time_best_of
 
-from meshlab.incident.collect.files.masking.stream import mask_secrets
 from meshlab.incident.store.ingest import IngestResult, ingest
 
 RUNS = 2
 LINES = 4_000_000
 SMALL_LINES = 6_000
 MILLION = 1_000_000
-SECRET_STARTS = (
-    b'"kind":"Secret",{',
-    b'"data":{',
-    b'"data":{"a":"b",',
-    b"-----BEGIN PRIVATE KEY-----",
-    b"data:\n ",
-    b"data: ",
-    b"token: a ",
-    b"password=",
-    b'\\"',
-)
 
 
 def format_time(number: int) -> str:
@@ -149,13 +134,6 @@ def measure_parallel_speedup(name: str, read: Callable[[], object]) -> Row:
     return Row(f"{name}, on {len(all_cpus)} cores", times[1], times[0], "s", note="the same on one core")
 
 
-def measure_masking_rate(repeats: int) -> float:
-    """Return the MB that are masked per CPU second when each of `SECRET_STARTS` is repeated."""
-    texts = [start * repeats for start in SECRET_STARTS]
-    cpu_s = time_best_of(lambda: [list(mask_secrets([text], Counter())) for text in texts], RUNS)[0]
-    return sum(map(len, texts)) / MILLION / cpu_s
-
-
 def measure(small: bool) -> list[Document]:
     lines_per_log = (SMALL_LINES if small else LINES) // (len(LOGS) + 1)
     rows = []
@@ -193,8 +171,6 @@ def measure(small: bool) -> list[Document]:
         rows.append(
             measure_parallel_speedup("a sixteenth of the lines in CRI format", partial(read, *cri_logs))
         )
-    rates = measure_masking_rate(lines_per_log // 10), measure_masking_rate(lines_per_log // 100)
-    rows.append(Row("masking of repeated secret prefixes", *rates, "MB/s", note="a tenth of the text"))
     return [
         {
             "benchmark": "ingest",

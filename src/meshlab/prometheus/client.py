@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, quote_plus, unquote, urlencode, urlsplit
 
 from meshlab.model.errors import InputError
+from meshlab.model.masking.vocabulary import CREDENTIAL_WORD_PATTERN
 from meshlab.model.parsing import JSON_LIMITS, make_limit_error, parse_json
 from meshlab.prometheus.selector import parse_selector, restrict, selector_text
 from meshlab.prometheus.services import ServiceAddress
@@ -21,7 +22,6 @@ TOKEN_VARIABLE = "MESHLAB_PROMETHEUS_TOKEN"
 TIMEOUT_S = 120.0
 _QUERY_PARAMETER_PATTERN = re.compile(r"query|start|end|step|time|g\d+\..*")
 """Matches the parameters to discard from a pasted API or web UI URL, because they describe that URL's query."""
-_CREDENTIAL_NAME_PATTERN = re.compile(r"auth|token|key|secret|pass|cookie|sig|jwt", re.IGNORECASE)
 _BASE_URL_HINT = "check that this is the base URL of the Prometheus API"
 
 
@@ -221,9 +221,7 @@ class Prometheus:
         text = str(message)
         request_fields = (*self._headers.items(), *self._parameters)
         secrets = [
-            value.rpartition(" ")[2]
-            for name, value in request_fields
-            if _CREDENTIAL_NAME_PATTERN.search(name)
+            value.rpartition(" ")[2] for name, value in request_fields if CREDENTIAL_WORD_PATTERN.search(name)
         ]
         for secret in filter(None, (*secrets, self._password)):
             text = text.replace(secret, "***").replace(quote_plus(secret), "***")

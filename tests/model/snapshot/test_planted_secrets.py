@@ -65,8 +65,7 @@ def draw_secret(rng):
 
 
 def mask_stream(text):
-    """The padding makes the stream long enough for the prefilter."""
-    return b"".join(mask_secrets([b"\n" * 40_000, text.encode()], Counter())).decode().lstrip("\n")
+    return b"".join(mask_secrets([text.encode()], Counter())).decode()
 
 
 def build_objects():

@@ -27,12 +27,14 @@ from meshlab.incident.collect.collectors.interface import (
 )
 from meshlab.incident.collect.collectors.table import COLLECTORS
 from meshlab.incident.collect.files.manifest import FORMAT
-from meshlab.incident.collect.files.masking.stream import MAX_SECRET_BYTES, mask_secrets
+from meshlab.incident.collect.files.masking.stream import describe_withheld, mask_secrets
 from meshlab.incident.collect.files.names import sanitize_path
 from meshlab.incident.collect.observe.probes import NoResponseError, ProbePathError, ProbeRefusedError
 from meshlab.incident.collect.times import format_rfc3339
 from meshlab.live.errors import NoRouteError
 from meshlab.model import MeshlabError
+from meshlab.model.masking.kubernetes import MAX_SECRET_BYTES
+from meshlab.model.masking.text import mask_text
 
 T = TypeVar("T")
 
@@ -184,6 +186,8 @@ class _CollectionRun:
                     )
             except Exception as error:  # for example, a full disk or malformed data
                 size, outcome, reason = 0, FetchOutcome.REFUSED, f"cannot be written: {_format_error(error)}"
+        if size and (withheld := describe_withheld(masked_counts)):
+            outcome, reason = FetchOutcome.CUT_SHORT, "; ".join(filter(None, (reason, withheld)))
         return FetchResult(source, artifact.description, name, outcome, size, reason, dict(masked_counts))
 
     def _run_request(
@@ -244,8 +248,7 @@ def _format_error(error: Exception | None) -> str:
     known = isinstance(
         error, (MeshlabError, NoResponseError, ProbePathError, ProbeRefusedError, ArtifactNotFoundError)
     )
-    text = " ".join((str(error) if known else f"{type(error).__name__}: {error}").split())[:300]
-    return b"".join(mask_secrets([text.encode()], Counter())).decode(errors="replace")
+    return " ".join(mask_text(str(error) if known else f"{type(error).__name__}: {error}").split())[:300]
 
 
 def _write_manifest(collected: CollectedEvidence, sources: LiveSources) -> None:

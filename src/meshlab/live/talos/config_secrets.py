@@ -10,6 +10,8 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from meshlab.live.secret import Secret
+from meshlab.model.masking.text import may_hold_secret
+from meshlab.model.masking.vocabulary import SECRET_NAMES
 
 _PUBLIC_PATH_PATTERN = re.compile(
     r"""(?:
@@ -35,12 +37,10 @@ _PUBLIC_PATH_PATTERN = re.compile(
 )
 """Public settings. Outside the v1alpha1 document, a path starts with the kind. It has no list indexes."""
 _SECRET_PATH_PATTERN = re.compile(
-    r"token|secret|passw|passphrase|credential|auth|username|(?:private|preshared|access|api)[-_.]?key|header"
-    r"|\.(?:env|extraKernelArgs)\b",
+    rf"{SECRET_NAMES}|credential|auth|username|header|\.(?:env|extraKernelArgs)\b",
     re.IGNORECASE,
 )
 """Exceptions within public settings, such as a WireGuard key or the flag ``oidc-client-secret``."""
-_SECRET_VALUE_PATTERN = re.compile(r"://\S*[@?]|\n|(?:token|secret|password|key)\S*\s*[=:]", re.IGNORECASE)
 
 
 def is_public(path: str, value: Any) -> bool:
@@ -56,7 +56,7 @@ def is_public(path: str, value: Any) -> bool:
     return bool(
         _PUBLIC_PATH_PATTERN.fullmatch(path)
         and not _SECRET_PATH_PATTERN.search(path)
-        and not _SECRET_VALUE_PATTERN.search(str(value))
+        and not may_hold_secret(str(value))
     )
 
 

@@ -1,1 +1,1 @@
-"""Detect and mask secrets in logs, configurations and manifests. Start with `text`; the rules are in `patterns`."""
+"""The masker of logs, snapshots, plans and reports. Start with `scanner`, which `text` applies to strings."""

@@ -5,20 +5,17 @@ from __future__ import annotations
 import re
 
 from meshlab.model.masking.kubernetes import Span
+from meshlab.model.masking.vocabulary import CREDENTIAL_WORDS
 
-CREDENTIAL_WORDS = (
-    r"pass|pwd|(?<![a-z])pw(?![a-z])|secret|token|key|credential|auth(?!orization-|entication-)"
-    r"|dsn|mnemonic|seed|webhook"
-)
 CREDENTIAL_NAME = rf"(?=[\w.-]{{0,80}}?(?:{CREDENTIAL_WORDS}))[\w.-]{{1,120}}"
 SHORT_FLAGS = r"-[apuw]|--user"
 """The flags after which redis-cli, mysql, curl and ldapsearch take a password."""
 
-ARGUMENT_SEPARATOR = rb"(?: +|\\*\",\s*\\*\"|\r?\n +(?:- )?(?![\w ]{1,40}:\s))"
+ARGUMENT_SEPARATOR = rb"(?: +(?:\\\r?\n *)?|\\*[\"'],\s*\\*[\"']|\r?\n(?: *- | +)(?![\w ]{1,40}:\s))"
 """Between two arguments in a shell, in JSON, and in YAML or `kubectl describe`."""
 ARGUMENT_VALUE = (
     rb"(?!-)(?P<quote>\\*[\"'](?![\s,\]}]))?"
-    rb"(?P<secret>(?(quote)[^\"'\\\n]+|[^\s\"'\\]*[^\s\"'\\\])]))"
+    rb"(?P<secret>(?(quote)[^\"'\\\n]+|(?:(?<=[\"'])[^\"'\\\n]+|[^\s\"'\\]*[^\s\"'\\\])])))"
 )
 """It excludes quotes and backslashes, so that masked JSON stays valid."""
 

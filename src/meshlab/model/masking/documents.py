@@ -1,32 +1,30 @@
 """Locate the values of Kubernetes Secrets and credential fields by parsing the YAML and JSON documents in a text.
 
-A parser does not depend on key order, comments or style. What it cannot read, such as a template or a document inside
-a JSON string, is a fragment for the scanner in `kubernetes`.
+A parser does not depend on key order, comments or style. What it cannot read, such as a template or a document that
+is cut off, is a fragment for the scanner in `kubernetes`.
 """
 
 from __future__ import annotations
 
-import io
 import re
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from meshlab.model.masking.kubernetes import KUBERNETES_SECRET, Span
+from meshlab.model.masking.kubernetes import KUBERNETES_SECRET, MAX_SECRET_BYTES, BoundExceeded, Span
+from meshlab.model.masking.vocabulary import SECRET_NAMES
 
 _MAX_DEPTH = 64
 """libyaml's time grows with the square of the nesting depth."""
-_HINT_PATTERNS = (
-    re.compile(rb"kind[\"']?\s*+:\s*+(?:[&!]\S{1,64} +)?[\"']?secret(?:list)?\b"),
-    re.compile(rb"passwords?[\"']?:\s*+(?:[\[{]|- |value:|\*\w|[&!]\S{1,64} )"),
-    re.compile(rb"secret: +(?:\*\w|[&!]\S{1,64} )"),
-    re.compile(rb"token: +(?:\*\w|[&!]\S{1,64} )"),
-    re.compile(rb"_keys_(?:b64|hex)[\"']?:"),
-)
-"""Lowercase text that makes its document worth parsing. Separate patterns with literal starts are searched faster."""
-_CREDENTIAL_KEY_PATTERN = re.compile(r"(?:passwords?|secret|token|_keys_b64|_keys_hex)$", re.IGNORECASE)
-_INNER_LINE_PATTERN = re.compile(rb"[\s#]|-\s|[\"']?[A-Za-z<][\w.</\"'-]* *:\s")
+_MAX_PASSES = 16
+"""After an error, the parser starts again. It may read each document this many times over."""
+_READ_BYTES = 128
+_BYTE_ORDER_MARK = b"\xef\xbb\xbf"
+_CREDENTIAL_KEY_PATTERN = re.compile(rf"(?:{SECRET_NAMES})s?$", re.IGNORECASE)
+_INNER_LINE = rb"[\s#]|-\s|[\"']?[A-Za-z<][\w.</\"'-]* *:\s"
+_INNER_LINE_PATTERN = re.compile(_INNER_LINE)
 """The start of a line that continues a document, unlike ``---``, ``{`` or a log line."""
+_DOCUMENT_END_PATTERN = re.compile(rb"\n(?!%b|[\"\]}]|\{\s|[\w+/]{40}|\Z)" % _INNER_LINE)
 _SCALAR_PREFIX_PATTERN = re.compile(rb"(?:[&!]\S*\s+)*(?:[|>][^\n]*\s*|[\"'])?")
 _TO_ASCII = bytes(byte if 32 <= byte < 127 or byte in b"\t\r\n" else ord("x") for byte in range(256))
 """The parser counts characters, so each must be one byte."""
@@ -43,28 +41,82 @@ class _Node:
     has_anchor_or_tag: bool = False
 
 
-def iter_document_secrets(data: bytes) -> Iterator[tuple[str, list[Span]]]:
-    """Yield the type of each secret and the byte ranges of its values, in linear time."""
-    lowercase = data.lower()
-    hints = sorted(match.start() for pattern in _HINT_PATTERNS for match in pattern.finditer(lowercase))
-    if not hints:
-        return
-    # A byte order mark becomes blank lines. libyaml rejects the escaped surrogate pairs of JSON.
-    text = re.sub(rb"\\u[dD]", rb"\\u0", data.replace(b"\xef\xbb\xbf", b"\n\n\n")).translate(_TO_ASCII)
-    position = 0
-    for offset in hints:
-        if offset < position:
-            continue
-        mappings, end = _parse_document(text, _find_document_start(text, position, offset))
-        visited: set[_Node] = set()
-        for mapping in mappings:
-            for secret in _iter_secrets(mapping, visited):
-                if spans := _list_value_spans(secret, visited):
-                    yield KUBERNETES_SECRET, spans
-        for mapping in mappings:
-            if spans := [node.span for node in _iter_credentials(mapping, visited) if node.text]:
-                yield "secret", spans
-        position = max(end, offset + 1)
+class _Input:
+    """Gives the parser a range of a text in small pieces, so that `position` shows how far it looked ahead."""
+
+    def __init__(self, data: bytes, start: int, end: int) -> None:
+        self._data = data
+        self._end = end
+        self.position = start
+
+    def read(self, size: int) -> bytes:
+        start, self.position = self.position, min(self.position + _READ_BYTES, self._end)
+        before = min(start, 2)
+        # A byte order mark becomes blank lines. libyaml rejects the escaped surrogate pairs of JSON.
+        piece = self._data[start - before : self.position + 2].replace(_BYTE_ORDER_MARK, b"\n\n\n")
+        piece = piece.replace(rb"\ud", rb"\u0").replace(rb"\uD", rb"\u0")
+        return piece[before : before + self.position - start].translate(_TO_ASCII)
+
+
+class DocumentReader:
+    """Parses the documents of a text on request, in order and in linear time."""
+
+    def __init__(self, data: bytes) -> None:
+        self._data = data
+        self._parsed_until = 0
+        self._document_end = 0
+        self._remaining_bytes = 0
+
+    def iter_secrets(self, offset: int) -> Iterator[tuple[str, list[Span]]]:
+        """Yield the type and value ranges of each secret in the document around `offset`, unless it was parsed.
+
+        Raises
+        ------
+        BoundExceeded
+            The document is nested too deeply, or has too many errors.
+        """
+        if offset < self._parsed_until:
+            return
+        start = _find_document_start(self._data, max(self._parsed_until, offset - MAX_SECRET_BYTES), offset)
+        if offset >= self._document_end:
+            self._document_end = find_document_end(self._data, offset)
+            self._remaining_bytes = _MAX_PASSES * (self._document_end - start + _READ_BYTES)
+        while start <= offset:
+            stream = _Input(self._data, start, self._document_end)
+            mappings, end = _parse_document(self._data, stream)
+            yield from _iter_parsed_secrets(mappings)
+            self._remaining_bytes -= max(stream.position - start - 2 * _READ_BYTES, 0)
+            if self._remaining_bytes < 0:
+                raise BoundExceeded(start)
+            self._parsed_until = max(end, offset + 1)
+            start = _find_restart(self._data, start, end, offset)
+
+
+def find_document_end(data: bytes, offset: int) -> int:
+    """Return the end of the last line that can continue the document at `offset`."""
+    end = _DOCUMENT_END_PATTERN.search(data, offset)
+    return end.start() if end else len(data)
+
+
+def _find_restart(data: bytes, start: int, end: int, offset: int) -> int:
+    """Return where to parse again after stopping at `end`. It is past `offset` if there is nothing left to try."""
+    if end > offset:
+        return end
+    line_start = data.rfind(b"\n", start, end) + 1
+    if line_start and not data[line_start:end].strip():
+        return line_start
+    return data.find(b"\n", end, offset) + 1 or offset + 1
+
+
+def _iter_parsed_secrets(mappings: list[_Node]) -> Iterator[tuple[str, list[Span]]]:
+    visited: set[_Node] = set()
+    for mapping in mappings:
+        for secret in _iter_secrets(mapping, visited):
+            if spans := _list_value_spans(secret, visited):
+                yield KUBERNETES_SECRET, spans
+    for mapping in mappings:
+        if spans := [node.span for node in _iter_credentials(mapping, visited) if node.text]:
+            yield "secret", spans
 
 
 def _find_document_start(text: bytes, earliest: int, offset: int) -> int:
@@ -74,6 +126,8 @@ def _find_document_start(text: bytes, earliest: int, offset: int) -> int:
         start = max(earliest, text.rfind(b"\n", earliest, end - 1) + 1)
         if not _INNER_LINE_PATTERN.match(text, start):
             line = text[start:end]
+            if line.startswith(_BYTE_ORDER_MARK) and not line.count(b"{"):
+                return start
             if line.count(b"{") > line.count(b"}"):
                 return start + line.index(b"{")
             return start if line.strip() == b"[" else end
@@ -81,12 +135,11 @@ def _find_document_start(text: bytes, earliest: int, offset: int) -> int:
     return end
 
 
-def _parse_document(text: bytes, start: int) -> tuple[list[_Node], int]:
-    """Return the mappings of the document at `start`, up to its end or first error, and the offset reached."""
+def _parse_document(text: bytes, stream: _Input) -> tuple[list[_Node], int]:
+    """Return the mappings of the document in `stream`, up to its end or first error, and the offset reached."""
     import yaml
 
-    stream = io.BytesIO(text)
-    stream.seek(start)
+    start = stream.position
     mappings: list[_Node] = []
     anchors: dict[str | None, _Node] = {}
     open_nodes = [_Node()]
@@ -111,7 +164,9 @@ def _parse_document(text: bytes, start: int) -> tuple[list[_Node], int]:
                 open_nodes.pop()
             else:
                 continue
-            if not 1 < len(open_nodes) < _MAX_DEPTH:
+            if len(open_nodes) >= _MAX_DEPTH:
+                raise BoundExceeded(start)
+            if len(open_nodes) == 1:
                 break
     return mappings, end
 
@@ -152,7 +207,7 @@ def _iter_secrets(mapping: _Node, visited: set[_Node]) -> Iterator[dict[str, _No
 def _iter_credentials(mapping: _Node, visited: set[_Node]) -> Iterator[_Node]:
     """Yield the credentials that do not directly follow their key. The patterns find those that do."""
     for key, value in zip(mapping.children[::2], mapping.children[1::2], strict=False):
-        match = _CREDENTIAL_KEY_PATTERN.search(key.text[-20:])
+        match = _CREDENTIAL_KEY_PATTERN.search(key.text[-30:])
         if not match or value in visited:
             continue
         visited.add(value)

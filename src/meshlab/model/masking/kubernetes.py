@@ -13,29 +13,43 @@ from typing import NamedTuple
 
 Span = tuple[int, int]
 KUBERNETES_SECRET = "Kubernetes Secret"
-NEEDS_MORE_INPUT: list[Span] = [(-1, -1)]
-"""Sentinel result: the buffer ended before the secret could be delimited."""
+MAX_SECRET_BYTES = 2 << 20
+"""A Kubernetes Secret holds at most 1 MiB, and base64 adds a third."""
 
 _DATA_KEYS = (b"data", b"stringData")
 _YAML_ENTRY_PATTERN = re.compile(rb"(?P<indent>[ -]*)(?P<key>[\w.\"'-]+):(?:[ \t]+(?P<value>[^\r\n]+))?")
+_FLOW_VALUE_PATTERN = re.compile(rb": +[\"']?([^,{}\"'\r\n]+)")
 _SECRET_TYPE_PATTERN = re.compile(rb"[\\\"']*(?:Opaque\b|(?:bootstrap\.)?kubernetes\.io/|helm\.sh/release)")
 BLOCK_SCALAR_HEADER = re.compile(rb"[|>][-+\d]*\s*$")
 """The indicator that starts a multi-line YAML string."""
 
 
+class BoundExceeded(Exception):
+    """The text from `offset` on may hold a secret, but is too long or too complex to find its end."""
+
+    def __init__(self, offset: int) -> None:
+        super().__init__(offset)
+        self.offset = offset
+
+
 class _MappingEntry(NamedTuple):
-    """A mapping key and the byte range of its value. An empty key marks the end of the buffer."""
+    """A mapping key and the byte range of its value."""
 
     key: bytes
-    begin: int = 0
-    end: int = 0
-    is_scalar: bool = True
+    begin: int
+    end: int
+    is_scalar: bool
 
 
-def find_secret_value_spans(data: bytes, offset: int, *, has_more_input: bool) -> list[Span]:
-    """Return the byte ranges of a Secret's values, an empty list for other objects, or `NEEDS_MORE_INPUT`.
+def find_secret_value_spans(data: bytes, offset: int) -> list[Span]:
+    """Return the byte ranges of a Secret's values, or an empty list for other objects.
 
     `offset` points at a candidate ``data:``, ``stringData:`` or ``kind:`` key, or in JSON at its opening quote.
+
+    Raises
+    ------
+    BoundExceeded
+        The object may be a Secret, and does not end within `MAX_SECRET_BYTES`.
     """
     scanner = None
     if data[offset : offset + 1] == b'"':
@@ -56,11 +70,11 @@ def find_secret_value_spans(data: bytes, offset: int, *, has_more_input: bool) -
     is_secret = False
     seen: set[bytes] = set()
     for entry in scanner.iter_entries(data, offset) if scanner else _iter_yaml_entries(data, offset):
-        if not entry.key and has_more_input:
-            return NEEDS_MORE_INPUT
         if entry.key in seen:
             break  # A repeated key belongs to the next object.
         seen.add(entry.key)
+        if entry.end - offset > MAX_SECRET_BYTES and (is_secret or spans or entry.key in _DATA_KEYS):
+            raise BoundExceeded(offset)
         if entry.key == b"kind":
             if (
                 is_secret
@@ -109,14 +123,12 @@ class _JsonScanner:
                     end = token.start()
                     break
             else:
-                yield _MappingEntry(b"")
+                yield _MappingEntry(key["key"], begin, len(data), is_scalar)
                 return
             yield _MappingEntry(key["key"], begin, end, is_scalar)
             if depth < 0:
                 return
             offset = end + 1
-        if len(data) - offset < 200:  # The end of the buffer may have cut off the next key.
-            yield _MappingEntry(b"")
 
     def find_value_spans(self, data: bytes, entry: _MappingEntry) -> list[Span] | None:
         """Return the value spans of a string map, or None if the entry is not a string map."""
@@ -161,7 +173,6 @@ def _iter_yaml_entries(data: bytes, offset: int) -> Iterator[_MappingEntry]:
         if len(indent[0]) < indent_width or line is None or len(line["indent"]) != indent_width:
             return
         entry_line = line
-    yield _MappingEntry(b"")
     if entry_line is not None:
         yield _make_yaml_entry(entry_line, len(data))
 
@@ -175,6 +186,8 @@ def _make_yaml_entry(line: re.Match[bytes], end: int) -> _MappingEntry:
 
 def _find_yaml_value_spans(data: bytes, entry: _MappingEntry) -> list[Span]:
     """Return the value spans of a string map, with one span per line for multi-line values."""
+    if data.startswith(b"{", entry.begin):
+        return [value.span(1) for value in _FLOW_VALUE_PATTERN.finditer(data, entry.begin, entry.end)]
     spans: list[Span] = []
     indent_width = None
     offset = entry.begin

@@ -7,8 +7,9 @@ They cover:
 - password, token and secret fields, as in Talos (siderolabs/talos pkg/machinery/config/types, `Redact`);
 - join tokens on kernel command lines, and passwords in URLs and pod environments;
 - credentials in connection strings, image names, URLs and quoted commands;
-- Solana key pairs, as a list of 64 bytes or in base58;
 - unseal key shares and the data of Kubernetes Secrets.
+
+`chain_keys` has the patterns for wallets and chain nodes.
 """
 
 from __future__ import annotations
@@ -28,21 +29,22 @@ from meshlab.model.masking.commands import (
 from meshlab.model.masking.kubernetes import (
     BLOCK_SCALAR_HEADER,
     KUBERNETES_SECRET,
-    NEEDS_MORE_INPUT,
+    MAX_SECRET_BYTES,
+    BoundExceeded,
     Span,
     find_secret_value_spans,
 )
 from meshlab.model.masking.urls import URL_KEY_PREFILTER, find_url_keys
+from meshlab.model.masking.vocabulary import (
+    CREDENTIAL_NAME_PATTERN,
+    KEY_PURPOSES,
+    PASSWORD_NAMES,
+    SECRET_KEY_NAME,
+    SECRET_NAMES,
+)
 
-__all__ = [
-    "KUBERNETES_SECRET",
-    "NEEDS_MORE_INPUT",
-    "SECRET_LINE_PREFILTER",
-    "SecretPattern",
-    "Span",
-    "find_secret_candidates",
-]
-
+DOCUMENT = "document"
+"""The label of a pattern that finds no secret itself, but a document that is worth parsing."""
 Match = re.Match[bytes]
 
 
@@ -57,7 +59,8 @@ class SecretPattern(NamedTuple):
         Lowercase prefixes. Every match starts with one of them, except that ``@`` follows the secret.
         Without keywords, a match starts where `prefilter` matches.
     prefilter
-        A cheap lowercase regex for the text that follows the keyword on the same line.
+        A cheap lowercase RE2 regex for the text that follows the keyword on the same line. The pattern is tried
+        only in the lines where it matches.
     secret
         The full regex, matched at the keyword. Its ``secret`` group is masked. None for Kubernetes Secrets.
     confirm
@@ -73,31 +76,28 @@ class SecretPattern(NamedTuple):
     confirm: Callable[[Match], bool] = lambda match: True
     narrow: Callable[[Match], list[Span]] | None = None
 
-    def find_spans(self, data: bytes, offset: int, has_more_input: bool) -> list[Span]:
-        """Return the byte ranges to mask for the keyword at `offset`, or `NEEDS_MORE_INPUT`."""
+    def find_spans(self, data: bytes, offset: int) -> list[Span]:
+        """Return the byte ranges to mask for the keyword at `offset`. Raises `BoundExceeded`."""
         if self.secret is None:
-            return find_secret_value_spans(data, offset, has_more_input=has_more_input)
-        match = self.secret.match(data, offset)
+            return find_secret_value_spans(data, offset)
+        match = self.secret.match(data, offset, offset + MAX_SECRET_BYTES)
         if match is None:
             return []
-        if has_more_input and match.end() > len(data) - 8:  # The secret may continue in the next chunk.
-            return NEEDS_MORE_INPUT
+        if match.end() > offset + MAX_SECRET_BYTES - 8:
+            raise BoundExceeded(match.start("secret"))
         if not match["secret"] or not self.confirm(match):
             return []
         if self.narrow is not None:
             return self.narrow(match)
-        return (
-            _find_yaml_scalar_spans(match, has_more_input)
-            if _is_unquoted_yaml_entry(match)
-            else [match.span("secret")]
-        )
+        return _find_yaml_scalar_spans(match) if _is_unquoted_yaml_entry(match) else [match.span("secret")]
 
 
 _KEY_SEPARATOR = rb"(?:\\*[\"'])?[ \t]*[:=]"
 # Groups: `named` is the closing quote of a quoted key, `gap` the separator with its spaces, and `quote` the
 # opening quote of the value.
 _ASSIGNED_VALUE_PATTERN = (
-    rb"(?P<named>\\*[\"'])?(?P<gap>[ \t]*[:=]>?[ \t]*)(?P<quote>\\*[\"'])?(?!\$[({]|\{\{)"
+    rb"(?P<named>\\*[\"'])?(?P<gap>[ \t]*[:=]>?[ \t]*)"
+    rb"(?:(?:Some\(|b)(?=\\*[\"']))?(?P<quote>\\*[\"'])?(?!\$[({]|\{\{)"
     rb"(?P<secret>(?(quote)(?:(?!(?<!\\)(?P=quote))[^\n])+|[^\s\"'&]*[^\s\"'&,;)}\]]))"
 )
 _PLACEHOLDER_PATTERN = re.compile(
@@ -113,53 +113,55 @@ _USER = rb"[^\s:\"']{1,200}:(?!//)"
 _DSN_HOST = rb"(?:(?:tcp[46]?|unix|cloudsql)?\(|/[a-z])"
 _BARE_HOST = rb"(?:[a-uw-z0-9]|v[a-z])[a-z0-9.-]*(?:/|:[0-9]{2,5}\b)"
 """A host with a path or port. This excludes mail addresses, and Go modules such as ``client@v3.5.9/retry.go``."""
-_LIST_NUMBER_PATTERN = re.compile(rb"(?<=[\s,\[])\d{1,3}(?![^\s,])")
-_SIGNATURE_LABEL_PATTERN = re.compile(rb"(?i)(?<![a-z])(?:sig|signatures?|tx|txid|transaction)\W{1,8}$")
-_FLAG_PREFIX_PATTERN = re.compile(rb"(?:^|[\s\"'\[])(?:-[\w.-]*)?(?<!-initial-cluster)$")
-_YAML_KEY_PREFIX_PATTERN = re.compile(rb"[ \t-]*[\w.-]*$")
+_YAML_KEY_PREFIX_PATTERN = re.compile(rb"[ \t-]*+[\w.-]*$")
+_YAML_ENTRY_PATTERN = re.compile(rb"\s*(?:[#-]|\S+:(?:\s|$))")
+_SECRET_FLAG = rb"(?i:-[\w.-]{0,60}?(?:%b|(?<=-)pass))" % SECRET_NAMES.encode()
+_DATA_KEY_PATTERN = re.compile(rb"(?<!meta)[dD]ata\b")
+_BASE64_PATTERN = re.compile(rb"[A-Za-z0-9+/=]+")
+_URL = rb"(?:[^\s\"'\\<>]|\\u0026|\\/){1,2000}"
 
 
 def _is_unquoted_yaml_entry(match: Match) -> bool:
     """Return whether the match is a YAML ``key: value`` line with an unquoted value."""
     if "gap" not in match.re.groupindex or match["quote"] or match["gap"][:1] != b":" or match["gap"] == b":":
         return False
-    return _YAML_KEY_PREFIX_PATTERN.match(_get_line_prefix(match)) is not None
+    return _YAML_KEY_PREFIX_PATTERN.match(get_line_prefix(match)) is not None
 
 
-def _get_line_prefix(match: Match) -> bytes:
+def get_line_prefix(match: Match) -> bytes:
     """Return up to 200 bytes that precede the match on its line."""
     return match.string[max(0, match.start() - 200) : match.start()].rpartition(b"\n")[2]
 
 
-def _find_yaml_scalar_spans(match: Match, has_more_input: bool) -> list[Span]:
-    """Return the spans of an unquoted YAML value: the rest of the line, or each line of a block scalar."""
+def _find_yaml_scalar_spans(match: Match) -> list[Span]:
+    """Return the spans of an unquoted YAML value: each line of a block scalar, or of a plain scalar that is wrapped."""
     data = match.string
     begin = match.start("secret")
-    end = _find_line_end(data, begin)
+    end = _find_line_end(data, begin, begin)
     comment = data.find(b" #", begin, end)
-    value_end = end if comment < 0 else comment
-    if not BLOCK_SCALAR_HEADER.match(data[begin:value_end]):
-        return (
-            NEEDS_MORE_INPUT
-            if has_more_input and end == len(data)
-            else [(begin, begin + len(data[begin:value_end].rstrip()))]
-        )
-    key_line_start = data.rfind(b"\n", 0, match.start()) + 1
-    key_indent = len(data[key_line_start:begin]) - len(data[key_line_start:begin].lstrip(b" -"))
-    spans: list[Span] = []
+    value = data[begin : end if comment < 0 else comment].rstrip()
+    is_block = BLOCK_SCALAR_HEADER.match(value) is not None
+    spans = [] if is_block else [(begin, begin + len(value))]
+    prefix = get_line_prefix(match)
+    key_indent = len(prefix) - len(prefix.lstrip(b" -"))
     while end < len(data):
         line_start = end + 1
-        end = _find_line_end(data, end + 1)
+        if data[line_start : line_start + key_indent + 1].strip(b" ")[:1] not in (b"", b"\r", b"\n"):
+            break
+        end = _find_line_end(data, line_start, begin)
         text = data[line_start:end]
-        if text.strip() and len(text) - len(text.lstrip(b" ")) <= key_indent:
-            return spans
+        if not is_block and (not text.strip() or _YAML_ENTRY_PATTERN.match(text)):
+            break
         if text.strip():
             spans.append((line_start, end))
-    return NEEDS_MORE_INPUT if has_more_input else spans
+    return spans
 
 
-def _find_line_end(data: bytes, offset: int) -> int:
-    end = data.find(b"\n", offset)
+def _find_line_end(data: bytes, offset: int, value_start: int) -> int:
+    limit = value_start + MAX_SECRET_BYTES
+    end = data.find(b"\n", offset, limit)
+    if end < 0 and limit < len(data):
+        raise BoundExceeded(value_start)
     return end if end >= 0 else len(data)
 
 
@@ -188,7 +190,7 @@ def _is_literal_value(match: Match) -> bool:
     if b"=" in match["gap"] and match["gap"][-1:] not in b" \t":
         return True
     line_suffix = match.string[match.end() : match.end() + 200].split(b"\n", 1)[0].strip()
-    fills_line = _YAML_KEY_PREFIX_PATTERN.match(_get_line_prefix(match)) is not None and line_suffix[:1] in (
+    fills_line = _YAML_KEY_PREFIX_PATTERN.match(get_line_prefix(match)) is not None and line_suffix[:1] in (
         b"",
         b"#",
     )
@@ -196,8 +198,9 @@ def _is_literal_value(match: Match) -> bool:
 
 
 def _is_flag_value(match: Match) -> bool:
-    """Return whether the keyword ends a flag such as ``--db-password``, and not the name of an object."""
-    return bool(_FLAG_PREFIX_PATTERN.search(_get_line_prefix(match)))
+    """Return whether a flag's value is a secret. Flags such as ``--execution-jwt`` name a file instead."""
+    is_file = match["secret"].startswith((b"/", b"./")) and b"." in match["secret"][-6:]
+    return not (is_file or _PLACEHOLDER_PATTERN.match(match["secret"]) or b"cluster-token" in match[0])
 
 
 def _is_passphrase(match: Match) -> bool:
@@ -217,42 +220,44 @@ def _is_secret(match: Match) -> bool:
     )
 
 
-def _find_key_bytes(match: Match) -> list[Span]:
-    """Return the numbers of a list if they are varied bytes. 64 random bytes have about 56 distinct values."""
-    numbers = list(_LIST_NUMBER_PATTERN.finditer(match.string, *match.span("secret")))
-    values = {int(number[0]) for number in numbers}
-    return [number.span() for number in numbers] if len(values) >= 24 and max(values) < 256 else []
+def _is_credential_variable(match: Match) -> bool:
+    name = match["name"].decode()
+    is_credential = CREDENTIAL_NAME_PATTERN.search(name) is not None or "_key" in name.lower()
+    return is_credential and not _PLACEHOLDER_PATTERN.match(match["secret"])
 
 
-def _is_key_array(match: Match) -> bool:
-    """Return whether the match is a whole array of key bytes."""
-    start = match.start("secret")
-    return match.string[max(0, start - 200) : start].rstrip().endswith(b"[") and bool(_find_key_bytes(match))
+def _may_have_data(match: Match) -> bool:
+    """Return False for a kind in a JSON line that has no Secret's data. Controllers log many of them."""
+    before = get_line_prefix(match)
+    after, is_whole, _ = match.string[match.end() : match.end() + 500].partition(b"\n")
+    line = before + after
+    is_json_line = is_whole and len(before) < 200 and 0 < line.count(b"{") == line.count(b"}")
+    return not (is_json_line and b"{" in before) or _DATA_KEY_PATTERN.search(line) is not None
 
 
-def _is_base58_key(match: Match) -> bool:
-    """A transaction's signature has the same form as a key pair, so only a label tells them apart."""
-    return not match["secret"].islower() and not _SIGNATURE_LABEL_PATTERN.search(_get_line_prefix(match))
+def _is_request_path(match: Match) -> bool:
+    """Return whether a ``path`` is that of a request, and not of a file."""
+    before = match.string[max(0, match.start() - 300) : match.start()]
+    return not match[0].startswith(b"path") or re.search(rb"\b(?:port|hostname)\W{0,3}:", before) is not None
 
 
 SECRET_PATTERNS = (
     SecretPattern(
-        "private key",
-        (),
-        rb"(?:\[|^)[ \t]*[0-9]{1,3},(?:(?: ?[0-9]{1,3},){4}|\r?$)",
-        re.compile(rb"\[?[ \t]*(?P<secret>\d{1,3}(?:,\s*\d{1,3}){63})\s*\]"),
-        _is_key_array,
+        DOCUMENT,
+        (b"kind",),
+        rb"[\"']?\s*:\s*(?:$|[&!]|[\"']?secret(?:list)?\b)",
+        re.compile(rb"(?P<secret>kind)[\"']?\s*+:\s*+(?:[&!]\S{1,64} +)?[\"']?Secret(?:List)?\b"),
+        _may_have_data,
     ),
     SecretPattern(
-        "private key",  # as Go prints it, as a YAML list, and as indented JSON in a container's log
-        (),
-        rb"(?:\[(?:[0-9]{1,3} ){5}|- [0-9]{1,3}\r?$|f +[0-9]{1,3},\r?$)",
+        DOCUMENT,  # a value that does not directly follow its key
+        (b"password", b"secret", b"token", b"mnemonic", b"_keys_", b"key", b"localwitness"),
+        rb"(?:s|b64|hex)?[\"']?:\s*(?:$|[\[{*&!])",
         re.compile(
-            rb"(?P<secret>\[\d{1,3}(?: \d{1,3}){63}(?=\])"
-            rb"|- \d{1,3}(?>\r?\n *- \d{1,3}){63}(?!\S|\s+- \d)"
-            rb"|F +\d{1,3}(?>,\r?\n\S{20,40} std(?:out|err) F +\d{1,3}){63}(?!\S))"
+            rb"(?P<secret>(?i:passwords?|mnemonics?|localwitness)[\"']?:\s*+(?:[\[{]|- |value:)"
+            rb"|_keys_(?:b64|hex)[\"']?:|(?:(?<=(?i:private)_)|(?<=private)|(?<=unseal_))(?i:keys)[\"']?:"
+            rb"|(?i:passwords?|secret|token|mnemonic|key)[\"']?: +(?:\*\w|[&!]\S{1,64} ))"
         ),
-        narrow=_find_key_bytes,
     ),
     SecretPattern(
         "password",  # in a pod's environment, with the value before the name
@@ -260,16 +265,9 @@ SECRET_PATTERNS = (
         rb"\\*\": *\\*\"[^\"]*\", *\\*\"name",
         re.compile(
             rb"\"value\\*\": *\\*\"(?P<secret>[^\"\n]*[^\"\\\n])\\*\", *\\*\"name\\*\": *\\*\""
-            rb"[\w.-]{0,80}(?i:passw|passphrase|secret|token|_key)"
+            rb"(?P<name>[\w.-]{1,120})"
         ),
-    ),
-    SecretPattern(
-        "private key",
-        (),
-        rb"\b[1-9a-z]{86}",
-        # The key may follow an escaped line break, but is not part of a path or of base64 text.
-        re.compile(rb"(?:(?<=\\)[nt]|(?<![+/\\]))(?P<secret>[1-9A-HJ-NP-Za-km-z]{86,88})(?![\w+/=])"),
-        _is_base58_key,
+        _is_credential_variable,
     ),
     SecretPattern(
         "password",
@@ -281,24 +279,28 @@ SECRET_PATTERNS = (
     SecretPattern(
         "unseal key",
         (b"operator unseal ",),
-        rb"[^\s-]",
-        re.compile(rb"(?i:operator unseal) (?P<secret>[^\s-]\S*)"),
+        rb"",
+        re.compile(rb"(?i:operator unseal)(?: -\S{1,200}){0,9} " + ARGUMENT_VALUE),
+    ),
+    SecretPattern(
+        "token",
+        (b"vault login ", b"bao login "),
+        rb"",
+        re.compile(rb"\w+ login(?: -\S{1,200}){0,9} (?!\w+=|failed|error|succe)" + ARGUMENT_VALUE),
     ),
     SecretPattern(
         "password",
-        (
-            b"-password",
-            b"-passwd",
-            b"-pass",
-            b"-requirepass",
-            b"-masterauth",
-            b"-token",
-            b"-secret-key",
-            b"-api-key",
-        ),
-        rb"(?: |\\*\",|\r?$)",
-        re.compile(rb"-[\w-]{1,80}+" + ARGUMENT_SEPARATOR + ARGUMENT_VALUE),
+        (),
+        rb"\B-[\w.-]{0,60}(?:%b|pass)(?: |\\*[\"'],|\r?$)" % SECRET_NAMES.encode(),
+        re.compile(_SECRET_FLAG + ARGUMENT_SEPARATOR + ARGUMENT_VALUE),
         _is_flag_value,
+    ),
+    SecretPattern(
+        "password",  # `set -x` quotes the whole assignment if the value has spaces.
+        (b"export '",),
+        rb"\w+=",
+        re.compile(rb"export '(?P<name>\w{1,80})=(?P<secret>[^'\n]{1,2000})'"),
+        _is_credential_variable,
     ),
     SecretPattern(
         "password",
@@ -358,9 +360,27 @@ SECRET_PATTERNS = (
     ),
     SecretPattern(
         "token",
-        (b"hvs.", b"hvb.", b"hvr.", b"ghp_", b"gho_", b"ghs_", b"github_pat_", b"age-secret-key-"),
+        (
+            b"hvs.",
+            b"hvb.",
+            b"hvr.",
+            b"ghp_",
+            b"gho_",
+            b"ghs_",
+            b"github_pat_",
+            b"age-secret-key-",
+            b"api-token-0x",
+        ),
         rb"[a-z0-9_-]{20}",
-        re.compile(rb"(?:hv[sbr]\.|gh[pos]_|github_pat_|AGE-SECRET-KEY-)(?P<secret>[A-Za-z0-9_-]{20,})"),
+        re.compile(
+            rb"(?:hv[sbr]\.|gh[pos]_|github_pat_|AGE-SECRET-KEY-|api-token-0x)(?P<secret>[A-Za-z0-9_-]{20,})"
+        ),
+    ),
+    SecretPattern(
+        "token",  # of Vault before 1.10, and of OpenBao
+        (b"s.", b"b."),
+        rb"[a-z0-9]{24}",
+        re.compile(rb"(?<![\w./-])[sb]\.(?P<secret>[A-Za-z0-9]{24}[\w-]*)"),
     ),
     SecretPattern(
         "token",
@@ -393,8 +413,22 @@ SECRET_PATTERNS = (
         "token",
         (b"://",),
         URL_KEY_PREFILTER,
-        re.compile(rb"://(?P<secret>(?:[^\s\"'\\<>]|\\u0026){1,2000})"),
+        re.compile(rb"://(?P<secret>%b)" % _URL),
         narrow=find_url_keys,
+    ),
+    SecretPattern(
+        "token",  # Python's requests, Rust's reqwest, Node.js and access logs print the path apart from the host.
+        (b"url", b"uri", b"path", b"get ", b"post "),
+        rb"(?:name)?[\\\"':= ]*" + URL_KEY_PREFILTER,
+        re.compile(rb"(?:(?:ur[il]|path(?:name)?)[\\\"':= ]{1,10}|GET |POST )(?P<secret>/%b)" % _URL),
+        _is_request_path,
+        find_url_keys,
+    ),
+    SecretPattern(
+        "token",  # reqwest prints the query apart from the path.
+        (b"query: some(",),
+        rb"",
+        re.compile(rb"query: Some\(\s*\\*\"(?P<secret>[^\"\\\n]{1,2000})"),
     ),
     SecretPattern(
         "password",  # user:password@tcp(host)/db
@@ -410,11 +444,9 @@ SECRET_PATTERNS = (
     ),
     SecretPattern(
         "password",
-        (b"passwd", b"password", b"passphrase", b"_pass", b"_pwd", b";pwd", b"requirepass"),
+        tuple(name.encode() for name in PASSWORD_NAMES),
         _KEY_SEPARATOR,
-        re.compile(
-            rb"(?i:passwd|password|passphrase|(?<!proxy)_pass|[_;]pwd|requirepass)" + _ASSIGNED_VALUE_PATTERN
-        ),
+        re.compile(rb"(?<!proxy)(?i:%b)" % "|".join(PASSWORD_NAMES).encode() + _ASSIGNED_VALUE_PATTERN),
         _is_passphrase,
     ),
     SecretPattern(
@@ -426,12 +458,9 @@ SECRET_PATTERNS = (
     ),
     SecretPattern(
         "secret",
-        (b"api", b"access", b"account", b"auth", b"encryption", b"preshared", b"private"),
-        rb"[-_]?key" + _KEY_SEPARATOR,
-        re.compile(
-            rb"(?i:api|access|account|auth|encryption|preshared|private)(?i:[-_]?key)"
-            + _ASSIGNED_VALUE_PATTERN
-        ),
+        tuple(purpose.encode() for purpose in KEY_PURPOSES),
+        rb"[-_.]?key" + _KEY_SEPARATOR,
+        re.compile(rb"(?i:%b)" % SECRET_KEY_NAME.encode() + _ASSIGNED_VALUE_PATTERN),
         _is_literal_value,
     ),
     SecretPattern(
@@ -451,12 +480,12 @@ SECRET_PATTERNS = (
     SecretPattern(
         "password",  # in a pod's environment
         (b"name:", b'name"', b'name\\"'),
-        rb":? *\\*\"?[a-z0-9_.-]*(?:passw|passphrase|secret|token|_key)",
+        rb":? *\\*\"?[\w.-]*(?:%b|pass|pwd|credential|seed|key)" % SECRET_NAMES.encode(),
         re.compile(
-            rb"(?i:name)\\*\"?: *\\*\"?[\w.-]*(?i:passw|passphrase|secret|token|_key)\w*\\*\"?,?\s*\\*\"?value"
+            rb"(?i:name)\\*\"?: *\\*\"?(?P<name>[\w.-]{1,120}+)\\*\"?,?\s*\\*\"?(?i:value)"
             + _ASSIGNED_VALUE_PATTERN
         ),
-        lambda match: not _PLACEHOLDER_PATTERN.match(match["secret"]),
+        _is_credential_variable,
     ),
     SecretPattern(
         "unseal key",
@@ -467,44 +496,18 @@ SECRET_PATTERNS = (
     SecretPattern(
         "unseal key",
         (b"keys_b64", b"keys_hex", b"keys_base64", b'keys"'),
-        rb"\\*\"?[ \t]*:[ \t]*\[(?:[ \t\r\n]*$|\\*\"[a-z0-9+/=]{44})",
+        rb"\\*\"?[ \t]*:[ \t]*\[(?:[ \t\r\n]*$| *\\*\"[a-z0-9+/=]{44})",
         re.compile(
             rb"keys\w{0,20}\\*\": *\[(?P<secret>(?:[\s,]*\\*\"(?:[0-9a-f]{64,66}|[A-Za-z0-9+/=]{44})\\*\")+)"
         ),
-        lambda match: bool(match["secret"].strip(b'x", \t\r\n')),  # not yet masked in a parsed document
+        narrow=lambda match: [
+            key.span() for key in _BASE64_PATTERN.finditer(match.string, *match.span("secret"))
+        ],
     ),
     SecretPattern(KUBERNETES_SECRET, (b'"data', b'"stringdata'), rb"\\*\"[ \t]*:[ \t]*\{"),
-    SecretPattern(KUBERNETES_SECRET, (b'"kind',), rb"\\*\"[ \t]*:[ \t]*\\*\"secret\\*\""),
-    SecretPattern(KUBERNETES_SECRET, (b"data:",), rb"[ \t\r\n]*$"),
+    SecretPattern(
+        KUBERNETES_SECRET, (b'"kind',), rb"\\*\"[ \t]*:[ \t]*\\*\"secret\\*\"(?:.*data|(?:.*[^}\s])?\s*$)"
+    ),
+    SecretPattern(KUBERNETES_SECRET, (b"data:",), rb"[ \t\r]*(?:$|[#{])"),
     SecretPattern(KUBERNETES_SECRET, (b"kind:",), rb"[ \t]*[\"']?secret[\"']?[ \t\r\n]*(?:#|$)"),
 )
-SECRET_LINE_PREFILTER = b"|".join(
-    re.escape(keyword) + pattern.prefilter
-    for pattern in SECRET_PATTERNS
-    for keyword in pattern.keywords or (b"",)
-)
-"""An RE2-compatible regex for lines that may contain a secret. Match it case-insensitively."""
-_INDEXED_KEYWORDS = tuple(
-    (keyword, index) for index, pattern in enumerate(SECRET_PATTERNS) for keyword in pattern.keywords
-)
-_INDEXED_PREFILTERS = tuple(
-    (re.compile(pattern.prefilter, re.MULTILINE), index)
-    for index, pattern in enumerate(SECRET_PATTERNS)
-    if not pattern.keywords
-)
-
-
-def find_secret_candidates(text: bytes) -> list[tuple[int, SecretPattern]]:
-    """Return the offset and pattern of every keyword in a lowercase text, ordered by offset."""
-    hits = [(match.start(), index) for regex, index in _INDEXED_PREFILTERS for match in regex.finditer(text)]
-    for keyword, index in _INDEXED_KEYWORDS:
-        offset = text.find(keyword)
-        while offset >= 0:
-            hits.append((_find_word_start(text, offset) if keyword == b"@" else offset, index))
-            offset = text.find(keyword, offset + 1)
-    return [(offset, SECRET_PATTERNS[index]) for offset, index in sorted(set(hits))]
-
-
-def _find_word_start(text: bytes, offset: int) -> int:
-    earliest = max(offset - 600, 0)
-    return max(earliest, *(text.rfind(delimiter, earliest, offset) + 1 for delimiter in b" \t\n\"'"))

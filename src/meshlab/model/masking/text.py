@@ -6,12 +6,13 @@ import re
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 
-from meshlab.model.masking.commands import CREDENTIAL_NAME, CREDENTIAL_WORDS, SHORT_FLAGS
-from meshlab.model.masking.documents import iter_document_secrets
-from meshlab.model.masking.patterns import find_secret_candidates
+from meshlab.model.masking.commands import CREDENTIAL_NAME, SHORT_FLAGS
+from meshlab.model.masking.encodings import LogContent
+from meshlab.model.masking.scanner import MARKED_RUN_PATTERN, SECRET, Scanner
+from meshlab.model.masking.vocabulary import SECRET_NAMES
 
 MASK = "********"
-CREDENTIAL_WORD_PATTERN = re.compile(CREDENTIAL_WORDS, re.IGNORECASE)
+WITHHELD_NOTICE = f"{MASK} (withheld: too long or too complex to mask)"
 
 _CREDENTIAL_FLAG_REGEX = rf"(?:-{CREDENTIAL_NAME}|{SHORT_FLAGS})"
 _SHELL_VALUE_REGEX = r"""(?:"[^"]*"|'[^']*'|\S+)"""
@@ -25,6 +26,7 @@ _INLINE_CREDENTIAL = re.compile(
 _JSON_CREDENTIAL = re.compile(
     rf"""((?<!\\)(\\*["']){CREDENTIAL_NAME}\2 *: *\2)(?:(?!(?<!\\)\2).)+""", re.IGNORECASE
 )
+_SUSPECT_VALUE_PATTERN = re.compile(rf"://\S*[@?]|\n|(?:{SECRET_NAMES}|key)\S*\s*[=:]", re.IGNORECASE)
 _URL_USERINFO_PATTERN = re.compile(r"(?<=://)[^\s/]+(?=@)")
 _POSSIBLE_TOKEN_PATTERN = re.compile(r"[A-Za-z0-9+_]{20,}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
@@ -38,15 +40,23 @@ def mask_text(text: str) -> str:
     'postgres://app:********@db/shop'
     """
     data = text.encode(errors="replace")
-    masked = bytearray(data)
-    # NUL bytes preserve the offsets of other spans. Each run of them becomes one mask below.
-    for _, spans in iter_document_secrets(data):
-        for start, end in spans:
-            masked[start:end] = bytes(end - start)
-    for offset, pattern in find_secret_candidates(data.lower()):
-        for start, end in pattern.find_spans(data, offset, False):
-            masked[start:end] = bytes(end - start)
-    return re.sub("\0+", MASK, masked.decode(errors="replace"))
+    content = LogContent(data)
+    scanner = Scanner(content.text)
+    scanner.scan(0, len(content.text))
+    if not scanner.counts:
+        return data.decode()
+    parts = []
+    position = 0
+    for run in MARKED_RUN_PATTERN.finditer(content.map_to_log(scanner.marks)):
+        parts.append(data[position : run.start()].decode(errors="replace"))
+        parts.append(MASK if run[0].startswith(SECRET) else WITHHELD_NOTICE)
+        position = run.end()
+    return "".join(parts) + data[position:].decode(errors="replace")
+
+
+def may_hold_secret(value: str) -> bool:
+    """Return whether a plan must hide the value of a setting. This is stricter than `mask_text`."""
+    return _SUSPECT_VALUE_PATTERN.search(value) is not None or mask_text(value) != value
 
 
 def mask_arguments(arguments: Iterable[str], previous: str = "") -> Iterator[str]:
@@ -62,11 +72,10 @@ def mask_argument(argument: str) -> str:
     """Mask one argument, which may be a whole shell script. Replicas repeat their arguments, hence the cache."""
     if "\n" not in argument and (assignment := _FLAG_ASSIGNMENT_PATTERN.match(argument)):
         return assignment[0] + MASK
-    # A key array may contain spaces, and the pattern for flags would mask only its first number.
-    argument = mask_text(argument) if "[" in argument else argument
+    # First, because the pattern for flags would mask only the first word of a mnemonic or key array.
+    argument = mask_text(argument)
     argument = _JSON_CREDENTIAL.sub(rf"\1{MASK}", argument)
     argument = _INLINE_CREDENTIAL.sub(rf"\1{MASK}", argument)
-    argument = mask_text(argument)
     argument = _URL_USERINFO_PATTERN.sub(MASK, argument)
     return _POSSIBLE_TOKEN_PATTERN.sub(_mask_random_word, argument)
 

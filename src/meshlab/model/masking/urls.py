@@ -5,17 +5,19 @@ from __future__ import annotations
 import re
 
 from meshlab.model.masking.kubernetes import Span
+from meshlab.model.masking.vocabulary import HASH_WORDS
 
 _PARAMETER = (
-    rb"(?:[?&;]|\\u0026)(?:[\w-]*(?:key|signature|secret|credential)|k|sig|code|auth|pass|pwd|appid)="
+    rb"(?:[?&;]|\\u0026)(?:[\w-]*(?:key|signature|secret|credential)|k|p|sig|code|auth|pass|pwd|appid)="
 )
 _KEY_PREFIX = rb"(?:/v[0-9]|/(?:web)?hooks?|/keys?|/ping)/"
 _KEYED_HOSTS = (
     rb"(?:infura\.io|alchemy(?:api)?\.(?:com|io)|quiknode\.pro|ankr\.com|chainstack\.com|getblock\.io|rpcpool\.com"
     rb"|hooks\.slack\.com|discord(?:app)?\.com|api\.telegram\.org|hc-ping\.com)(?::[0-9]+)?/"
 )
+_HEX_OR_UUID = rb"(?:[0-9a-f]{32,64}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})"
 _MIXED_CASE = rb"[/=](?-i:[\w-]*(?:[A-Z][\w-]*[0-9]|[0-9][\w-]*[A-Z]))"
-URL_KEY_PREFILTER = rb"[^ \t\"']*(?:%b|%b[a-z]*[0-9]|%b|%b)" % (
+URL_KEY_PREFILTER = rb"[^ \t\"']*(?:%b|%b[a-z]*[0-9]|%b|%b|/[0-9a-f]{8}[0-9a-f-]{4})" % (
     _PARAMETER,
     _KEY_PREFIX,
     _KEYED_HOSTS,
@@ -30,14 +32,20 @@ _KEY_PATTERNS = (
     # Names of Kubernetes objects and images are in lower case.
     re.compile(rb"(?<!/)[/=]((?=[\w-]*[A-Z])(?=[\w-]*[a-z])(?=[\w-]*\d)[\w-]{8,}+)(?!\.\w|[%=])"),
 )
+_LEADING_KEY_PATTERN = re.compile(rb"[^/]*(?:/[\w-]{1,30}(?<![a-z]{3}s)){0,2}?/(%b)(?![\w.-])" % _HEX_OR_UUID)
+"""A key near the start of a path. After a plural such as ``/orders/``, it is the ID of a resource."""
+_HASH_PATH_PATTERN = re.compile(rb"/[\w-]*(?:%b)[\w-]*/$" % HASH_WORDS.encode(), re.IGNORECASE)
 _REGISTRY_PATH_PATTERN = re.compile(rb"/v2/[^?]+/(?:manifests|blobs)/[^?]*")
 
 
 def find_url_keys(url: re.Match[bytes]) -> list[Span]:
-    """Return the keys in the ``secret`` group, which is a URL without its scheme."""
+    """Return the keys in the ``secret`` group, which is a URL without its scheme, or only its path."""
     start, end = url.span("secret")
     if image := _REGISTRY_PATH_PATTERN.search(url.string, start, end):
         start = image.end()  # A tag can look like a key, and may be why a pull failed.
+    keys = {key.span(1) for pattern in _KEY_PATTERNS for key in pattern.finditer(url.string, start, end)}
+    if leading_key := _LEADING_KEY_PATTERN.match(url.string, start, end):
+        keys.add(leading_key.span(1))
     return sorted(
-        {key.span(1) for pattern in _KEY_PATTERNS for key in pattern.finditer(url.string, start, end)}
+        key for key in keys if not _HASH_PATH_PATTERN.search(url.string, max(start, key[0] - 40), key[0])
     )

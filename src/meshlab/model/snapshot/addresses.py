@@ -13,6 +13,7 @@ from itertools import pairwise
 from typing import Any
 
 from meshlab.model.masking.text import MASK
+from meshlab.model.masking.vocabulary import CREDENTIAL_NAME_PATTERN
 from meshlab.model.parsing.coercion import as_mappings, as_string, as_strings
 
 BARE_NAME_KEY = "bareName"
@@ -34,7 +35,6 @@ _HOST_NAME_PATTERN = re.compile(r"(?:host|hostname|addr|address)(?:e?s)?$", re.I
 _ADDRESS_NAME_PATTERN = re.compile(
     r"(?:endpoint|server|ur[il]|broker|upstream|backend|service|target|node|connect)s?$", re.IGNORECASE
 )
-CREDENTIAL_NAME_PATTERN = re.compile(r"pass|pwd|secret|token|credential|mnemonic|seed|key$", re.IGNORECASE)
 _INBOUND_NAME_PATTERN = re.compile(
     r"no.?proxy|allowed|trusted|cors|origins|advertise|listen|(?:^|[_-])bind|issuer|audience", re.IGNORECASE
 )

@@ -8,10 +8,10 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from meshlab.model.masking.text import mask_text
+from meshlab.model.masking.vocabulary import CREDENTIAL_NAME_PATTERN
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
 from meshlab.model.snapshot.addresses import (
     BARE_NAME_KEY,
-    CREDENTIAL_NAME_PATTERN,
     find_file_addresses,
     record_addresses,
 )

@@ -12,7 +12,8 @@ import re
 from functools import lru_cache
 from typing import Any
 
-from meshlab.model.masking.text import CREDENTIAL_WORD_PATTERN, MASK, mask_argument, mask_arguments, mask_text
+from meshlab.model.masking.text import MASK, mask_argument, mask_arguments, mask_text
+from meshlab.model.masking.vocabulary import CREDENTIAL_WORD_PATTERN
 from meshlab.model.parsing.coercion import as_mappings
 from meshlab.model.snapshot.addresses import record_addresses
 

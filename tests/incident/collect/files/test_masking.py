@@ -19,7 +19,7 @@ from hypothesis import strategies as st
 
 from meshlab.incident.collect.files.masking import stream as module
 from meshlab.incident.collect.files.masking.stream import mask_secrets
-from meshlab.model.masking import patterns
+from meshlab.model.masking import patterns, prefilter
 from meshlab.model.masking.text import mask_argument, mask_text
 
 KEY = "-----BEGIN EC PRIVATE KEY-----\nMHcCAQEEIBq3pT9d\nm2Zt0A==\n-----END EC PRIVATE KEY-----\n"
@@ -160,11 +160,10 @@ def test_secret_with_comments_and_aliases_is_masked() -> None:
 
 
 @pytest.mark.parametrize("layout", [{}, {"separators": (",", ":")}, {"indent": 2}])
-@pytest.mark.parametrize("padding", [0, 40_000], ids=["short", "prefiltered"])
-def test_solana_key_array_is_masked(layout: dict[str, object], padding: int) -> None:
+def test_solana_key_array_is_masked(layout: dict[str, object]) -> None:
     text = json.dumps({"id": KEY_BYTES}, **layout)
 
-    assert json.loads(mask(text + "\n" * padding)) == {"id": [0]}
+    assert json.loads(mask(text)) == {"id": [0]}
     for script in (f"echo '{text}' > id.json", f"KEY={json.dumps(KEY_BYTES, **layout)} run"):
         assert not re.search(r"\d", mask_argument(script))
 
@@ -182,9 +181,8 @@ def test_solana_key_array_is_masked(layout: dict[str, object], padding: int) -> 
     ],
     ids=lambda text: text[:20],
 )
-@pytest.mark.parametrize("padding", ["", "\n" * 40_000], ids=["short", "prefiltered"])
-def test_values_apart_from_their_key_are_masked(text: str, padding: str) -> None:
-    assert mask(re.sub("[«»]", "", text) + padding).strip() == build_expected(text).strip()
+def test_values_apart_from_their_key_are_masked(text: str) -> None:
+    assert mask(re.sub("[«»]", "", text)).strip() == build_expected(text).strip()
 
 
 def test_masking_is_idempotent() -> None:
@@ -219,11 +217,8 @@ LINES += [*NO_SECRETS, "2026-01-12T16:40:33Z etcd: slow fdatasync\n", "x" * 700,
 @given(
     st.lists(st.sampled_from(LINES), min_size=5, max_size=60),
     st.lists(st.integers(30, 4_000), min_size=1, max_size=6),
-    st.sampled_from([0, 1 << 15]),
 )
-def test_chunk_boundaries_do_not_affect_output(
-    texts: list[str], sizes: list[int], prefilter_threshold: int
-) -> None:
+def test_chunk_boundaries_do_not_affect_output(texts: list[str], sizes: list[int]) -> None:
     data = "".join(texts).encode()
     expected_counts = Counter[str]()
     counts = Counter[str]()
@@ -235,10 +230,8 @@ def test_chunk_boundaries_do_not_affect_output(
         parts.append(data[offset : offset + size])
         offset += size
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(module, "_SCAN_BATCH_BYTES", 1)
-        patch.setattr(module, "_LOOKAHEAD_BYTES", 1_500)
-        patch.setattr(module, "MAX_SECRET_BYTES", 6_000)
-        patch.setattr(module, "_MIN_PREFILTER_BYTES", prefilter_threshold)
+        patch.setattr(module, "WINDOW_BYTES", 3_000)
+        patch.setattr(module, "MAX_SECRET_BYTES", 1_500)
         assert b"".join(mask_secrets(parts, counts)) == expected
     assert counts == expected_counts
 
@@ -265,6 +258,9 @@ REPEATED_PIECES = [
     b"token=$(",
     b"auth=",
     b"password: [",
+    b'2026-05-04T01:59:00.1Z stderr F {"level":"info","msg":"reconciled","kind":"Secret"}\n',
+    b'INFO: saved {"kind":"Secret","data":{"a":"b"}}\n',
+    b"  password: |\n",
 ]
 
 
@@ -281,11 +277,9 @@ def is_masking_linear(piece: bytes) -> bool:
         return time.thread_time() - started_at
 
     parts = [piece * (1_500 // len(piece))] * 32
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(module, "_MIN_PREFILTER_BYTES", 1 << 30)  # every keyword reaches its pattern
-        measure_cpu_seconds(parts[:1])  # compiles the patterns
-        ratios = (measure_cpu_seconds([b"".join(parts)]) / measure_cpu_seconds(parts) for _ in range(3))
-        return any(ratio < 5 for ratio in ratios)  # a garbage collection can distort one attempt
+    measure_cpu_seconds(parts[:1])  # compiles the patterns
+    ratios = (measure_cpu_seconds([b"".join(parts)]) / measure_cpu_seconds(parts) for _ in range(3))
+    return any(ratio < 5 for ratio in ratios)  # a garbage collection can distort one attempt
 
 
 @pytest.mark.parametrize("piece", REPEATED_PIECES)
@@ -294,16 +288,15 @@ def test_masking_takes_linear_time(piece: bytes) -> None:
 
 
 def test_a_quadratic_pattern_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
-    quadratic = patterns.SecretPattern("test", (), b"", re.compile(rb"(?:a{20})*?(?P<secret>\w*b)"))
-    monkeypatch.setattr(module, "find_secret_candidates", lambda _: [(0, quadratic)])
+    quadratic = patterns.SecretPattern("test", (), b"", re.compile(rb"(?:(?:akia){5})*?(?P<secret>\w*b)"))
+    monkeypatch.setattr(prefilter.SuspectLine, "find_candidates", lambda *_: [(0, quadratic)])
 
-    assert not is_masking_linear(b"a")
+    assert not is_masking_linear(b"akia")
 
 
 @pytest.mark.parametrize("piece", REPEATED_PIECES)
-def test_masking_makes_a_linear_number_of_calls(piece: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A quadratic scan makes 64 times the calls for 8 times the input. benchmarks/ingest.py measures time."""
-    monkeypatch.setattr(module, "_MIN_PREFILTER_BYTES", 0)  # use the same algorithm for both sizes
+def test_masking_makes_a_linear_number_of_calls(piece: bytes) -> None:
+    """A quadratic scan makes 64 times the calls for 8 times the input. benchmarks/masking.py measures time."""
 
     def count_calls(repeats: int) -> int:
         gc.collect()  # finalizers of other tests' objects would be counted

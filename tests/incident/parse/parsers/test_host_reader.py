@@ -217,12 +217,9 @@ def test_systemctl_status_has_state_and_time():
         ("$ reboot", "", None, "reboot"),
         ("# kubectl get nodes", "", None, "kubectl get nodes"),
         ("kubectl delete node node-b", "", None, "kubectl delete node node-b"),
-        ("$ bao login --method=token s.secret", "", None, "bao login --method=token …"),
-        ("$ vault login -no-print s.secret", "", None, "vault login -no-print …"),
-        ("$ VAULT_TOKEN=s.secret vault status", "", None, "VAULT_TOKEN=… vault status"),
     ],
 )
-def test_commands_are_recognized_and_redacted(line, subject, actor, command):
+def test_commands_are_recognized(line, subject, actor, command):
     record = parse_line(line)
     assert (record.kind, record.subject, record.fields.get("actor"), record.fields["command"]) == (
         "command",

@@ -18,6 +18,7 @@ from meshlab.importers.configs.talos.private_patches import expands_secrets, may
 from meshlab.importers.partial_spec import PartialComponent
 from meshlab.model.components import MachineGroup
 from meshlab.model.errors import InputError
+from meshlab.model.masking.vocabulary import SECRET_NAMES
 from meshlab.model.parsing import YAML_LIMITS, parse_yaml_documents, read_text, strip_positions
 from meshlab.model.spec.inline_patch import PRIVATE_HEADER, InlinePatch
 from meshlab.model.spec.plain_yaml import dump_portable_yaml
@@ -26,7 +27,7 @@ CLUSTER, MACHINE = "cluster", "machine"
 """The scopes other than a group, whose scope is its name."""
 
 _SECRET_KEY_PATTERN = re.compile(
-    r"(?:.*[-_.]|)(?:auth|key|authorization)|.*(?:token|password|passphrase|secret|(?:private|preshared|auth)key)",
+    rf"(?:.*[-_.]|)(?:auth|key|authorization)|.*(?:{SECRET_NAMES})",
     re.IGNORECASE,
 )
 _TAINT_LISTS = ("registerWithTaints", "tolerations", "matchExpressions")

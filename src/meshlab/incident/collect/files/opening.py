@@ -16,7 +16,7 @@ from meshlab.incident.collect.files.content_types import (
 )
 from meshlab.incident.collect.files.layouts import EXCLUDED_FILE_PATTERN, infer_origin, infer_pod_name
 from meshlab.incident.collect.files.manifest import MANIFEST_PATTERN, list_missing_evidence
-from meshlab.incident.collect.files.masking.stream import mask_secrets
+from meshlab.incident.collect.files.masking.stream import describe_withheld, mask_secrets
 from meshlab.incident.collect.files.names import make_printable, sanitize_path
 from meshlab.incident.collect.files.responses import split_response
 from meshlab.incident.collect.files.source import EvidenceFile, LimitExceeded, UnreadFile
@@ -178,6 +178,8 @@ class EvidenceImporter:
         self.copied.append(source)
         if stream.damage:
             self._record_unread(name, f"is incomplete: {stream.damage}; the intact part was read")
+        if withheld := describe_withheld(secret_counts):
+            self._record_unread(name, f"is incomplete: {withheld}")
         return source
 
     def _record_unread(self, name: str, reason: str) -> None:

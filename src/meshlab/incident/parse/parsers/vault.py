@@ -95,7 +95,7 @@ Matching records get the field ``keeper``, which is true for errors of the auto-
 _CONSUL_MODULE_PATTERN = re.compile(r"agent(?:$|\.(?:server|client|anti_entropy|fsm|http)\b)")
 _AUDIT_DEVICE_ERROR = re.compile(r"(?:write|open|dial) (?:\w+ )?([^\s:]+(?::\d+)?): ([^;\n]+)")
 """Captures the failed audit device and the system error."""
-_TOKEN_OR_HMAC_PATTERN = re.compile(r"hmac-sha\d+:\w*|\b(?:hv[sbr]|[sb])\.[\w-]{20,}")
+_HMAC_PATTERN = re.compile(r"hmac-sha\d+:\w*")
 _RAFT_PEER_PATTERN = re.compile(r"\{(Voter|Nonvoter|Staging) (\S+) (\S+)\}")
 _RAFT_SERVER_PATTERN = re.compile(r"\{Suffrage:(\w+) ID:(\S+) Address:(\S+)\}")
 _RAFT_NODE_PATTERN = re.compile(r"Node at (\S+) \[\w+\]")
@@ -274,7 +274,7 @@ def _make_record(
     )
     program = "consul" if _CONSUL_MODULE_PATTERN.match(module) else "vault"
     severity = classification.severity or normalize_level(level)
-    text = _redact(("autopilot: " if module.endswith("autopilot") else "") + message + details)
+    text = _drop_hmacs(("autopilot: " if module.endswith("autopilot") else "") + message + details)
     return LogRecord(
         text, timestamp, severity, program, "", kind, {**fields, **classification.fields}, duration_s
     )
@@ -287,7 +287,9 @@ def _is_key_mismatch(classification: MessageClassification) -> bool:
 
 def _normalize_fields(raw_fields: Mapping[str, Any], module: str, message: str) -> dict[str, Any]:
     """Redact secrets, convert durations to seconds, and extract `server`, `address` and `servers`."""
-    fields = {key: _redact(value) if isinstance(value, str) else value for key, value in raw_fields.items()}
+    fields = {
+        key: _drop_hmacs(value) if isinstance(value, str) else value for key, value in raw_fields.items()
+    }
     if module:
         fields["module"] = module
     for key in _DURATION_KEYS & fields.keys():
@@ -346,10 +348,9 @@ def _format_value(value: Any) -> str:
     return text if len(text) <= 400 else f"{text[:150]} … {text[-250:]}"
 
 
-def _redact(text: str) -> str:
-    """Redact tokens and HMACs."""
-    may_contain_secret = "hmac" in text or "hv" in text or "s." in text or "b." in text
-    return _TOKEN_OR_HMAC_PATTERN.sub("(hidden)", text) if may_contain_secret else text
+def _drop_hmacs(text: str) -> str:
+    """Replace the HMACs of the audit log, which tell a reader nothing. Tokens were masked before parsing."""
+    return _HMAC_PATTERN.sub("(hidden)", text) if "hmac" in text else text
 
 
 def _parse_banner(text: str, match: re.Match[str]) -> LogRecord:
@@ -379,8 +380,8 @@ def _parse_audit_entry(item: Item) -> LogRecord:
     )
     actor = str(auth.get("display_name") or "somebody")
     operation = str(request.get("operation", ""))
-    path = _redact(str(request.get("path", "")))
-    error = _redact(str(item.get("error") or ""))
+    path = _drop_hmacs(str(request.get("path", "")))
+    error = _drop_hmacs(str(item.get("error") or ""))
     is_response = item["type"] == "response"
     fields = {
         "request": str(request.get("id", "")),

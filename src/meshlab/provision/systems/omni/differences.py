@@ -12,6 +12,8 @@ from meshlab.live.secret import Secret
 from meshlab.live.talos.config_secrets import mask_secrets
 from meshlab.live.talos.patch import parse_documents
 from meshlab.live.talos.setting_effects import SettingEffect
+from meshlab.model.masking.text import may_hold_secret
+from meshlab.model.masking.vocabulary import SECRET_NAMES
 from meshlab.model.parsing import PlainScalar
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.systems.talos.config_drift import diff_patch
@@ -22,12 +24,11 @@ if TYPE_CHECKING:
     from meshlab.live.talos.resources import Resource
 
 _SECRET_PATH_PATTERN = re.compile(
-    r"token|secret|passw|passphrase|credential|auth|username|key\b|headers"
+    rf"{SECRET_NAMES}|credential|auth|username|key\b|headers"
     r"|\b(?:env|environment|variables|contents?|extraKernelArgs|pods|manifest|configuration)\b",
     re.IGNORECASE,
 )
 """Settings that hold credentials, or free text that often does."""
-_SECRET_VALUE_PATTERN = re.compile(r"://\S*[@?]|\n|(?:token|secret|password)\S*\s*[=:]", re.IGNORECASE)
 
 
 def diff_resource(change: TemplateChange) -> list[FieldDiff]:
@@ -98,7 +99,7 @@ def _flatten(value: Any, path: str) -> Iterator[tuple[str, Any]]:
 def _mask_if_secret(path: str, value: Any) -> Any:
     if isinstance(value, Secret):
         return value
-    if value is not None and (_SECRET_PATH_PATTERN.search(path) or _SECRET_VALUE_PATTERN.search(str(value))):
+    if value is not None and (_SECRET_PATH_PATTERN.search(path) or may_hold_secret(str(value))):
         return Secret(str(value), name="a setting in Omni")
     return '""' if value == "" else value
 

@@ -47,18 +47,14 @@ _MUTATING_COMMAND = re.compile(
     + "|".join(rf"{tool}\b ?{_OPTIONS}(?:{verbs})(?!\S)" for tool, verbs in _MUTATING_VERBS.items())
     + ")"
 )
-_SECRET_ARGUMENT_PATTERN = re.compile(
-    r"(\b\w{0,40}(?:token|password|secret)\w{0,40}[= ]|\b(?:login|unseal)(?: -\S+)* (?!-))\S+|\bhv[sbr]\.\S+",
-    re.I,
-)
 
 
 def parse_shell_command(text: str) -> LogRecord | None:
-    """Parse the command after a prompt and redact its secrets. Return None for other lines."""
+    """Parse the command after a prompt. Return None for other lines."""
     match = _PROMPT_LINE.match(text)
     if match is None or match.lastgroup is None:
         return None
-    command = _SECRET_ARGUMENT_PATTERN.sub(lambda secret: (secret[1] or "") + "…", match[match.lastgroup])
+    command = match[match.lastgroup]
     user = match["user"] or match["admin"] or ""
     fields: dict[str, object] = {"command": command, "changes": _MUTATING_COMMAND.match(command) is not None}
     if user:

@@ -1,0 +1,98 @@
+"""Recover what a program wrote from the way in which it was logged, and map marks on that text back.
+
+A log collector puts a prefix on each line of a multi-line secret, and a structured logger escapes its line breaks.
+Undoing both lets each pattern describe only the plain form of a secret.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+_TIMESTAMP = rb"\d{4}-\d\d-\d\dT[\d:.]{8,18}(?:Z|[+-]\d\d:?\d\d)"
+_CRI_PREFIX = _TIMESTAMP + rb" std(?:out|err) [FP](?: |(?=\r?\n))"
+_DOCKER_SUFFIX = rb'\\n","stream":"std(?:out|err)","time":"[\w:.+-]+"\}(?=\r?\n|\Z)'
+_LINE_PREFIXES = (
+    _CRI_PREFIX,
+    rb"(?:%b|[A-Z][a-z]{2} [ \d]\d [\d:]{8}) [\w.-]{1,63} [\w.-]{1,63}\[\d+\]: " % _TIMESTAMP,  # journalctl
+    rb"(?:\[pod/[\w./-]+\] )?%b " % _TIMESTAMP,  # kubectl logs --timestamps
+    rb"\[pod/[\w./-]+\] ",  # kubectl logs --prefix
+    rb"[a-z][\w.-]{1,62}+ +\| ",  # docker compose logs
+    rb"\d{1,3}(?:\.\d{1,3}){3}: ",  # talosctl logs
+    rb'\{"log":"(?=[^\n]*%b)' % _DOCKER_SUFFIX,
+)
+_PARTIAL_LINE_PATTERN = re.compile(rb"( std(?:out|err) P [^\n]*+)(\n?)")
+"""A container runtime splits a long line into records of 16 KiB, and tags all but the last with P."""
+_PARTIAL_LINE_END = b"\x1e"
+_REMOVALS = (
+    (re.compile(rb"%b(?:%b|\Z)" % (_PARTIAL_LINE_END, _CRI_PREFIX)), b""),
+    (re.compile(rb"\n(?:%b)" % b"|".join(_LINE_PREFIXES)), b"\n"),
+    (re.compile(_DOCKER_SUFFIX), b""),
+)
+"""Each pattern with what remains of a match. A literal first byte makes the search several times as fast."""
+
+_ESCAPE_PATTERN = re.compile(rb'\\(?:u00[0-7][0-9a-fA-F]|[nrt"\\/])')
+_ESCAPED_BYTES = {b"n": b"\n", b"r": b"\r", b"t": b"\t"}
+
+
+class _Removal(NamedTuple):
+    """The text before `pattern` was replaced by `kept_bytes` bytes."""
+
+    source: bytes
+    pattern: re.Pattern[bytes]
+    kept_bytes: int
+
+
+class LogContent:
+    """The `text` of a log without the prefixes of its lines."""
+
+    def __init__(self, log: bytes) -> None:
+        self._removals: list[_Removal] = []
+        text = b"\n" + _PARTIAL_LINE_PATTERN.sub(_tag_partial_line, log)
+        for pattern, kept in _REMOVALS:
+            shorter, count = pattern.subn(kept, text)
+            if count:
+                self._removals.append(_Removal(text, pattern, len(kept)))
+            text = shorter
+        self.text = text[1:]
+
+    def map_to_log(self, marks: bytearray) -> bytearray:
+        """Return a mark for each byte of the log, given one for each byte of `text`. Prefixes are unmarked."""
+        marks = bytearray(1) + marks
+        for source, pattern, kept_bytes in reversed(self._removals):
+            marks = _expand_marks(marks, source, pattern, kept_bytes, inherit=False)
+        return marks[1:]
+
+
+def _tag_partial_line(line: re.Match[bytes]) -> bytes:
+    return line[1] + _PARTIAL_LINE_END if line[2] else line[1]
+
+
+def unescape(string: bytes) -> bytes:
+    """Return the content of a JSON or Go string. Escapes of characters outside ASCII remain."""
+    return _ESCAPE_PATTERN.sub(_decode_escape, string)
+
+
+def _decode_escape(escape: re.Match[bytes]) -> bytes:
+    code = escape[0][1:]
+    return bytes([int(code[1:], 16)]) if code.startswith(b"u") else _ESCAPED_BYTES.get(code, code)
+
+
+def map_to_escaped(marks: bytearray, string: bytes) -> bytearray:
+    """Return a mark for each byte of a string, given one for each byte of ``unescape(string)``."""
+    return _expand_marks(marks, string, _ESCAPE_PATTERN, 1, inherit=True)
+
+
+def _expand_marks(
+    marks: bytearray, source: bytes, pattern: re.Pattern[bytes], kept_bytes: int, *, inherit: bool
+) -> bytearray:
+    """Undo a substitution. With `inherit`, each match gets the mark of the byte that replaced it."""
+    expanded = bytearray()
+    position = 0
+    for match in pattern.finditer(source):
+        start, end = match.span()
+        replaced_at = position + start - len(expanded)
+        expanded += marks[position:replaced_at]
+        position = replaced_at + kept_bytes
+        expanded += marks[replaced_at:position] * (end - start) if inherit else bytes(end - start)
+    return expanded + marks[position:]

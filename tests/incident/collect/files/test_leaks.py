@@ -1,0 +1,165 @@
+"""No kind of secret survives in any encoding or at any offset. What cannot be masked is withheld, with a notice."""
+
+from __future__ import annotations
+
+import json
+import random
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+import meshlab
+from fakes.leaks import ENCODINGS, LEAKS, fill, find_leaks
+from meshlab.incident.collect.files import open_evidence
+from meshlab.incident.collect.files.masking.stream import WINDOW_BYTES, mask_secrets
+from meshlab.model.masking.kubernetes import MAX_SECRET_BYTES
+from meshlab.model.masking.scanner import WITHHELD_LABEL
+from meshlab.model.masking.text import WITHHELD_NOTICE, mask_text
+
+HASH = random.Random(1).randbytes(32).hex()
+SIGNATURE = fill("<B58>", random.Random(1))[0]
+PUBLIC_TEXTS = (
+    f"INFO [05-04|01:59:00.000] Imported new chain segment number=7 hash=0x{HASH} root=0x{HASH}",
+    f"WARN missing trie node {HASH} (path ) state 0x{HASH} is not available",
+    f"ERROR block 0x{HASH} not found; transaction 0x{HASH} was replaced",
+    f"INFO Loaded JWT secret file path=/data/jwt.hex crc32=0x1c2d3e4f head=0x{HASH}",
+    f"Synced, exec_hash: 0x{HASH} (verified), finalized_root: 0x{HASH}, pubkey: 0x{HASH}{HASH[:32]}",
+    f"Produce block successfully, witness: 41{HASH[:40]}, parentID: {HASH}, trxID: {HASH}",
+    f"witness 0000000003a1b2c3{HASH[:48]}",
+    f"localwitness = [\nERROR unknown block hash=0x{HASH}",
+    f"unknown ancestor:\n  0x{HASH}\n$ cast block latest -f hash\n0x{HASH}",
+    f"--wss-checkpoint 0x{HASH}:7 --tx-hash=0x{HASH} private_tx=0x{HASH} runc --id {HASH}",
+    f"Missing blocks:\n  0x{HASH}\n  0x{HASH}",
+    f'{{"method":"eth_getTransactionReceipt","params":["0x{HASH}"],"result":"0x{HASH}"}}',
+    f"+ BLOCK_HASH=0x{HASH}\n+ cast tx 0x{HASH}",
+    f'{{"name": "GENESIS_ROOT", "value": "0x{HASH}"}}',
+    f"Max retries exceeded with url: /eth/v2/beacon/blocks/0x{HASH}",
+    f"https://explorer.example/tx/{SIGNATURE} https://explorer.example/block/{HASH}",
+    f'Signature: {SIGNATURE} {{"txHash":"{SIGNATURE}"}} solana confirm {SIGNATURE}',
+    f"identity keypair: {SIGNATURE[:44]} vote key: {SIGNATURE[:44]} --expected-genesis-hash {SIGNATURE[:44]}",
+    "lighthouse bn --execution-jwt /secrets/jwt.hex --authrpc.jwtsecret /data/jwt.hex -p 9000",
+    "invalid mnemonic: the word count must be twelve; seed node refused",
+    "node could not reach any peer after three tries because every known address timed out again",
+    f'path="/var/lib/containerd/{HASH}" GET /orders/{HASH[:32]} HTTP/1.1',
+)
+FILLER = f"2026-05-04T01:58:00Z INFO imported block hash=0x{HASH} peers={'10.0.0.1:30303,' * 260}\n"
+"""Long lines keep the number of records, and so the time of a large file, low."""
+
+
+def mask_stream(text: str, counts: Counter[str] | None = None) -> str:
+    return b"".join(mask_secrets([text.encode()], Counter() if counts is None else counts)).decode()
+
+
+@pytest.mark.parametrize("encoding", ENCODINGS)
+def test_each_leak_is_masked_in_strings_and_streams(encoding: str) -> None:
+    missed = []
+    for template in LEAKS:
+        plain, secrets = fill(template, random.Random(template))
+        text = ENCODINGS[encoding](plain) + "\n"
+        assert find_leaks(secrets, text) == secrets
+        masked = mask_stream(text)
+        if find_leaks(secrets, masked + mask_text(text)):
+            missed.append(masked + mask_text(text))
+        if encoding in ("JSON", "JSON in JSON", "Docker"):
+            for before, after in zip(text.splitlines(), masked.splitlines(), strict=True):
+                assert json.loads(after).keys() == json.loads(before).keys()
+    assert missed == []
+
+
+@pytest.mark.parametrize("encoding", ENCODINGS)
+def test_hashes_and_sentences_stay_readable(encoding: str) -> None:
+    texts = [ENCODINGS[encoding](text) + "\n" for text in PUBLIC_TEXTS]
+    assert [mask_stream(text) for text in texts] == texts
+    assert [mask_text(text) for text in texts] == texts
+
+
+def write_log(rng: random.Random, size: int) -> tuple[str, list[str]]:
+    """Return a log with every leak at a random offset, and with a leak across the end of each window."""
+    passages = [(rng.randrange(size - 10_000), template) for template in LEAKS]
+    multiline = [template for template in LEAKS if "\n" in template]
+    log, secrets = "", []
+    window_end = WINDOW_BYTES
+    for offset, template in [*sorted(passages), (size - 10_000, LEAKS[0])]:
+        while offset + 10_000 > window_end:
+            plain, values = fill(rng.choice(multiline), rng)
+            text = ENCODINGS[rng.choice(["plain", "CRI", "partial CRI", "Docker"])](plain) + "\n"
+            log = pad(log, window_end - rng.randrange(text.index("\n") + 1, len(text))) + text
+            secrets += values
+            window_end = log.rindex("\n", 0, window_end) + 1 + WINDOW_BYTES
+        plain, values = fill(template, rng)
+        log = pad(log, offset) + rng.choice(list(ENCODINGS.values()))(plain) + "\n"
+        secrets += values
+    return log, secrets
+
+
+def pad(log: str, size: int) -> str:
+    """Return the log with ordinary lines up to `size`, and with at least a document separator."""
+    lines, rest = divmod(max(size - len(log) - 4, 0), len(FILLER))
+    return log + FILLER * lines + "---" + " " * rest + "\n"
+
+
+@pytest.mark.parametrize(("seed", "mebibytes"), [(0, 1), (1, 20)])
+def test_no_secret_at_any_offset_reaches_an_output(seed: int, mebibytes: int, tmp_path: Path) -> None:
+    log, secrets = write_log(random.Random(seed), mebibytes << 20)
+    source = tmp_path / "geth-0.log"
+    source.write_bytes(log.encode())
+    output = tmp_path / "output"
+
+    incident = meshlab.load_incident(source, store=output / "store")
+    incident.report(output / "report.html")
+
+    files = [path.read_text(errors="replace") for path in output.rglob("*") if path.is_file()]
+    text = "\n".join([*files, incident.logs().to_csv(), str(incident), incident._repr_html_()])
+    assert find_leaks(secrets, text.replace(FILLER[30:-1], "")) == []
+    assert (output / "store/sources/geth-0.log").read_text().count(HASH) == log.count(HASH)
+
+
+@pytest.mark.parametrize("encoding", ["plain", "CRI", "JSON"])
+def test_no_window_boundary_changes_the_result(encoding: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Small windows put boundaries inside most of the leaks, and also inside their lines."""
+    rng = random.Random(encoding)
+    text = "".join(ENCODINGS[encoding](fill(template, rng)[0] + "\n---") + "\n" for template in LEAKS)
+    expected = mask_stream(text)
+    stream = "meshlab.incident.collect.files.masking.stream"
+    monkeypatch.setattr(f"{stream}.MAX_SECRET_BYTES", 500)
+    if encoding != "CRI":
+        monkeypatch.setattr(f"{stream}._MAX_LINE_BYTES", 20)
+    for size in rng.sample(range(600, 1200), 5):
+        monkeypatch.setattr(f"{stream}.WINDOW_BYTES", size)
+        assert mask_stream(text) == expected
+
+
+def write_long_value(size: int) -> str:
+    return "HIDE" * (size // 4)
+
+
+UNBOUNDED = {
+    "block scalar": lambda size: "password: |\n" + f"  {write_long_value(4000)}\n" * (size // 4000),
+    "line": lambda size: f"token={write_long_value(size)}\n",
+    "data before its kind": lambda size: f"data:\n  a: {write_long_value(size)}\n  b: HIDE\nkind: Secret\n",
+    "nesting": lambda size: '{"kind":"Secret","a":' + "[" * 70 + "]" * 70 + ',"stringData":{"a":["HIDE"]}}\n',
+}
+
+
+@pytest.mark.parametrize(
+    ("name", "size"),
+    [*((name, MAX_SECRET_BYTES + 8000) for name in UNBOUNDED), ("block scalar", 2 * WINDOW_BYTES + 8000)],
+)
+def test_what_exceeds_the_bound_is_withheld(name: str, size: int) -> None:
+    counts = Counter[str]()
+    masked = mask_stream(FILLER + UNBOUNDED[name](size) + FILLER, counts)
+
+    assert "HIDE" not in masked and masked.count(FILLER) == 2
+    assert counts[WITHHELD_LABEL] == 1
+
+
+def test_outputs_say_that_text_was_withheld(tmp_path: Path) -> None:
+    text = FILLER + UNBOUNDED["nesting"](0) + FILLER
+    (tmp_path / "app.log").write_text(text)
+
+    evidence = open_evidence([tmp_path / "app.log"], tmp_path / "store")
+
+    assert [file.masked[WITHHELD_LABEL] for file in evidence] == [1]
+    assert [(name, "withheld" in reason) for name, reason in evidence.not_read] == [("app.log", True)]
+    assert mask_text(text) == f"{FILLER}{WITHHELD_NOTICE}\n{FILLER}"
