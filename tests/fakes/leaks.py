@@ -56,6 +56,9 @@ LEAKS = (
     'args:\n- --builder.sk\n- <HEX>\n["--sequencer", "0x<HEX>"]',
     "$ cat /data/geth/jwtsecret\n0x<HEX>",
     "Fatal: invalid private key 0x<HEX>",
+    'Fatal: Option "nodekeyhex": invalid hex character in <HEX>',
+    "\x1b[32mINFO\x1b[0m unlocking \x1b[32mpassword\x1b[0m=<PASS> \x1b[32msk\x1b[0m=<HEX>",
+    "+ echo <PASS> | geth account import key.txt",
     "forge create --private-key \\\n  0x<HEX> --etherscan-api-key <API>",
     "Command '['cast', 'send', '--private-key', '0x<HEX>', '--password', '<PASS>']' returned 1",
     "PRIVATE_KEYS=0x<HEX>,0x<HEX> DEPLOYER_PK=<HEX> PRIVATE_KEY_2=<HEX> ALCHEMY_KEY=<API>",
@@ -71,6 +74,8 @@ LEAKS = (
     "token api-token-0x<HEX>ab was refused",
     "- enabled: true\n  voting_keystore_password: <PASS> <PASS>\n  type: local_keystore",
     'Config { jwt_secret: Some("<HEX>"), password: Some("<PASS>"), key: SecretKey([<BYTES>]) }',
+    '{"keystores":["{}"],"passwords":["<PASS>","<PASS>"]}',
+    '["--wallet-password=<PASS> <PASS>"]',
     "+ export 'KEYSTORE_PASSWORD=<PASS> <PASS>'",
     # Agave
     "+ echo '[<BYTES>, <BYTES>]'",
@@ -90,7 +95,9 @@ LEAKS = (
     'Url { host: Some(Domain("rpc.example")), port: None, path: "/eth/<HEX>", query: Some("k=<UUID>") }',
     'https://rpc.example:443 "POST /v3/<ID> HTTP/1.1" 429 0',
     'Post "https://rpc.example/<UUID>": EOF; wss://rpc.example/ws/<ID>',
+    "no route to rpc.example/v3/<ID> with INFURA_PROJECT_ID=<ID> or Authorization: <API>",
     # The cluster
+    "kubectl create secret generic db --from-literal=pin=<PASS>",
     "$ vault login -no-print <PASS>\n$ VAULT_TOKEN=<PASS> vault operator unseal -migrate <B64>",
     "unseal_keys_b64:\n- <B64>\n- <B64>\nunseal_shares: 2",
     "Unseal Key 1: <B64>\nlogin with s.<API>",

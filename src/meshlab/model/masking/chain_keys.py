@@ -19,10 +19,14 @@ _HEX_KEY = rb"(?:0[xX])?(?!0{8})[0-9a-fA-F]{64,}+(?!\w)"
 _HEX_KEY_PATTERN = re.compile(rb"(?:(?<!\w)|(?<=\\[nt]))" + _HEX_KEY)
 _HEX_PREFILTER = rb"(?:0x)?[0-9a-f]{32}"
 _HASH_WORD_PATTERN = re.compile(HASH_WORDS.encode(), re.IGNORECASE)
-_HASH_LABEL_PATTERN = re.compile(rb"(?:%b)\w*\W{1,6}$" % HASH_WORDS.encode(), re.IGNORECASE)
+_HASH_LABEL_PATTERN = re.compile(rb"(?:%b|pub)\w*\W{1,6}$" % HASH_WORDS.encode(), re.IGNORECASE)
 _PUBLIC_NAME_PATTERN = re.compile(
     rb"pub|hash|digest|checksum|fingerprint|"
     rb"(?:id|name|ref|file|path|dir|addr|address|root|tx|block|head|signature|container)s?$",
+    re.IGNORECASE,
+)
+_KEY_WORD_PATTERN = re.compile(
+    rb"%b|priv|witness|signer|wallet|ciphertext|(?<![a-z])[ps]k(?![a-z])" % CREDENTIAL_WORDS.encode(),
     re.IGNORECASE,
 )
 _NAME_START_PATTERN = re.compile(rb"(?:public )?[\w.-]{0,60}$", re.IGNORECASE)
@@ -67,7 +71,8 @@ def _get_name(match: Match) -> bytes:
 
 
 def _names_key(match: Match) -> bool:
-    return not _PUBLIC_NAME_PATTERN.search(_get_name(match))
+    name = _get_name(match)
+    return not _PUBLIC_NAME_PATTERN.search(name) and _KEY_WORD_PATTERN.search(name) is not None
 
 
 def _names_credential(match: Match) -> bool:
@@ -187,15 +192,37 @@ CHAIN_KEY_PATTERNS = (
     ),
     SecretPattern(
         "private key",  # after a name, alone or in a list such as java-tron's `localwitness`
-        (b"key", b"secret", b"jwt", b"priv", b"witness", b"seed", b"signer", b"wallet", b"ciphertext", b"pk"),
+        (
+            b"key",
+            b"secret",
+            b"jwt",
+            b"priv",
+            b"witness",
+            b"seed",
+            b"signer",
+            b"wallet",
+            b"ciphertext",
+            b"pk",
+            b"sk",
+        ),
         rb"[\w.-]*(?:(?:\W+\w+)?(?:\W+\w+)?\W+%b|[\\\"' ]*(?:[=:] *(?:\[.*|[|>]-?|[\\\"']*)?|\\?),?\r?$)"
         % _HEX_PREFILTER,
         re.compile(
-            rb"(?P<name>[\w.-]{1,60}+)(?P<secret>[\\\"' ]*+[=:] *\[(?>[^\[\]]{1,200}+|\[[^\]\n]{0,80}\]){1,40}+"
-            rb"|(?:%b%b)++)" % (_KEY_GAP, _HEX_KEY)
+            rb"(?P<name>[\w.-]{1,60}+)(?P<secret>[\\\"' ]*+[=:] *\[(?>[^\[\]]{1,200}+\w*+|\[[^\]\n]{0,80}\]){1,40}+"
+            rb"(?:%b)*+|(?:%b)++)" % (_KEY_GAP + _HEX_KEY, _KEY_GAP + _HEX_KEY)
         ),
         _names_key,
         _find_hex_keys,
+    ),
+    SecretPattern(
+        "private key",  # later in a sentence that is clearly about one
+        (b"private", b"secret", b"node", b"witness", b"jwt", b"localwitness"),
+        rb"[ _-]?(?:key|secret|\W).*" + _HEX_PREFILTER,
+        re.compile(
+            rb"(?P<name>(?i:(?:private|secret|node|witness)[ _-]?key|jwt[ _-]?secret|localwitness))"
+            rb"(?P<secret>[^\n]{1,80}?%b)" % _HEX_KEY
+        ),
+        narrow=_find_hex_keys,
     ),
     SecretPattern(
         "secret",  # after a name such as ALCHEMY_KEY, JWT_SECRET_HEX or PRIVATE_KEY_2
@@ -203,26 +230,27 @@ CHAIN_KEY_PATTERNS = (
         rb"[\w.-]*[\\\"' =:,]+[\w+/-]{20}",
         re.compile(
             rb"(?P<name>[\w.-]{1,60}+)(?:\\*[\"'])?(?: *[=:] *| |, *(?=\\*[\"']))(?:\\*[\"'])?"
-            rb"(?![-/])(?P<secret>[\w+/-]{20,500}+=*+)(?![\w.:@])"
+            rb"(?!-|/[a-z]+/)(?P<secret>[\w+/-]{20,500}+=*+)(?![\w.:@])"
         ),
         _names_credential,
     ),
     SecretPattern(
         "private key",  # java-tron's witness key, or an argument that `set -x` prints without its redirection
-        (b"-p", b"echo", b"printf"),
+        (b"-p", b"echo", b"printf", b"<<<"),
         rb"\W*(?:\w\w?\W+)?(?:\w\W+)?%b|[\\\"',]*\r?$" % _HEX_PREFILTER,
         re.compile(
-            rb"(?<![\w-])(?:-p|echo(?: -[ne]{1,2})?|printf(?: [\\\"']*%%s[\\n\"']*)?)"
+            rb"(?<![\w-])(?:-p|<<<|echo(?: -[ne]{1,2})?|printf(?: [\\\"']*%%s[\\n\"']*)?)"
             rb"(?:%b)?(?P<secret>%b)" % (_KEY_GAP, _HEX_KEY)
         ),
     ),
     SecretPattern(
-        "secret",  # written to a file such as password.txt
+        "secret",  # written to a file such as password.txt, or to a program that asks for a password
         (b"echo ", b"printf "),
-        rb".*(?:>|\\u003e|\|)",
+        rb".*(?:[>|]|\\u003e)",
         re.compile(
             rb"\w+ (?:-[ne]{1,2} |[\\\"']*%%s[\\n\"']* )?[\\\"']*+(?!\$)(?P<secret>[^\n\"'\\>|;&]{1,500}?)[\\\"']* ?"
-            rb"(?:>|\\u003e|\| ?tee) ?[\\\"']*[\w./$-]{0,200}?(?i:%b)" % CREDENTIAL_WORDS.encode()
+            rb"(?:(?:>|\| ?tee) ?[\\\"']*[\w./$-]{0,200}?(?i:%b)|\| ?[^\n|]{0,100}?(?:account|keygen|wallet|-stdin))"
+            % CREDENTIAL_WORDS.encode()
         ),
     ),
     SecretPattern(
@@ -271,7 +299,7 @@ CHAIN_KEY_PATTERNS = (
         "mnemonic",  # anywhere: a sentence hardly has twelve words in a row that could be in the word list
         (),
         rb"\b(?:[a-z]{3,8} ){11}[a-z]{3}[a-z ]*",
-        re.compile(rb"(?P<secret>[A-Za-z ]{47,2000}+(?:\r?\n +[a-z ]{3,200}+(?![^\r\n\"']))?)"),
+        re.compile(rb"(?P<secret>[A-Za-z ]{47,}+(?:\r?\n +[a-z ]{3,200}+(?![^\r\n\"']))?)"),
         narrow=_find_unlabelled_mnemonics,
     ),
     SecretPattern(

@@ -26,6 +26,8 @@ _PARTIAL_LINE_PATTERN = re.compile(rb"( std(?:out|err) P [^\n]*+)(\n?)")
 _PARTIAL_LINE_END = b"\x1e"
 _REMOVALS = (
     (re.compile(rb"%b(?:%b|\Z)" % (_PARTIAL_LINE_END, _CRI_PREFIX)), b""),
+    (re.compile(rb"\x1b\[[0-9;]*m"), b""),  # geth colours the names of its fields.
+    (re.compile(rb"\\\\{0,7}u001b\[[0-9;]*m"), b""),
     (re.compile(rb"\n(?:%b)" % b"|".join(_LINE_PREFIXES)), b"\n"),
     (re.compile(_DOCKER_SUFFIX), b""),
 )
@@ -44,7 +46,7 @@ class _Removal(NamedTuple):
 
 
 class LogContent:
-    """The `text` of a log without the prefixes of its lines."""
+    """The `text` of a log without colours and the prefixes of its lines."""
 
     def __init__(self, log: bytes) -> None:
         self._removals: list[_Removal] = []
@@ -57,7 +59,7 @@ class LogContent:
         self.text = text[1:]
 
     def map_to_log(self, marks: bytearray) -> bytearray:
-        """Return a mark for each byte of the log, given one for each byte of `text`. Prefixes are unmarked."""
+        """Return a mark for each byte of the log, given one for each byte of `text`. The rest is unmarked."""
         marks = bytearray(1) + marks
         for source, pattern, kept_bytes in reversed(self._removals):
             marks = _expand_marks(marks, source, pattern, kept_bytes, inherit=False)

@@ -118,7 +118,8 @@ _YAML_ENTRY_PATTERN = re.compile(rb"\s*(?:[#-]|\S+:(?:\s|$))")
 _SECRET_FLAG = rb"(?i:-[\w.-]{0,60}?(?:%b|(?<=-)pass))" % SECRET_NAMES.encode()
 _DATA_KEY_PATTERN = re.compile(rb"(?<!meta)[dD]ata\b")
 _BASE64_PATTERN = re.compile(rb"[A-Za-z0-9+/=]+")
-_URL = rb"(?:[^\s\"'\\<>]|\\u0026|\\/){1,2000}"
+_URL = rb"(?:[^\s\"'\\<>:=]++|\\u0026|:(?!//)|(?<!url)(?<!uri)(?<!path)=|=(?!/))++"
+"""It stops where another URL or path starts, so that no text is read twice."""
 
 
 def _is_unquoted_yaml_entry(match: Match) -> bool:
@@ -206,7 +207,8 @@ def _is_flag_value(match: Match) -> bool:
 def _is_passphrase(match: Match) -> bool:
     """Return whether the match is a password. Unquoted YAML passwords may contain spaces."""
     return _is_literal_value(match) or (
-        _is_unquoted_yaml_entry(match) and not _PLACEHOLDER_PATTERN.match(match["secret"])
+        (_is_unquoted_yaml_entry(match) or match["gap"] == b" = ")
+        and not _PLACEHOLDER_PATTERN.match(match["secret"])
     )
 
 
@@ -252,7 +254,7 @@ SECRET_PATTERNS = (
     SecretPattern(
         DOCUMENT,  # a value that does not directly follow its key
         (b"password", b"secret", b"token", b"mnemonic", b"_keys_", b"key", b"localwitness"),
-        rb"(?:s|b64|hex)?[\"']?:\s*(?:$|[\[{*&!])",
+        rb"(?:s|b64|hex)?\\*[\"']?:\s*(?:$|[\[{*&!])",
         re.compile(
             rb"(?P<secret>(?i:passwords?|mnemonics?|localwitness)[\"']?:\s*+(?:[\[{]|- |value:)"
             rb"|_keys_(?:b64|hex)[\"']?:|(?:(?<=(?i:private)_)|(?<=private)|(?<=unseal_))(?i:keys)[\"']?:"
@@ -296,10 +298,10 @@ SECRET_PATTERNS = (
         _is_flag_value,
     ),
     SecretPattern(
-        "password",  # `set -x` quotes the whole assignment if the value has spaces.
-        (b"export '",),
-        rb"\w+=",
-        re.compile(rb"export '(?P<name>\w{1,80})=(?P<secret>[^'\n]{1,2000})'"),
+        "password",  # `set -x` and a list of arguments quote the whole assignment, so its value may have spaces.
+        (b"export '", b'"--'),
+        rb"[\w.-]+=[^\"']* ",
+        re.compile(rb"(?:export '|\"--)(?P<name>[\w.-]{1,80})=(?P<secret>[^\"'\\\n]{1,2000})(?=\\*[\"'])"),
         _is_credential_variable,
     ),
     SecretPattern(
@@ -425,6 +427,12 @@ SECRET_PATTERNS = (
         find_url_keys,
     ),
     SecretPattern(
+        "token",  # the path of an RPC provider, in a URL without a scheme
+        (b"/v2/", b"/v3/"),
+        rb"[\w-]{24}",
+        re.compile(rb"/v\d/(?!0x)(?=[\w-]{0,80}\d)(?=[\w-]{0,80}\w{20})(?P<secret>[\w-]{24,80})(?![\w./-])"),
+    ),
+    SecretPattern(
         "token",  # reqwest prints the query apart from the path.
         (b"query: some(",),
         rb"",
@@ -465,16 +473,16 @@ SECRET_PATTERNS = (
     ),
     SecretPattern(
         "token",
-        (b"token",),
+        (b"token", b"infura_project_id"),
         _KEY_SEPARATOR,
-        re.compile(rb"(?<!initial-cluster-)(?i:token)" + _ASSIGNED_VALUE_PATTERN),
+        re.compile(rb"(?<!initial-cluster-)(?i:token|infura_project_id)" + _ASSIGNED_VALUE_PATTERN),
         _is_literal_value,
     ),
     SecretPattern(
         "password",
         (b"auth",),
-        _KEY_SEPARATOR,
-        re.compile(rb"\b(?i:auth)(?=[^\d\n]{0,500}+\d)" + _ASSIGNED_VALUE_PATTERN),
+        rb"(?:orization)?" + _KEY_SEPARATOR,
+        re.compile(rb"\b(?i:auth(?:orization)?)(?=[^\d\n]{0,500}+\d)" + _ASSIGNED_VALUE_PATTERN),
         _is_random_token,
     ),  # registry auth
     SecretPattern(
@@ -503,6 +511,13 @@ SECRET_PATTERNS = (
         narrow=lambda match: [
             key.span() for key in _BASE64_PATTERN.finditer(match.string, *match.span("secret"))
         ],
+    ),
+    SecretPattern(
+        KUBERNETES_SECRET,
+        (b"--from-literal",),
+        rb"",
+        re.compile(rb"--from-literal[= ]\\*[\"']?[\w.-]{1,253}=" + ARGUMENT_VALUE),
+        lambda match: b"configmap" not in get_line_prefix(match),
     ),
     SecretPattern(KUBERNETES_SECRET, (b'"data', b'"stringdata'), rb"\\*\"[ \t]*:[ \t]*\{"),
     SecretPattern(

@@ -25,6 +25,8 @@ _MAX_PREFIX_BYTES = 1 << 12
 _MAX_ESCAPE_DEPTH = 3
 _COVERED_BYTES = 128
 """A keyword is skipped if this much text after it is marked. Otherwise a long secret would be read many times."""
+_ESCAPED_PATTERN = re.compile(rb'\\(?:n|u00|(?<=\{\\)")')
+"""Shows that a string holds several lines, a shell command or a document."""
 _STRING_PATTERN = re.compile(rb'(?:[^"\\\n]++|\\.)++')
 """The text between two unescaped quotes."""
 
@@ -43,7 +45,7 @@ class Scanner:
         """Mark the secrets whose keyword is between two offsets. The secrets themselves may be outside."""
         first, last = max(begin - _MAX_PREFIX_BYTES, 0), end + _MAX_PREFIX_BYTES
         for line in iter_suspect_lines(self.data, first, last):
-            if self._depth < _MAX_ESCAPE_DEPTH and self.data.find(rb"\n", line.start, line.end) >= 0:
+            if self._depth < _MAX_ESCAPE_DEPTH and _ESCAPED_PATTERN.search(self.data, line.start, line.end):
                 self._scan_escaped_strings(line.start, line.end)
             for offset, pattern in line.find_candidates(self.data):
                 if begin <= offset < end and 0 in self.marks[offset : offset + _COVERED_BYTES]:
@@ -78,13 +80,13 @@ class Scanner:
             self.counts[label] += 1
 
     def _scan_escaped_strings(self, start: int, stop: int) -> None:
-        """Scan the content of each string of several lines that overlaps a range."""
+        """Scan the content of each string with escapes that overlaps a range."""
         earliest, latest = max(start - MAX_SECRET_BYTES, 0), min(stop + MAX_SECRET_BYTES, len(self.data))
         line_start = self.data.rfind(b"\n", earliest, start) + 1 or earliest
         for string in _STRING_PATTERN.finditer(self.data, line_start, latest):
             if string.start() >= stop:
                 break
-            if string.end() <= start or rb"\n" not in string[0]:
+            if string.end() <= start or not _ESCAPED_PATTERN.search(string[0]):
                 continue
             inner = Scanner(unescape(string[0]), depth=self._depth + 1)
             inner.scan(0, len(inner.data))

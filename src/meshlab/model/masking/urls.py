@@ -32,7 +32,7 @@ _KEY_PATTERNS = (
     # Names of Kubernetes objects and images are in lower case.
     re.compile(rb"(?<!/)[/=]((?=[\w-]*[A-Z])(?=[\w-]*[a-z])(?=[\w-]*\d)[\w-]{8,}+)(?!\.\w|[%=])"),
 )
-_LEADING_KEY_PATTERN = re.compile(rb"[^/]*(?:/[\w-]{1,30}(?<![a-z]{3}s)){0,2}?/(%b)(?![\w.-])" % _HEX_OR_UUID)
+_LEADING_KEY_PATTERN = re.compile(rb"[^/]*(?:/[\w-]{1,30}(?<![a-z]{3}s)){0,3}?/(%b)(?![\w.-])" % _HEX_OR_UUID)
 """A key near the start of a path. After a plural such as ``/orders/``, it is the ID of a resource."""
 _HASH_PATH_PATTERN = re.compile(rb"/[\w-]*(?:%b)[\w-]*/$" % HASH_WORDS.encode(), re.IGNORECASE)
 _REGISTRY_PATH_PATTERN = re.compile(rb"/v2/[^?]+/(?:manifests|blobs)/[^?]*")

@@ -74,36 +74,37 @@ def test_hashes_and_sentences_stay_readable(encoding: str) -> None:
     assert [mask_text(text) for text in texts] == texts
 
 
-def write_log(rng: random.Random, size: int) -> tuple[str, list[str]]:
+def write_log(rng: random.Random, size: int) -> tuple[bytearray, list[str]]:
     """Return a log with every leak at a random offset, and with a leak across the end of each window."""
     passages = [(rng.randrange(size - 10_000), template) for template in LEAKS]
     multiline = [template for template in LEAKS if "\n" in template]
-    log, secrets = "", []
+    log, secrets = bytearray(), []
     window_end = WINDOW_BYTES
     for offset, template in [*sorted(passages), (size - 10_000, LEAKS[0])]:
         while offset + 10_000 > window_end:
             plain, values = fill(rng.choice(multiline), rng)
             text = ENCODINGS[rng.choice(["plain", "CRI", "partial CRI", "Docker"])](plain) + "\n"
-            log = pad(log, window_end - rng.randrange(text.index("\n") + 1, len(text))) + text
+            append_at(log, window_end - rng.randrange(text.index("\n") + 1, len(text)), text)
             secrets += values
-            window_end = log.rindex("\n", 0, window_end) + 1 + WINDOW_BYTES
+            window_end = log.rindex(b"\n", 0, window_end) + 1 + WINDOW_BYTES
         plain, values = fill(template, rng)
-        log = pad(log, offset) + rng.choice(list(ENCODINGS.values()))(plain) + "\n"
+        append_at(log, offset, rng.choice(list(ENCODINGS.values()))(plain) + "\n")
         secrets += values
     return log, secrets
 
 
-def pad(log: str, size: int) -> str:
-    """Return the log with ordinary lines up to `size`, and with at least a document separator."""
-    lines, rest = divmod(max(size - len(log) - 4, 0), len(FILLER))
-    return log + FILLER * lines + "---" + " " * rest + "\n"
+def append_at(log: bytearray, offset: int, text: str) -> None:
+    """Append ordinary lines up to `offset`, then a document separator and the text."""
+    lines, rest = divmod(max(offset - len(log) - 4, 0), len(FILLER))
+    log += f"{FILLER * lines}---{' ' * rest}\n{text}".encode()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("seed", "mebibytes"), [(0, 1), (1, 20)])
 def test_no_secret_at_any_offset_reaches_an_output(seed: int, mebibytes: int, tmp_path: Path) -> None:
     log, secrets = write_log(random.Random(seed), mebibytes << 20)
     source = tmp_path / "geth-0.log"
-    source.write_bytes(log.encode())
+    source.write_bytes(log)
     output = tmp_path / "output"
 
     incident = meshlab.load_incident(source, store=output / "store")
@@ -112,7 +113,7 @@ def test_no_secret_at_any_offset_reaches_an_output(seed: int, mebibytes: int, tm
     files = [path.read_text(errors="replace") for path in output.rglob("*") if path.is_file()]
     text = "\n".join([*files, incident.logs().to_csv(), str(incident), incident._repr_html_()])
     assert find_leaks(secrets, text.replace(FILLER[30:-1], "")) == []
-    assert (output / "store/sources/geth-0.log").read_text().count(HASH) == log.count(HASH)
+    assert (output / "store/sources/geth-0.log").read_text().count(HASH) == log.count(HASH.encode())
 
 
 @pytest.mark.parametrize("encoding", ["plain", "CRI", "JSON"])
@@ -142,6 +143,7 @@ UNBOUNDED = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "size"),
     [*((name, MAX_SECRET_BYTES + 8000) for name in UNBOUNDED), ("block scalar", 2 * WINDOW_BYTES + 8000)],

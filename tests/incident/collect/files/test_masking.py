@@ -199,6 +199,11 @@ def test_masked_json_and_yaml_still_parse() -> None:
     assert parse_yaml(mask("a:\n  password: '1: 2'\n  token: |\n    abc\n"), "f").get("a")
 
 
+def test_key_late_in_a_url_or_list_is_masked() -> None:
+    key = random.Random(0).randbytes(32).hex()
+    assert key not in mask(f"https://rpc.example/?q={'a' * 5000}&key={key}\nprivate_keys = {[key] * 500}")
+
+
 def test_secret_spanning_chunks_is_masked() -> None:
     """A Helm release is a Secret of up to 1 MiB."""
     release = "A1b2" * 300_000
@@ -261,6 +266,7 @@ REPEATED_PIECES = [
     b'2026-05-04T01:59:00.1Z stderr F {"level":"info","msg":"reconciled","kind":"Secret"}\n',
     b'INFO: saved {"kind":"Secret","data":{"a":"b"}}\n',
     b"  password: |\n",
+    b"https://a/?key=b&url=/",
 ]
 
 
