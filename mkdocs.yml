@@ -54,6 +54,7 @@ nav:
       - triage.md
       - changes.md
       - post-mortem.md
+      - masking.md
   - Reference:
       - reference/python.md
       - reference/cli.md

@@ -15,9 +15,9 @@ from meshlab.model.masking.kubernetes import MAX_SECRET_BYTES, BoundExceeded, Sp
 from meshlab.model.masking.patterns import DOCUMENT, SecretPattern
 from meshlab.model.masking.prefilter import iter_suspect_lines
 
-SECRET, WITHHELD = b"\1", b"\2"
+SECRET, WITHHELD, KEY_ARRAY = b"\1", b"\2", b"\3"
 """The marks. Other bytes have the mark 0."""
-MARKED_RUN_PATTERN = re.compile(rb"\x01\x01*|\x02\x02*")
+MARKED_RUN_PATTERN = re.compile(rb"\x01\x01*|\x02\x02*|\x03\x03*")
 WITHHELD_LABEL = "withheld"
 
 _MAX_PREFIX_BYTES = 1 << 12
@@ -27,6 +27,7 @@ _COVERED_BYTES = 128
 """A keyword is skipped if this much text after it is marked. Otherwise a long secret would be read many times."""
 _ESCAPED_PATTERN = re.compile(rb'\\(?:n|u00|(?<=\{\\)")')
 """Shows that a string holds several lines, a shell command or a document."""
+_KEY_ARRAY_PATTERN = re.compile(rb"\d{1,3}(?:,\s*\d{1,3}){63}")
 _STRING_PATTERN = re.compile(rb'(?:[^"\\\n]++|\\.)++')
 """The text between two unescaped quotes."""
 
@@ -75,7 +76,8 @@ class Scanner:
             start, end = _align_to_escapes(self.data, start, end)
             indent = end - start - len(self.data[start:end].lstrip())  # Patterns may or may not include it.
             is_new = is_new or 0 in self.marks[start + indent : end]
-            self.marks[start:end] = self.marks[start:end].replace(b"\0", SECRET)
+            mark = KEY_ARRAY if _KEY_ARRAY_PATTERN.fullmatch(self.data, start, end) else SECRET
+            self.marks[start:end] = self.marks[start:end].replace(b"\0", mark)
         if is_new:
             self.counts[label] += 1
 

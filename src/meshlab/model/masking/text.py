@@ -8,7 +8,7 @@ from functools import lru_cache
 
 from meshlab.model.masking.commands import CREDENTIAL_NAME, SHORT_FLAGS
 from meshlab.model.masking.encodings import LogContent
-from meshlab.model.masking.scanner import MARKED_RUN_PATTERN, SECRET, Scanner
+from meshlab.model.masking.scanner import MARKED_RUN_PATTERN, WITHHELD, Scanner
 from meshlab.model.masking.vocabulary import SECRET_NAMES
 
 MASK = "********"
@@ -49,7 +49,7 @@ def mask_text(text: str) -> str:
     position = 0
     for run in MARKED_RUN_PATTERN.finditer(content.map_to_log(scanner.marks)):
         parts.append(data[position : run.start()].decode(errors="replace"))
-        parts.append(MASK if run[0].startswith(SECRET) else WITHHELD_NOTICE)
+        parts.append(WITHHELD_NOTICE if run[0].startswith(WITHHELD) else MASK)
         position = run.end()
     return "".join(parts) + data[position:].decode(errors="replace")
 

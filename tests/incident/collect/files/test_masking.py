@@ -163,7 +163,7 @@ def test_secret_with_comments_and_aliases_is_masked() -> None:
 def test_solana_key_array_is_masked(layout: dict[str, object]) -> None:
     text = json.dumps({"id": KEY_BYTES}, **layout)
 
-    assert json.loads(mask(text)) == {"id": [0]}
+    assert json.loads(mask(text)) == {"id": []}
     for script in (f"echo '{text}' > id.json", f"KEY={json.dumps(KEY_BYTES, **layout)} run"):
         assert not re.search(r"\d", mask_argument(script))
 

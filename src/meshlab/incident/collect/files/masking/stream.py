@@ -11,7 +11,7 @@ from itertools import chain, pairwise
 
 from meshlab.model.masking.encodings import LogContent
 from meshlab.model.masking.kubernetes import MAX_SECRET_BYTES
-from meshlab.model.masking.scanner import MARKED_RUN_PATTERN, WITHHELD, WITHHELD_LABEL, Scanner
+from meshlab.model.masking.scanner import KEY_ARRAY, MARKED_RUN_PATTERN, WITHHELD, WITHHELD_LABEL, Scanner
 
 MASK = b"x"
 WINDOW_BYTES = 2 * MAX_SECRET_BYTES
@@ -19,6 +19,8 @@ WINDOW_BYTES = 2 * MAX_SECRET_BYTES
 _MAX_LINE_BYTES = 1 << 16
 """A window ends at a line break, unless the line is longer than this."""
 _MASK_TABLE = bytes(byte if byte in b" \t\r\n" else MASK[0] for byte in range(256))
+_BLANK_TABLE = _MASK_TABLE.replace(MASK, b" ")
+"""An array of key bytes becomes empty, so that JSON stays valid."""
 
 
 class _Window:
@@ -34,7 +36,8 @@ class _Window:
             return self.data
         masked = bytearray(self.data)
         for run in MARKED_RUN_PATTERN.finditer(self.content.map_to_log(self.marks)):
-            masked[run.start() : run.end()] = _mask_value(self.data[run.start() : run.end()])
+            table = _BLANK_TABLE if run[0].startswith(KEY_ARRAY) else _MASK_TABLE
+            masked[run.start() : run.end()] = self.data[run.start() : run.end()].translate(table)
         return bytes(masked)
 
 
@@ -91,10 +94,3 @@ def _iter_windows(chunks: Iterable[bytes]) -> Iterator[_Window]:
             size = WINDOW_BYTES
     if buffer:
         yield _Window(bytes(buffer))
-
-
-def _mask_value(value: bytes) -> bytes:
-    """Return a mask of the same length. The numbers of a key array become one 0, so that JSON stays valid."""
-    masked = value.translate(_MASK_TABLE)
-    is_array = value.count(b",") == 63 and not value.strip(b"0123456789, \t\r\n")
-    return b"0" + masked[1:].replace(MASK, b" ") if is_array else masked
