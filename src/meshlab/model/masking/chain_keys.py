@@ -37,10 +37,8 @@ _CREDENTIAL_NAME_PATTERN = re.compile(
 _GENERATED_VALUE_PATTERN = re.compile(
     rb"(?=[^\d]*\d)(?:.*[A-Za-z\d]{20}|(?=.*[a-z])(?=.*[A-Z])|[\da-f]{8}(?:-[\da-f]{4}){3}-)"
 )
-_KEY_GAP = (
-    rb"(?:[\s\"'`=:,(\[<>|*-]|\\+[nrt]?|\d{1,2}[.)]"
-    rb"|(?i:is|was|as|to|hex|value|string|bytes|hexbytes|some|b)\b){1,120}+"
-)
+_FILLER_WORDS = rb"(?i:is|was|as|to|hex|value|string|bytes|hexbytes|some|b)\b"
+_KEY_GAP = rb"(?>[\s\"'`=:,(\[<>|*-]|\\+[nrt]?|\d{1,2}[.)]|%b){1,120}+" % _FILLER_WORDS
 """Punctuation and filler between a name and its value, as in ``key is: Some("`` or a numbered list."""
 
 _PROSE_WORDS = (
@@ -51,7 +49,7 @@ _PROSE_WORDS = (
 _WORD = rb"(?!%b\b)(?=[a-z]{0,7}[aeiouy])[a-z]{3,8}+(?![\w=])" % _PROSE_WORDS
 _ANY_WORD = rb"[A-Za-z\x80-\xff]{3,40}+(?![\w=])"
 _WORD_PATTERN = re.compile(rb"(?:(?<=\\[nt])|(?<!\\))[A-Za-z]{3,}")
-_WORD_GAP = rb"(?:[\s,\"'|-]|\\+[nrt]?|\d{1,2}[.):]){1,60}+"
+_WORD_GAP = rb"(?>[\s,\"'|-]|\\+[nrt]?|\d{1,2}[.):]){1,60}+"
 
 _MNEMONIC_PATTERN = re.compile(rb"\b%b(?:(?: |\r?\n +)%b){11,}" % (_WORD, _WORD))
 _QUOTED_PATTERN = re.compile(rb"[\"']([^\"'\\]+)\\*[\"']")
@@ -209,7 +207,7 @@ CHAIN_KEY_PATTERNS = (
         % _HEX_PREFILTER,
         re.compile(
             rb"(?P<name>[\w.-]{1,60}+)(?P<secret>[\\\"' ]*+[=:] *\[(?>[^\[\]]{1,200}+\w*+|\[[^\]\n]{0,80}\]){1,40}+"
-            rb"(?:%b)*+|(?:%b)++)" % (_KEY_GAP + _HEX_KEY, _KEY_GAP + _HEX_KEY)
+            rb"(?>%b)*+|(?>%b)++)" % (_KEY_GAP + _HEX_KEY, _KEY_GAP + _HEX_KEY)
         ),
         _names_key,
         _find_hex_keys,

@@ -56,7 +56,7 @@ class LogContent:
             if count:
                 self._removals.append(_Removal(text, pattern, len(kept)))
             text = shorter
-        self.text = text[1:]
+        self.text = text[1:] if self._removals else log
 
     def map_to_log(self, marks: bytearray) -> bytearray:
         """Return a mark for each byte of the log, given one for each byte of `text`. The rest is unmarked."""

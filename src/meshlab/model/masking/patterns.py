@@ -118,7 +118,7 @@ _YAML_ENTRY_PATTERN = re.compile(rb"\s*(?:[#-]|\S+:(?:\s|$))")
 _SECRET_FLAG = rb"(?i:-[\w.-]{0,60}?(?:%b|(?<=-)pass))" % SECRET_NAMES.encode()
 _DATA_KEY_PATTERN = re.compile(rb"(?<!meta)[dD]ata\b")
 _BASE64_PATTERN = re.compile(rb"[A-Za-z0-9+/=]+")
-_URL = rb"(?:[^\s\"'\\<>:=]++|\\u0026|:(?!//)|(?<!url)(?<!uri)(?<!path)=|=(?!/))++"
+_URL = rb"(?>[^\s\"'\\<>:=]++|\\u0026|:(?!//)|(?<!url)(?<!uri)(?<!path)=|=(?!/))++"
 """It stops where another URL or path starts, so that no text is read twice."""
 
 

@@ -28,7 +28,7 @@ _COVERED_BYTES = 128
 _ESCAPED_PATTERN = re.compile(rb'\\(?:n|u00|(?<=\{\\)")')
 """Shows that a string holds several lines, a shell command or a document."""
 _KEY_ARRAY_PATTERN = re.compile(rb"\d{1,3}(?:,\s*\d{1,3}){63}")
-_STRING_PATTERN = re.compile(rb'(?:[^"\\\n]++|\\.)++')
+_STRING_PATTERN = re.compile(rb'(?>[^"\\\n]++|\\.)++')
 """The text between two unescaped quotes."""
 
 

@@ -43,7 +43,7 @@ PUBLIC_TEXTS = (
     "node could not reach any peer after three tries because every known address timed out again",
     f'path="/var/lib/containerd/{HASH}" GET /orders/{HASH[:32]} HTTP/1.1',
 )
-FILLER = f"2026-05-04T01:58:00Z INFO imported block hash=0x{HASH} peers={'10.0.0.1:30303,' * 260}\n"
+FILLER = f"2026-05-04T01:58:00Z INFO imported block hash=0x{HASH} extra={'.' * 4000}\n"
 """Long lines keep the number of records, and so the time of a large file, low."""
 
 

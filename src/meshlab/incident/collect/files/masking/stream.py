@@ -14,7 +14,7 @@ from meshlab.model.masking.kubernetes import MAX_SECRET_BYTES
 from meshlab.model.masking.scanner import KEY_ARRAY, MARKED_RUN_PATTERN, WITHHELD, WITHHELD_LABEL, Scanner
 
 MASK = b"x"
-WINDOW_BYTES = 2 * MAX_SECRET_BYTES
+WINDOW_BYTES = MAX_SECRET_BYTES * 5 // 4
 """Each window is scanned once, with the windows before and after it as context."""
 _MAX_LINE_BYTES = 1 << 16
 """A window ends at a line break, unless the line is longer than this."""
@@ -48,24 +48,30 @@ def mask_secrets(chunks: Iterable[bytes], counts: Counter[str]) -> Iterator[byte
     """
     previous = _Window(b"")
     for current, following in pairwise(chain(_iter_windows(chunks), [_Window(b"")])):
-        windows = (previous, current, following)
-        scanner = Scanner(
-            b"".join(window.content.text for window in windows),
-            bytearray().join(window.marks for window in windows),
-        )
-        begin = len(previous.marks)
-        end = begin + len(current.marks)
-        if current.marks.endswith(WITHHELD):
-            scanner.withhold_from(end - 1)
-        scanner.scan(begin, end)
-        counts.update(scanner.counts)
-        marks = scanner.marks
-        previous.marks, current.marks, following.marks = marks[:begin], marks[begin:end], marks[end:]
+        counts.update(_scan_window(previous, current, following))
         if previous.data:
             yield previous.mask()
         previous = current
     if previous.data:
         yield previous.mask()
+
+
+def _scan_window(previous: _Window, current: _Window, following: _Window) -> Counter[str]:
+    """Mark the secrets whose keyword is in the current window, and return their number by type."""
+    windows = (previous, current, following)
+    scanner = Scanner(
+        b"".join(window.content.text for window in windows),
+        bytearray().join(window.marks for window in windows),
+    )
+    begin = len(previous.marks)
+    end = begin + len(current.marks)
+    if current.marks.endswith(WITHHELD):
+        scanner.withhold_from(end - 1)
+    scanner.scan(begin, end)
+    previous.marks = scanner.marks[:begin]
+    current.marks = scanner.marks[begin:end]
+    following.marks = scanner.marks[end:]
+    return scanner.counts
 
 
 def describe_withheld(counts: Counter[str]) -> str:
@@ -86,11 +92,10 @@ def _iter_windows(chunks: Iterable[bytes]) -> Iterator[_Window]:
         while len(buffer) > size:
             end = buffer.rfind(b"\n", max(size - _MAX_LINE_BYTES, 0), size) + 1 or size
             window = _Window(bytes(buffer[:end]))
-            if len(window.marks) <= MAX_SECRET_BYTES:  # It consists mostly of line prefixes.
+            if len(window.marks) <= MAX_SECRET_BYTES:  # Too much of it is line prefixes.
                 size *= 2
                 continue
             yield window
             del buffer[:end]
-            size = WINDOW_BYTES
     if buffer:
         yield _Window(bytes(buffer))
