@@ -8,6 +8,7 @@ from __future__ import annotations
 import fcntl
 import json
 import os
+import signal
 import struct
 import time
 from collections.abc import Callable
@@ -311,7 +312,8 @@ def crash_at_boundary(name: str, step: str) -> None:
         Path(marker).touch()
         if disk := os.environ.get("MESHLAB_TEST_POWER"):
             lose_power(Path(disk))
-        os.kill(os.getpid(), int(os.environ.get("MESHLAB_TEST_SIGNAL", "9")))
+        # Directed at this thread, which could run on after a SIGSTOP to the whole process.
+        signal.raise_signal(int(os.environ.get("MESHLAB_TEST_SIGNAL", "9")))
 
 
 def make_step(world: Path, name: str, kind: str, *needs: str, **overrides: object) -> Step:
