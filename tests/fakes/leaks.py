@@ -18,6 +18,10 @@ def _draw_word(rng: random.Random) -> str:
     return "q" + "".join(rng.choice("aeiou") + rng.choice("bdgklmnrstvz") for _ in range(3))
 
 
+def _encode(text: str) -> str:
+    return base64.b64encode(text.encode()).decode()
+
+
 _VALUES: dict[str, Callable[[random.Random], list[str]]] = {
     "HEX": lambda rng: [rng.randbytes(32).hex()],
     "ID": lambda rng: [rng.randbytes(16).hex()],
@@ -25,6 +29,8 @@ _VALUES: dict[str, Callable[[random.Random], list[str]]] = {
     "API": lambda rng: ["Zq7" + "".join(rng.choices(string.ascii_letters + string.digits, k=21))],
     "B58": lambda rng: ["".join(rng.choices(_BASE58, k=88))],
     "B64": lambda rng: [base64.b64encode(rng.randbytes(33)).decode()],
+    "KEYFILE64": lambda rng: [_encode(json.dumps(list(rng.randbytes(64))))],
+    "ENVFILE64": lambda rng: [_encode(f"{_draw_word(rng).upper()}_KEY=0x{rng.randbytes(32).hex()}")],
     "PASS": lambda rng: [_draw_word(rng)],
     "WORDS": lambda rng: [_draw_word(rng) for _ in range(6)],
     "BYTES": lambda rng: [", ".join(map(str, rng.randbytes(32)))],
@@ -41,6 +47,10 @@ LEAKS = (
     "args:\n- --mnemonic\n- <WORDS> <WORDS>\n  <WORDS> <WORDS>\n- --count",
     "env:\n- name: SEED_PHRASE\n  value: <WORDS>\n    <WORDS>\n- name: MODE",
     '{"mnemonic": [' + ", ".join(['"<PASS>"'] * 12) + "]}",
+    "ERROR words=[" + ",".join(['"<PASS>"'] * 12) + "]",
+    "cannot import " + ", ".join(["<PASS>"] * 24),
+    "env:\n- name: IDENTITY_B64\n  value: <KEYFILE64>",
+    "decoding <ENVFILE64> failed",
     "Recovery phrase:\n" + "\n".join(f"{number}. <PASS>" for number in range(1, 13)),
     # geth and its tools
     "+ geth --nodekeyhex <HEX> --http",

@@ -301,6 +301,14 @@ CHAIN_KEY_PATTERNS = (
         narrow=_find_unlabelled_mnemonics,
     ),
     SecretPattern(
+        "mnemonic",  # anywhere, as a list
+        (),
+        rb"\b(?:[a-z]{3,8}[\\\"']*, ?[\\\"']*){11,23}[a-z]{3}",
+        re.compile(rb"(?P<secret>%b(?:[\\\"']*+, ?[\\\"']*+%b){11,23})" % (_WORD, _WORD)),
+        lambda match: len(set(_WORD_PATTERN.findall(match["secret"]))) >= 10,
+        _find_words,
+    ),
+    SecretPattern(
         "password",  # geth's console and its `personal` API
         (b"unlockaccount", b"importrawkey", b"newaccount"),
         rb"\W",

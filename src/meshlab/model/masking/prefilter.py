@@ -13,7 +13,14 @@ from typing import Any, NamedTuple
 from meshlab.model.masking.chain_keys import CHAIN_KEY_PATTERNS
 from meshlab.model.masking.patterns import SECRET_PATTERNS, SecretPattern
 
-_PATTERNS = (*SECRET_PATTERNS, *CHAIN_KEY_PATTERNS)
+BASE64_TEXT = SecretPattern(
+    "encoded secret",
+    (),
+    rb"(?:[a-z][a-z0-9+/]{3}){20,}",  # The first digit of an ASCII character is a letter.
+    re.compile(rb"(?P<secret>(?:[C-Za-f][A-Za-z\d+/]{3}){20,}+[A-Za-z\d+/=]{0,4})"),
+)
+"""Text in base64. It is a secret only if the decoded text has one."""
+_PATTERNS = (*SECRET_PATTERNS, *CHAIN_KEY_PATTERNS, BASE64_TEXT)
 _ESCAPED_WHITESPACE = (rb"\\\\n", rb"\\n", rb"\r\n", rb"\n", rb"\t")
 
 

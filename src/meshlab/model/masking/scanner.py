@@ -6,6 +6,7 @@ document is withheld. So the result at any offset depends only on the text near 
 
 from __future__ import annotations
 
+import base64
 import re
 from collections import Counter
 
@@ -13,7 +14,7 @@ from meshlab.model.masking.documents import DocumentReader, find_document_end
 from meshlab.model.masking.encodings import map_to_escaped, unescape
 from meshlab.model.masking.kubernetes import MAX_SECRET_BYTES, BoundExceeded, Span
 from meshlab.model.masking.patterns import DOCUMENT, SecretPattern
-from meshlab.model.masking.prefilter import iter_suspect_lines
+from meshlab.model.masking.prefilter import BASE64_TEXT, iter_suspect_lines
 
 SECRET, WITHHELD, KEY_ARRAY = b"\1", b"\2", b"\3"
 """The marks. Other bytes have the mark 0."""
@@ -60,6 +61,8 @@ class Scanner:
     def _apply(self, pattern: SecretPattern, offset: int) -> None:
         try:
             spans = pattern.find_spans(self.data, offset)
+            if pattern is BASE64_TEXT:
+                spans = [span for span in spans if self._encodes_secret(*span)]
             if pattern.label != DOCUMENT:
                 self._mark(pattern.label, spans)
             elif spans:
@@ -69,6 +72,16 @@ class Scanner:
             if not self.marks.startswith(WITHHELD, error.offset):
                 self.counts[WITHHELD_LABEL] += 1
                 self.withhold_from(error.offset)
+
+    def _encodes_secret(self, start: int, end: int) -> bool:
+        if self._depth >= _MAX_ESCAPE_DEPTH:
+            return False
+        digits = self.data[start:end].partition(b"=")[0]
+        if len(digits) % 4 == 1:  # The text was cut off.
+            digits = digits[:-1]
+        inner = Scanner(base64.b64decode(digits + b"=="), depth=self._depth + 1)
+        inner.scan(0, len(inner.data))
+        return bool(inner.counts.total())
 
     def _mark(self, label: str, spans: list[Span]) -> None:
         is_new = False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import random
 from collections import Counter
@@ -39,6 +40,8 @@ PUBLIC_TEXTS = (
     f'Signature: {SIGNATURE} {{"txHash":"{SIGNATURE}"}} solana confirm {SIGNATURE}',
     f"identity keypair: {SIGNATURE[:44]} vote key: {SIGNATURE[:44]} --expected-genesis-hash {SIGNATURE[:44]}",
     "lighthouse bn --execution-jwt /secrets/jwt.hex --authrpc.jwtsecret /data/jwt.hex -p 9000",
+    "annotation " + base64.b64encode(f"imported block 7 with the hash 0x{HASH}".encode()).decode(),
+    'verbs: ["create", "delete", "get", "list", "patch", "update", "watch"]',
     "invalid mnemonic: the word count must be twelve; seed node refused",
     "node could not reach any peer after three tries because every known address timed out again",
     f'path="/var/lib/containerd/{HASH}" GET /orders/{HASH[:32]} HTTP/1.1',
@@ -129,6 +132,17 @@ def test_no_window_boundary_changes_the_result(encoding: str, monkeypatch: pytes
     for size in rng.sample(range(600, 1200), 5):
         monkeypatch.setattr(f"{stream}.WINDOW_BYTES", size)
         assert mask_stream(text) == expected
+
+
+@pytest.mark.parametrize("encoding", ["plain", "JSON", "JSON in JSON"])
+def test_no_window_cuts_a_colour_code(encoding: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    text = ENCODINGS[encoding](". " * 300 + "\x1b[32mpassword\x1b[0m=qidezoz next") + "\n"
+    stream = "meshlab.incident.collect.files.masking.stream"
+    monkeypatch.setattr(f"{stream}.MAX_SECRET_BYTES", 500)
+    monkeypatch.setattr(f"{stream}._MAX_LINE_BYTES", 20)
+    for size in range(600, len(text)):
+        monkeypatch.setattr(f"{stream}.WINDOW_BYTES", size)
+        assert "qidezoz" not in mask_stream(text)
 
 
 def write_long_value(size: int) -> str:

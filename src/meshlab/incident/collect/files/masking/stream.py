@@ -5,6 +5,7 @@ Whitespace and line endings are preserved. The mask character has no special mea
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from itertools import chain, pairwise
@@ -18,6 +19,7 @@ WINDOW_BYTES = MAX_SECRET_BYTES * 5 // 4
 """Each window is scanned once, with the windows before and after it as context."""
 _MAX_LINE_BYTES = 1 << 16
 """A window ends at a line break, unless the line is longer than this."""
+_CUT_COLOUR_PATTERN = re.compile(rb"(?:\x1b|\\+(?:u[01b]{0,4})?)(?:\[[0-9;]*)?\Z")
 _MASK_TABLE = bytes(byte if byte in b" \t\r\n" else MASK[0] for byte in range(256))
 _BLANK_TABLE = _MASK_TABLE.replace(MASK, b" ")
 """An array of key bytes becomes empty, so that JSON stays valid."""
@@ -83,6 +85,14 @@ def describe_withheld(counts: Counter[str]) -> str:
     return f"{subject} withheld as too long or too complex to mask"
 
 
+def _find_window_end(buffer: bytearray, size: int) -> int:
+    """Return the end of the last line. Within a long line, do not cut a colour code, which would then remain."""
+    if line_end := buffer.rfind(b"\n", max(size - _MAX_LINE_BYTES, 0), size) + 1:
+        return line_end
+    cut_code = _CUT_COLOUR_PATTERN.search(buffer, max(size - 64, 0), size)
+    return cut_code.start() if cut_code else size
+
+
 def _iter_windows(chunks: Iterable[bytes]) -> Iterator[_Window]:
     """Split a stream so that the content of each window but the last can hold the longest secret."""
     buffer = bytearray()
@@ -90,7 +100,7 @@ def _iter_windows(chunks: Iterable[bytes]) -> Iterator[_Window]:
     for chunk in chunks:
         buffer += chunk
         while len(buffer) > size:
-            end = buffer.rfind(b"\n", max(size - _MAX_LINE_BYTES, 0), size) + 1 or size
+            end = _find_window_end(buffer, size)
             window = _Window(bytes(buffer[:end]))
             if len(window.marks) <= MAX_SECRET_BYTES:  # Too much of it is line prefixes.
                 size *= 2
