@@ -19,6 +19,8 @@ from meshlab.model.call_log import log_call
 
 RETRY_DELAYS_S = (0.0, 0.5, 2.0)
 """The pause before each attempt of a write."""
+READ_TIMEOUT_S = 10.0
+"""Short, because a run can report a server that hangs only after its attempts have timed out."""
 _REJECTIONS = ("PreconditionFailed", "NoSuchKey")
 _TRANSIENT_KINDS = (ErrorKind.UNKNOWN_OUTCOME, ErrorKind.UNREACHABLE)
 
@@ -55,13 +57,14 @@ class Bucket:
             aws_profile=location.profile or target.aws_profile,
             clients=target.clients if target.clients and target.clients.aws else None,
         )
-        self.aws = self._s3 = AwsSession.for_target(account, attempts=2)
+        self.aws = self._s3 = AwsSession.for_target(account, attempts=2, read_timeout_s=READ_TIMEOUT_S)
         if location.endpoint and self.aws.emulated and account.clients is None:
             self._s3 = AwsSession(
                 account.region,
                 endpoint_url=location.endpoint,
                 credentials=_read_environment_key(),
                 attempts=2,
+                read_timeout_s=READ_TIMEOUT_S,
             )
         elif location.endpoint:
             self._s3.service_endpoints["s3"] = location.endpoint

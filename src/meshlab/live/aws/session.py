@@ -155,7 +155,12 @@ class AwsSession:
 
     @classmethod
     def for_target(
-        cls, target: Target, on_call: Callable[[AwsCallRecord], None] | None = None, *, attempts: int = 5
+        cls,
+        target: Target,
+        on_call: Callable[[AwsCallRecord], None] | None = None,
+        *,
+        attempts: int = 5,
+        read_timeout_s: float | None = None,
     ) -> AwsSession:
         """Create a session for a target's real or emulated AWS account."""
         return cls(
@@ -169,7 +174,7 @@ class AwsSession:
             attempts=attempts,
             settle_s=target.timeouts.read_lag,
             throttle_timeout_s=target.timeouts.retries,
-            read_timeout_s=max(10.0, target.timeouts.call),
+            read_timeout_s=read_timeout_s or max(10.0, target.timeouts.call),
             on_call=on_call,
         )
 
