@@ -142,6 +142,11 @@ def test_the_comment_names_restarts_and_erased_data() -> None:
     assert all(name in result.to_markdown() for name in ("ethereum-0", "ethereum-1", "chains/data-tron-1-0"))
 
 
+def test_an_option_in_the_comment_can_be_pasted() -> None:
+    cluster = with_data_disk(meshlab.load("hardened"), "worker-6", "15TB")
+    assert "`--resync tron@worker-6`" in cluster.check(against="hardened").to_markdown(verbose=True)
+
+
 def test_a_refused_transition_fails_although_both_designs_are_good() -> None:
     base = meshlab.load("hardened")
     older = base.update("vault-server", image="hashicorp/vault:2.0.3")

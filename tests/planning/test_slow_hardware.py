@@ -192,3 +192,13 @@ def test_a_shortage_without_a_forecast_does_not_hold(cluster: Cluster, short: tu
     assert sizing.status == "lost"
     assert [(item["subject"], item["resource"]) for item in sizing.to_dict()["exhaustions"]] == [short]
     assert not list_misfits(sizing.fixed)
+
+
+def test_a_slow_internal_network_fails_the_check() -> None:
+    def with_bandwidth(rate: str) -> Cluster:
+        return HARDENED.update("dc-1--dc-1", bandwidth=rate)
+
+    assert list_speed_findings(with_bandwidth("10Mbps")) == {("network-too-slow", "warning")}
+    assert not with_bandwidth("10Mbps").check(against=HARDENED, on=DAY).passed
+    result = with_bandwidth("5Gbps").check(against=HARDENED, on=DAY)
+    assert result.passed and any("dc-1--dc-1" in note for note in result.notes)

@@ -9,6 +9,7 @@ import pytest
 
 from meshlab.model import Topology
 from meshlab.model.spec import data_file, parse
+from meshlab.provision.request import OPTION_NAMES
 from meshlab.provision.transition.draft import Transition
 from meshlab.provision.transition.preview import preview_transition
 
@@ -73,6 +74,7 @@ REFUSED = {
         ("worker-5: ethereum-1", "worker-6: ethereum-1"),
         *ONE_TRON,
     ],
+    "chain network": [("role: ethereum\n", "role: ethereum\n    chain-network: sepolia\n")],
     "unsupported client": [("ethereum/client-go:v1.17.12", "nethermind/nethermind:1.35.0")],
     "encryption": [
         add_patch(
@@ -144,6 +146,17 @@ def test_patch_reboots_only_if_it_must(preview: Preview) -> None:
     assert preview(add_patch("{machine: {sysctls: {vm.swappiness: '1'}}}")) == Transition()
     files = "{machine: {files: [{path: /var/a, op: create, permissions: 420, content: a}]}}"
     assert preview(add_patch(files)).reboots
+
+
+def test_seal_needs_its_migration(preview: Preview) -> None:
+    assert preview(("seal: awskms", "seal: shamir")).operations == [
+        f"--{OPTION_NAMES['reseal']}".replace("_", "-")
+    ]
+
+
+def test_setting_that_is_not_deployed_is_named(preview: Preview) -> None:
+    [notice] = preview(("role: tron\n", "role: tron\n    priority: 10\n")).unapplied
+    assert "priority" in notice
 
 
 def test_old_refusal_hides_no_new_one() -> None:

@@ -222,6 +222,12 @@ def _check_capacity(before: DesignResults | None, after: DesignResults) -> Itera
         yield short.get(name) or earlier.get(name) or unknown[name]
 
 
+def list_slower_links(before: DesignResults, after: DesignResults) -> list[str]:
+    """Return the links whose bandwidth the change lowers."""
+    old = {link.name: link.bandwidth for link in before.topology.links}
+    return [link.name for link in after.topology.links if 0 < link.bandwidth < old.get(link.name, 0.0)]
+
+
 def list_compared_services(before: DesignResults | None, after: DesignResults) -> list[str]:
     """Return the services whose downtime is summed: the workloads of both designs, or else their internal services."""
     names = [name for name in list_summed_services(after.topology) if name in after.services]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from meshlab.model.components import is_specified
 from meshlab.model.errors import InputError
 from meshlab.model.loads import Load, list_loads, list_slow_uplinks
 from meshlab.model.topology import Topology
@@ -72,10 +73,35 @@ def check_disk_too_slow(topology: Topology) -> Iterator[Finding]:
             yield _downgrade_if_assumed(finding, load)
 
 
+def _check_internal_networks(topology: Topology, loads: list[Load]) -> Iterator[Finding]:
+    for site in topology.sites:
+        link = topology.link_between(site.name, site.name)
+        machines = {machine.name for machine in topology.machines if machine.site == site.name}
+        interfaces = [load for load in loads if load.quantity == "network" and load.subject in machines]
+        if not (link and interfaces and is_specified(link, "bandwidth")):
+            continue
+        load = max(interfaces, key=lambda load: load.needed)
+        if 0 < link.bandwidth < load.needed:
+            needed = load.format_amount(load.needed)
+            finding = Finding(
+                "network-too-slow",
+                "warning",
+                (link.name, load.subject),
+                f"{load.subject} needs {needed}, but the internal network of {site.name} gives"
+                f" {humanize_bandwidth(link.bandwidth)}",
+                "If the machine's traffic crosses that network, its workloads fall behind.",
+                f"bandwidth of {link.name}",
+                f"Raise the `bandwidth` of {link.name} to at least {needed}. {_NETWORK_OVERRIDE}",
+            )
+            yield _downgrade_if_assumed(finding, load)
+
+
 @review_rule("network-too-slow", sources=_SOURCES)
 def check_network_too_slow(topology: Topology) -> Iterator[Finding]:
-    """Flag network interfaces that cannot carry the traffic of their workloads."""
-    for load in _read_loads(topology):
+    """Flag network interfaces, and a site's internal network, that cannot carry the traffic of a machine."""
+    loads = _read_loads(topology)
+    yield from _check_internal_networks(topology, loads)
+    for load in loads:
         if load.quantity == "network" and load.is_short:
             finding = Finding(
                 "network-too-slow",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from datetime import date
@@ -25,6 +26,7 @@ from meshlab.planning.regressions import (
     describe_increase,
     list_compared_services,
     list_outweighed,
+    list_slower_links,
 )
 from meshlab.planning.report.formatting import span
 from meshlab.provision.transition.draft import Transition
@@ -99,6 +101,7 @@ class DesignCheck(Result):
         has_patches = any(resolve_talos_options(after.topology, m).patches for m in after.topology.machines)
         if has_patches and (self._transition.reconfigured or self._transition.reboots):
             yield "Of the settings in patches, only pod limits, reservations, labels and taints are analyzed."
+        yield from (f"{notice[0].upper()}{notice[1:]}." for notice in self._transition.unapplied)
         if refusal := self._transition.old_refusal:
             scope = " Its restarts may be incomplete." if before else ""
             yield f"`plan` refuses {'both specs' if before else 'the spec'}: {_first_sentence(refusal)}.{scope}"
@@ -112,6 +115,8 @@ class DesignCheck(Result):
                 yield f"Removed services: {join_truncated(removed, 4)}."
             if added := [name for name in after.services if name not in before.services]:
                 yield f"New services, whose downtime cannot fail the check: {join_truncated(added, 4)}."
+            if slower := list_slower_links(before, after):
+                yield f"Slower links, whose need between machines is unknown: {join_truncated(slower, 4)}."
             for name in list_outweighed(before, after):
                 yield f"The internal service {describe_increase(name, before, after)}; the workloads count more."
         if unavailable := after.headroom.unavailable:
@@ -233,5 +238,6 @@ def _limit_words(text: str) -> str:
 
 
 def _escape(text: str) -> str:
-    # The word joiner keeps GitHub from notifying a user whose name follows an @.
-    return escape_around_code(text).replace("@", "@\N{WORD JOINER}")
+    # The word joiner keeps GitHub from notifying a user whose name follows an @. Inside a word, as in the
+    # option `--resync tron@worker-3`, an @ notifies nobody.
+    return re.sub("(?<![A-Za-z0-9])@", "@\N{WORD JOINER}", escape_around_code(text))

@@ -36,6 +36,8 @@ class Transition:
         The data that is erased.
     last_copies
         The workloads of which no copy of the data remains in service.
+    unapplied
+        The plan's new notices about settings that it does not deploy.
     operations
         The options of `meshlab apply` that the change needs in addition to a plain apply.
     """
@@ -48,6 +50,7 @@ class Transition:
     outages: list[str] = field(default_factory=list)
     losses: list[DataLoss] = field(default_factory=list)
     last_copies: list[str] = field(default_factory=list)
+    unapplied: list[str] = field(default_factory=list)
     operations: list[str] = field(default_factory=list)
 
     @contextmanager

@@ -13,6 +13,7 @@ from meshlab.provision.transition.configs import compare_configs
 from meshlab.provision.transition.draft import Transition, build_draft
 from meshlab.provision.transition.infrastructure import compare_infrastructure
 from meshlab.provision.transition.workloads import compare_chains, compare_vault
+from meshlab.provision.unapplied import describe_unapplied_settings
 
 
 def preview_transition(base: Topology | None, topology: Topology) -> Transition:
@@ -23,7 +24,7 @@ def preview_transition(base: Topology | None, topology: Topology) -> Transition:
         target = Target("offline", Path(folder), clients=Clients())
         before = None if base is None else build_draft(base, target, mode)
         after = build_draft(topology, target, mode, before)
-    if before is None:
+    if base is None or before is None:
         return Transition(old_refusal=next(iter(after.refusals.values()), ""))
     transition = Transition(
         refusals=[text for system, text in after.refusals.items() if system not in before.refusals],
@@ -33,6 +34,12 @@ def preview_transition(base: Topology | None, topology: Topology) -> Transition:
         transition.refusals.append(
             "a running cluster cannot change between Omni and direct mode: restore `orchestrator`"
         )
+    old_notices = set(describe_unapplied_settings(base))
+    transition.unapplied += [
+        notice
+        for notice in describe_unapplied_settings(topology)
+        if notice not in old_notices and "does not apply" in notice
+    ]
     for compare in (compare_infrastructure, compare_configs, compare_vault, compare_chains):
         compare(before, after, transition)
     return transition
