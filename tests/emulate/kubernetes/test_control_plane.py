@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 from fakes.kubelab import LONG_TIMEOUTS, KubeLab, wait_for
 from fakes.pki import get_shared_ca
 from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.kubernetes.control_plane import ControlPlane, create_emulated_managers
-from meshlab.emulate.kubernetes.controllers.managers import EmulatedManagers
+from meshlab.emulate.kubernetes.controllers.managers import EmulatedManagers, _run_controllers
 from meshlab.emulate.kubernetes.server.apiserver import ApiServer
 from meshlab.emulate.kubernetes.server.credentials import ClientKeyPair, ControlPlaneTls
 from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
@@ -63,3 +66,34 @@ def test_control_plane_serves_and_acquires_leases(tmp_path: Path) -> None:
         finally:
             lab.run(plane.stop())
             lab.run(fabric.close())
+
+
+def test_informers_stop_although_the_manager_is_cancelled_twice() -> None:
+    async def cancel_twice() -> AsyncMock:
+        running, stopping = asyncio.Event(), asyncio.Event()
+
+        async def wait_and_set(event: asyncio.Event) -> None:
+            event.set()
+            await asyncio.Event().wait()
+
+        async def stop_slowly() -> None:
+            try:
+                await wait_and_set(running)
+            finally:
+                await wait_and_set(stopping)
+
+        async def stop_at_once() -> None:
+            await asyncio.Event().wait()
+
+        informers = AsyncMock()
+        controllers = [SimpleNamespace(name="a", run=run) for run in (stop_at_once, stop_slowly)]
+        manager = asyncio.create_task(_run_controllers(AsyncMock(), informers, controllers))
+        await running.wait()
+        manager.cancel()
+        await stopping.wait()
+        while not manager.done():
+            await asyncio.sleep(0)
+            manager.cancel()
+        return informers
+
+    asyncio.run(cancel_twice()).stop.assert_called_once()

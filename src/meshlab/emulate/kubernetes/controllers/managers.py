@@ -47,8 +47,10 @@ async def _run_controllers(
     finally:
         for task in tasks:
             task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-        await informers.stop()
+        try:
+            await asyncio.gather(*tasks, return_exceptions=True)
+        finally:  # A manager that has just lost its lease is cancelled again when it is stopped.
+            await informers.stop()
 
 
 class EmulatedManagers:
