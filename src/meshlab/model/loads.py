@@ -1,4 +1,4 @@
-"""What workloads need of each disk, network interface and uplink, and how fast these are.
+"""Compare the speed of each disk, network interface and uplink with the requirements of its workloads.
 
 This is the only comparison of speeds. `review` and `capacity` report its result, and `model.shortages` turns it into
 outages for `fail`, `availability` and `simulate`.
@@ -105,7 +105,7 @@ class Load:
         return format_in_unit(amount, self.unit)
 
     def describe(self) -> str:
-        """Return what is needed and what there is, as one sentence without a full stop."""
+        """Return the required and the available speed, as one sentence without a full stop."""
         part = {"network": "network interface"}.get(self.quantity, self.quantity)
         return (
             f"{join_truncated(self.users)} {'needs' if len(self.users) == 1 else 'need'} "
@@ -250,7 +250,7 @@ class _LoadCalculator:
         return Load(machine.name, "network", needs, rate, rate or math.inf, is_assumed)
 
     def iter_uplink_loads(self, site: Site) -> Iterator[Load]:
-        """Yield the site's route, and what remains of it without the fastest uplink if that is less."""
+        """Yield the load on the site's route, and on its backup uplink if that is slower."""
         routes = get_internet_routes(self._topology)
         low, high = routes.compute_bandwidth_range(site.name)
         if not low and site.place != "datacentre":

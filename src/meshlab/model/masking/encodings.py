@@ -1,4 +1,4 @@
-"""Recover what a program wrote from the way in which it was logged, and map marks on that text back.
+"""Remove line prefixes, colours and escapes from a log, and map marks back to the original bytes.
 
 A log collector puts a prefix on each line of a multi-line secret, and a structured logger escapes its line breaks.
 Undoing both lets each pattern describe only the plain form of a secret.
@@ -31,7 +31,7 @@ _REMOVALS = (
     (re.compile(rb"\n(?:%b)" % b"|".join(_LINE_PREFIXES)), b"\n"),
     (re.compile(_DOCKER_SUFFIX), b""),
 )
-"""Each pattern with what remains of a match. A literal first byte makes the search several times as fast."""
+"""Each pattern with its replacement. A literal first byte makes the search several times as fast."""
 
 _ESCAPE_PATTERN = re.compile(rb'\\(?:u00[0-7][0-9a-fA-F]|[nrt"\\/])')
 _ESCAPED_BYTES = {b"n": b"\n", b"r": b"\r", b"t": b"\t"}
