@@ -16,8 +16,8 @@ from meshlab.model.masking.patterns import SECRET_PATTERNS, SecretPattern
 BASE64_TEXT = SecretPattern(
     "encoded secret",
     (),
-    rb"(?:[a-z][a-z0-9+/]{3}){20,}",  # The first digit of an ASCII character is a letter.
-    re.compile(rb"(?P<secret>(?:[C-Za-f][A-Za-z\d+/]{3}){20,}+[A-Za-z\d+/=]{0,4})"),
+    rb"(?:[a-z][a-z0-9+/]{3}){20}[a-z0-9+/]*",  # For ASCII text, each group starts with a letter.
+    re.compile(rb"(?P<secret>(?:[C-Za-f][A-Za-z\d+/]{3}){20}[A-Za-z\d+/]*+=*)"),
 )
 """Text in base64. It is a secret only if the decoded text has one."""
 _PATTERNS = (*SECRET_PATTERNS, *CHAIN_KEY_PATTERNS, BASE64_TEXT)
