@@ -1,4 +1,4 @@
-"""Which chain replicas cannot keep up with their chain, because a disk or a network is too slow for them.
+"""Find the chain replicas that fall behind because a disk or a network is too slow.
 
 Such a replica is stale, like one without peers. A shortage that rests on an assumed value causes no outage.
 """
@@ -14,7 +14,7 @@ from meshlab.model.topology_cache import cache_per_topology
 
 
 class ChainShortages:
-    """The effect of the loads of one topology on its chain replicas.
+    """The chain outages that slow hardware causes in one topology.
 
     Attributes
     ----------

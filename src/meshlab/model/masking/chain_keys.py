@@ -143,7 +143,7 @@ def _is_key_array(match: Match) -> bool:
 
 
 def _is_base58_key(match: Match) -> bool:
-    """A transaction's signature has the same form as a key pair, so only a label tells them apart."""
+    """A transaction's signature has the same form as a key pair, so only a label distinguishes them."""
     return not match["secret"].islower() and not _SIGNATURE_LABEL_PATTERN.search(get_line_prefix(match)[-40:])
 
 
@@ -167,7 +167,7 @@ CHAIN_KEY_PATTERNS = (
         narrow=_find_key_bytes,
     ),
     SecretPattern(
-        "private key",  # 32 bytes, which only a name tells from a hash
+        "private key",  # 32 bytes after a key's name; a hash has the same form
         (b"secret", b"priv", b"seed", b"jwt", b"signingkey"),
         rb"\w*\W*(?:\w+\W*)?\[ *(?:[0-9]{1,3},|\r?$)",
         re.compile(rb"(?P<name>\w{1,40}+)[^\[\n]{0,30}\[\s*(?P<secret>\d{1,3}(?:,\s*\d{1,3}){31}),?\s*\]"),

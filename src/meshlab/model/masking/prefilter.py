@@ -75,7 +75,7 @@ def _find_word_start(text: bytes, offset: int) -> int:
 
 @cache
 def _compile_prefilters() -> tuple[Any, Any]:
-    """Return an expression that matches where any prefilter does, and a set that tells which of them match."""
+    """Return the union of all prefilters, and an RE2 set that identifies the matching ones."""
     import re2
 
     options = re2.Options()

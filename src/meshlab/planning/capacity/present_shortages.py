@@ -1,4 +1,4 @@
-"""List what is too small or too slow without any growth, so that no forecast says that it holds."""
+"""List the resources that are already too small or too slow, so that no forecast reports them as sufficient."""
 
 from __future__ import annotations
 

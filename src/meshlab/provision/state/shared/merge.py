@@ -10,7 +10,7 @@ from meshlab.provision.state.secret_store import REVISION_ENTRY
 
 
 class Merge(Enum):
-    """What to do with the bucket's version."""
+    """The action for a downloaded version of the state."""
 
     KEEP = auto()
     """This copy has all of it. The next upload delivers what the bucket lacks."""
@@ -42,7 +42,7 @@ def decide_merge(local: Revision, remote: Revision, base: Revision, *, ran_offli
 _CASES = {
     # (copy_has_remote, bucket_has_base, bucket_lacks_offline_run)
     (True, True, False): Merge.KEEP,  # equal, or an upload failed
-    (True, True, True): Merge.KEEP,  # nobody else has written since the offline run
+    (True, True, True): Merge.KEEP,  # the bucket is unchanged since the offline run
     (True, False, False): Merge.OLD_VERSION,
     (True, False, True): Merge.OLD_VERSION,
     (False, True, False): Merge.TAKE,  # a colleague has continued
