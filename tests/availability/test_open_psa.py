@@ -63,9 +63,8 @@ def test_aralia_probability_matches_scram(model: str, aralia: Path) -> None:
 def test_service_probability_matches_scram(service: str, tmp_path: Path) -> None:
     cluster = reference()
     file = tmp_path / "service.xml"
-    file.write_text(
-        to_open_psa(structure(cluster)[service], to_unavailabilities(collect_rates(cluster)), service)
-    )
+    rates = collect_rates(cluster, service)
+    file.write_text(to_open_psa(structure(cluster)[service], to_unavailabilities(rates), service))
     actual = availability(cluster, service)[service].unavailability
     assert [actual] == pytest.approx(list(run_scram(file).values()), rel=5e-6)
 
