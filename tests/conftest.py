@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 import typer.testing
-from hypothesis import Phase, settings
+from hypothesis import HealthCheck, Phase, settings
 
 from meshlab.gc_tuning import reduce_gc_frequency
 from support import collection
@@ -50,6 +50,7 @@ os.environ["SOURCE_DATE_EPOCH"] = "1796083200"
 settings.register_profile(
     "meshlab",
     deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],  # this check measures the host
     derandomize=True,
     phases=[phase for phase in Phase if phase is not Phase.explain],
 )

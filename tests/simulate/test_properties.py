@@ -6,7 +6,7 @@ import itertools
 from functools import cache
 from typing import Any
 
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshlab.model import InputError, Timeline, Topology
@@ -105,7 +105,7 @@ def assert_contiguous(timeline: Timeline) -> None:
             assert after.cause, f"{component} at {after.start}"
 
 
-@settings(max_examples=120, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=120, deadline=None)
 @given(st.lists(faults, max_size=5), st.integers(0, 4), st.integers(0, 3))
 def test_timelines_are_contiguous_and_deterministic(chosen: list[Fault], which: int, seed: int) -> None:
     topology = build_topologies()[which]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from unreliable_network import UnreliableNetwork
 
@@ -25,7 +25,7 @@ RAFT_SETTINGS = st.builds(
 )
 MAX_RECOVERY_TICKS = 1_000
 """Elections are random: without PreVote, 15 of 1,500 two-member groups had no new commit after 40 ticks."""
-hypothesis_settings = settings(max_examples=20, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+hypothesis_settings = settings(max_examples=20, deadline=None)
 
 
 def run_random_steps(network: UnreliableNetwork, seed: int, steps: int, *, changing: bool) -> None:

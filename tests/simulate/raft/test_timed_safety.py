@@ -7,7 +7,7 @@ import random
 
 import numpy as np
 import pytest
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from fakes.timer_group import TimerGroup
@@ -47,7 +47,7 @@ def make_faulty_environment(members: int, seed: int) -> RaftEnvironment:
     )
 
 
-@settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=40, deadline=None)
 @given(st.integers(1, 5), st.integers(0, 2**32), st.booleans())
 @pytest.mark.parametrize("timer_model", ["ticks", "timers"])
 def test_group_stays_safe_and_recovers(timer_model: str, members: int, seed: int, prevote: bool) -> None:
