@@ -90,26 +90,12 @@ def detect_clock_steps(evidence: Evidence) -> Iterator[IncidentFinding]:
                 f"the clock of {row.component} was set "
                 f"{'forward' if step_s > 0 else 'back'} by {humanize_duration(abs(step_s))}"
             )
-            yield IncidentFinding(
-                "clock-step",
-                row.component,
-                text,
-                get_time_bounds(row),
-                get_time_bounds(row),
-                None,
-                cite_rows([row]),
-            )
         elif direction := str(row.keys.get("way") or ""):
             text = f"the clock of {row.component} jumped {direction.lower()} by an unknown amount"
-            yield IncidentFinding(
-                "clock-step",
-                row.component,
-                text,
-                get_time_bounds(row),
-                get_time_bounds(row),
-                None,
-                cite_rows([row]),
-            )
+        else:
+            continue
+        time = get_time_bounds(row)
+        yield IncidentFinding("clock-step", row.component, text, time, time, None, cite_rows([row]))
 
 
 def find_certificate_rejections(evidence: Evidence, direction: str) -> list[EvidenceRow]:

@@ -11,6 +11,7 @@ import orjson
 from meshlab.incident.collect.files.names import make_printable
 from meshlab.incident.collect.files.source import UnreadFile
 from meshlab.model.formats import check_document
+from meshlab.model.sanitize import join_truncated
 
 FORMAT = "meshlab-collection-1"
 MANIFEST_PATTERN = re.compile(rb'\s*\{\s*"format":\s*"meshlab-collection-\d+"')
@@ -40,15 +41,6 @@ def list_missing_evidence(name: str, chunks: Iterable[bytes]) -> list[UnreadFile
     except (ValueError, KeyError, TypeError):
         return [UnreadFile(name, "is damaged, so gaps in the collection cannot be listed")]
     return [
-        UnreadFile(
-            source,
-            make_printable(
-                f"{failure} when asked for {descriptions[0]}{_format_remaining_count(descriptions)}: {reason}"
-            ),
-        )
-        for (source, failure, reason), descriptions in failures.items()
+        UnreadFile(source, make_printable(f"{failure} when asked for {join_truncated(wanted, 1)}: {reason}"))
+        for (source, failure, reason), wanted in failures.items()
     ]
-
-
-def _format_remaining_count(descriptions: list[str]) -> str:
-    return f" and {len(descriptions) - 1} more" if len(descriptions) > 1 else ""
