@@ -181,6 +181,7 @@ EXTREMES = [
     ("workloads.1.storage", "100TiB", FLEET),
     ("workloads.1.cores", 1000, FLEET),
     ("workloads.1.memory", "10TiB", FLEET),
+    ("workloads.1.planned-restarts", "1/d", "availability"),
     ("workloads.1.grace-period", "1s", "review"),
     ("applications.0.replicas", 1, FLEET, {"applications.0.machines": [], "applications.0.spread": ["node"]}),
     (

@@ -138,6 +138,8 @@ class Workload(Component):
     run_as_user: int | None = None
     expose: Exposure | None = None
     initial_data: InitialData | None = None
+    planned_restarts: float = 0.0
+    """Restarts of each chain replica per second. Only availability uses it; nothing is scheduled."""
 
     @property
     def is_blockchain(self) -> bool:

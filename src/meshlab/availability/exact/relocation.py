@@ -23,6 +23,7 @@ from meshlab.availability.trees.formula import (
     holds,
     list_events,
 )
+from meshlab.availability.trees.restarts import is_restart
 from meshlab.model import Topology, Workload
 from meshlab.model.components import Uplink
 from meshlab.model.platform.pod_replacement import find_failover_blocker
@@ -67,7 +68,11 @@ def correct_single_failures(
                 corrected[name] = all_of([corrected[name], Works(failed)])
                 events[name][failed] = None
             elif serves and failed in single_points[name]:
-                others = [event for event in events[name] if event != failed and event in topology]
+                others = [
+                    event
+                    for event in events[name]
+                    if event != failed and (event in topology or is_restart(event))
+                ]
                 recovered = all_of(map(Works, [*others, *_iter_delay_events(topology, name, failed)]))
                 corrected[name] = any_of([corrected[name], recovered])
     return corrected

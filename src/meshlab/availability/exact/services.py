@@ -29,10 +29,12 @@ from meshlab.availability.diagrams.cut_sets import CutSets, RankedCutSet, minima
 from meshlab.availability.exact.evaluate import evaluate_probabilities
 from meshlab.availability.exact.importance import Importance, compute_importance
 from meshlab.availability.exact.mission import Mission, analyse_mission, outages_per_second
+from meshlab.availability.exact.promise import Promise, analyse_promise
 from meshlab.availability.exact.shapes import ShapeCompiler
 from meshlab.availability.exact.structure import control_plane_formula, structure
 from meshlab.availability.trees.chain_recovery import extend_repairs
 from meshlab.availability.trees.delays import list_delay_suffixes
+from meshlab.availability.trees.durations import EventDurations
 from meshlab.availability.trees.formula import Formula, find_single_points, list_events, to_failure_circuit
 from meshlab.availability.trees.rates import (
     SAMPLES,
@@ -43,6 +45,7 @@ from meshlab.availability.trees.rates import (
     to_rates,
     to_unavailabilities,
 )
+from meshlab.availability.trees.restarts import is_restart, list_restart_suffixes
 from meshlab.model import InputError, Link, Reliability, Topology, UnknownComponent
 from meshlab.model.components import Uplink
 from meshlab.model.sanitize import join_truncated
@@ -68,7 +71,8 @@ class ServiceAvailability:
     `unrated` names the machines, zones, sites, links and Omni that the service depends on and that have no failure
     rate in the spec. They are treated as never failing, so the unavailability is then a lower bound.
     `single_points_of_failure` names every component whose failure alone takes the service down.
-    `recovery_unavailability` is the part of `unavailability` in which blockchain nodes restart, catch up or resync.
+    `recovery_unavailability` is the part of `unavailability` in which blockchain nodes restart, catch up or resync
+    after a failure, and `restart_unavailability` the part that planned restarts add.
     """
 
     service: str
@@ -82,6 +86,8 @@ class ServiceAvailability:
     unrated: tuple[str, ...] = ()
     single_points_of_failure: tuple[str, ...] = ()
     recovery_unavailability: float = 0.0
+    restart_unavailability: float = 0.0
+    promise: Promise | None = None
 
     @property
     def unknown(self) -> bool:
@@ -103,6 +109,7 @@ class ServiceAvailability:
             "interval": list(self.interval),
             "downtime_min_per_year": self.downtime_minutes_per_year,
             "recovery_min_per_year": self.recovery_unavailability * MINUTES_PER_YEAR,
+            "planned_restart_min_per_year": self.restart_unavailability * MINUTES_PER_YEAR,
             "minimal_cut_sets": {
                 "count": self.cut_set_count,
                 "top": [{"events": list(c.events), "probability": c.probability} for c in self.cut_sets],
@@ -113,6 +120,9 @@ class ServiceAvailability:
         }
         if self.mission:
             document["mission"] = self.mission.to_dict()
+        if self.promise:
+            answer = self.promise.to_dict()
+            document |= dict.fromkeys(answer) if self.unknown else answer
         return document
 
 
@@ -123,12 +133,13 @@ def availability(
     mission_seconds: float | None = None,
     samples: int = SAMPLES,
     seed: int = SEED,
+    objective: float | None = None,
 ) -> dict[str, ServiceAvailability]:
     """Compute the exact availability of every service, or of one, from failure rates and repair times.
 
     Components fail and are repaired independently; a shared dependency (zone, site, link, group, software) is a
     component of its own. Pods are rescheduled after the eviction delay if the control plane works and there is room.
-    A blockchain node is down until it is in sync again; see `trees.chain_recovery`.
+    A blockchain node is down until it is in sync again; see `trees.chain_recovery` and `trees.restarts`.
     Other recovery times, such as elections and unsealing, are excluded: use the simulator for those.
     The interval spans the 5th to 95th percentile when each uncertain rate is sampled from its own interval.
 
@@ -139,6 +150,8 @@ def availability(
         this also limits the `importance` of each ordinary workload.
     mission_seconds
         Also analyse a period of this many seconds that starts with every component healthy.
+    objective
+        Also compute the probability that a month's availability is below this fraction.
 
     Raises
     ------
@@ -147,7 +160,7 @@ def availability(
     """
     if service is not None and service not in topology.service_names:
         raise UnknownComponent(service, topology.service_names, "service")
-    solver = _ServiceSolver(topology, top, mission_seconds, samples, seed)
+    solver = _ServiceSolver(topology, top, mission_seconds, samples, seed, objective)
     formulas = structure(topology, only=[service] if service else topology.service_names)
     return {name: solver.solve(name, formula, bool(service)) for name, formula in formulas.items()}
 
@@ -239,10 +252,19 @@ def compile_service(formula: Formula) -> CompiledCircuit:
 class _ServiceSolver:
     """Solves the services of one topology. Workloads with the same shape and rates are solved once."""
 
-    def __init__(self, topology: Topology, top: int, seconds: float | None, samples: int, seed: int) -> None:
+    def __init__(
+        self,
+        topology: Topology,
+        top: int,
+        seconds: float | None,
+        samples: int,
+        seed: int,
+        objective: float | None = None,
+    ) -> None:
         self._topology = topology
         self._max_listed = top
         self._mission_s = seconds
+        self._objective = objective
         self._seed = seed
         self._rates = collect_rates(topology)
         self._draws = sample_unavailabilities(topology, samples, seed)
@@ -274,9 +296,12 @@ class _ServiceSolver:
             name for kind in ("site", "zone") for name in shared_components if topology[name].kind == kind
         ]
         trailing_components = [name for name in shared_components if name not in leading_components]
-        return ShapeCompiler(
-            leading_components, trailing_components, len(topology.components), list_delay_suffixes(topology)
-        )
+        suffixes = [*list_delay_suffixes(topology), *list_restart_suffixes(topology)]
+        return ShapeCompiler(leading_components, trailing_components, len(topology.components), suffixes)
+
+    @cached_property
+    def _durations(self) -> EventDurations:
+        return EventDurations(self._topology)
 
     def _find_shape(self, service: str, formula: Formula) -> tuple[Formula, dict[str, str]]:
         return self._shapes.canonicalize(formula) if service in self._applications else (formula, {})
@@ -345,10 +370,17 @@ class _ServiceSolver:
             for measure in result.importance
         )
         importance_limit = self._max_listed if service in self._applications and not detailed else None
-        single_points = restore_names(result.single_points_of_failure)
+        single_points = [
+            name for name in restore_names(result.single_points_of_failure) if not is_restart(name)
+        ]
+        promise = result.promise
+        if promise:
+            causes = (replace(c, events=tuple(sorted(restore_names(c.events)))) for c in promise.causes)
+            promise = replace(promise, causes=tuple(causes))
         return replace(
             result,
             service=service,
+            promise=promise,
             cut_sets=tuple(
                 RankedCutSet(c.probability, tuple(sorted(restore_names(c.events)))) for c in result.cut_sets
             ),
@@ -382,10 +414,16 @@ class _ServiceSolver:
         unavailability, importance = compute_importance(diagrams, p_down)
         recovery = unavailability - self._evaluate_downtime(diagrams, names, {}).point if extended else 0.0
         draws = np.array([self._get_draws(name, extended) for name in original_names.values()])
+        draws = draws.reshape(-1, self._zero_draws.size)
+        point = np.array([p_down.get(event, 0.0) for event in diagrams.events])
+        promise = None
+        if self._objective is not None:
+            durations = self._durations.list_for(service, original_names.values())
+            promise = analyse_promise(cut_sets, point, draws, durations, self._objective)
         return ServiceAvailability(
             service=service,
             unavailability=unavailability,
-            interval=_compute_interval(diagrams, draws.reshape(-1, self._zero_draws.size), unavailability),
+            interval=_compute_interval(diagrams, draws, unavailability),
             cut_set_count=count,
             cut_sets=tuple(islice(cut_sets.most_probable_first(p_down), self._max_listed)),
             importance=importance,
@@ -395,6 +433,8 @@ class _ServiceSolver:
             else analyse_mission(diagrams, event_rates, self._mission_s),
             single_points_of_failure=single_points,
             recovery_unavailability=max(0.0, recovery),
+            restart_unavailability=_compute_restart_part(diagrams, point),
+            promise=promise,
         )
 
     def _compile(self, service: str, formula: Formula) -> CompiledCircuit:
@@ -448,6 +488,15 @@ def _order_by_location(topology: Topology, names: Iterable[str]) -> list[str]:
         return higher_rank if higher_rank >= len(topology.control_plane) else -1, lower_rank, higher_rank
 
     return sorted(names, key=position)
+
+
+def _compute_restart_part(diagrams: CompiledCircuit, p_down: NDArray[np.float64]) -> float:
+    """Return the unavailability that planned restarts add."""
+    is_failure = np.array([not is_restart(event) for event in diagrams.events], bool)
+    if is_failure.all():
+        return 0.0
+    total, unplanned = evaluate_probabilities(diagrams, np.stack([p_down, p_down * is_failure], axis=1))
+    return max(0.0, float(total - unplanned))
 
 
 def _compute_interval(

@@ -12,6 +12,7 @@ from meshlab.availability.exact.relocation import correct_single_failures, list_
 from meshlab.availability.exact.rescheduling import Rescheduling
 from meshlab.availability.trees.delays import promotion_event, promotion_seconds
 from meshlab.availability.trees.formula import AllOf, Formula, Works, all_of, any_of, at_least
+from meshlab.availability.trees.restarts import ready_despite_restarts
 from meshlab.model import Component, MachineGroup, Overlay, RaftGroup, Service, Topology, Workload
 from meshlab.model.components import LoadBalancer
 from meshlab.model.dependencies.paths import Instance
@@ -21,6 +22,7 @@ from meshlab.model.serving import (
     Conditions,
     control_plane_available,
     raft_available,
+    replica_hosts,
     services_available,
 )
 from meshlab.simulate.run.steady_state import PermanentFailures
@@ -74,6 +76,11 @@ class _FormulaBuilder(Conditions[Formula]):
         return super().nodes_of(component)
 
     def pods_ready(self, workload: Workload, count: int) -> Formula:
+        if workload.planned_restarts:
+            replicas = [
+                (host, self.can_serve(workload, host)) for host in replica_hosts(self.topology, workload)
+            ]
+            return self._share(ready_despite_restarts(workload, count, replicas))
         if workload.is_managed:  # Its pods are never rescheduled.
             return super().pods_ready(workload, count)
         return self._rescheduling.pods_ready(workload, count)
@@ -165,7 +172,8 @@ def structure(
     Notes
     -----
     The discovery service appears in no formula, because established tunnels do not need it. The formula of a
-    workload that can be rescheduled also contains the events of `meshlab.availability.trees.delays`.
+    workload that can be rescheduled also contains the events of `meshlab.availability.trees.delays`, and that of a
+    chain with planned restarts those of `meshlab.availability.trees.restarts`.
 
     Examples
     --------

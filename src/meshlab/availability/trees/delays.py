@@ -8,7 +8,7 @@ other component. "X failover delay" is the same for the promotion of a database 
 from __future__ import annotations
 
 from functools import cache, lru_cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model.platform.pod_replacement import find_failover_blocker
 
@@ -17,6 +17,14 @@ if TYPE_CHECKING:
     from meshlab.model.platform.platform import ServingGroup
 
 _QUANTILES = 200
+
+
+class Delay(NamedTuple):
+    """The seconds from the failure of a component until its pods are replaced, unless it is repaired before."""
+
+    component: str
+    repair: Distribution
+    seconds: float
 
 
 @cache
@@ -71,6 +79,14 @@ def list_delay_suffixes(topology: Topology) -> list[str]:
 
 def delay_shares(topology: Topology) -> dict[str, tuple[float, float]]:
     """Return each event's probability, and the mean repair time of its component in seconds."""
+    return {
+        event: (_compute_delay_share(delay.repair, delay.seconds), delay.repair.mean)
+        for event, delay in collect_delays(topology).items()
+    }
+
+
+def collect_delays(topology: Topology) -> dict[str, Delay]:
+    """Return the delay that each event stands for."""
     delays = sorted(
         {
             replacement_seconds(workload)
@@ -78,7 +94,7 @@ def delay_shares(topology: Topology) -> dict[str, tuple[float, float]]:
             if not find_failover_blocker(workload)
         }
     )
-    shares = {}
+    events = {}
     promotion_delays = _list_promotion_delays(topology)
     for component in topology if delays or promotion_delays else ():
         machine_count = len(topology.machines_in(component.name))
@@ -93,16 +109,12 @@ def delay_shares(topology: Topology) -> dict[str, tuple[float, float]]:
                 / _get_default_mean("node.eviction-rate")
             )
             for seconds in delays:
-                shares[delay_event(component.name, seconds)] = (
-                    _compute_delay_share(repair, seconds + mean_queue_wait_s),
-                    repair.mean,
+                events[delay_event(component.name, seconds)] = Delay(
+                    component.name, repair, seconds + mean_queue_wait_s
                 )
             for seconds in promotion_delays:
-                shares[promotion_event(component.name, seconds)] = (
-                    _compute_delay_share(repair, seconds),
-                    repair.mean,
-                )
-    return shares
+                events[promotion_event(component.name, seconds)] = Delay(component.name, repair, seconds)
+    return events
 
 
 @lru_cache(maxsize=1_000)

@@ -12,6 +12,7 @@ import numpy as np
 
 from meshlab.availability.trees.chain_recovery import extend_repairs
 from meshlab.availability.trees.delays import delay_shares
+from meshlab.availability.trees.restarts import collect_restarts
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
@@ -41,7 +42,7 @@ class ComponentRates:
 
 
 def collect_rates(topology: Topology, service: str | None = None) -> dict[str, ComponentRates]:
-    """Return the rates of every component that can fail and of every eviction delay.
+    """Return the rates of every component that can fail, every eviction delay and every planned restart.
 
     A component without a repair time is never down. A delay's rates make each failure count as one outage.
     With `service`, repairs include the recovery of the blockchain nodes that it needs.
@@ -51,11 +52,16 @@ def collect_rates(topology: Topology, service: str | None = None) -> dict[str, C
         for name, (share, mean_repair_s) in delay_shares(topology).items()
     }
     extended = extend_repairs(topology, service) if service else {}
-    return delays | {
-        component.name: to_rates(extended.get(component.name, component.reliability))
-        for component in topology
-        if component.reliability and component.reliability.rate > 0
-    }
+    restarts = {event: to_rates(reliability) for event, reliability in collect_restarts(topology).items()}
+    return (
+        delays
+        | restarts
+        | {
+            component.name: to_rates(extended.get(component.name, component.reliability))
+            for component in topology
+            if component.reliability and component.reliability.rate > 0
+        }
+    )
 
 
 def to_rates(reliability: Reliability) -> ComponentRates:
@@ -80,6 +86,8 @@ def sample_unavailabilities(
     Apostolakis and Kaplan, Pitfalls in risk calculations, Reliability Engineering 2, 1981.
     """
     draws = {name: np.broadcast_to(share, samples) for name, (share, _) in delay_shares(topology).items()}
+    for event, restart in collect_restarts(topology).items():
+        draws[event] = np.broadcast_to(restart.unavailability, samples)
     for component in topology:
         reliability = component.reliability
         if reliability is None or reliability.rate <= 0 or reliability.repair.mean <= 0:

@@ -417,6 +417,9 @@ class WorkloadSpec(ApplicationSpec):
     initial_data: InitialDataSpec | None = Field(
         None, description="Archive from which an empty replica starts."
     )
+    planned_restarts: Frequency = Field(
+        0.0, description="How often each chain replica restarts, such as 12/y."
+    )
 
 
 class LoadBalancerSpec(ComponentSpec):

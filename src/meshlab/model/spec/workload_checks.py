@@ -15,7 +15,7 @@ from meshlab.model.spec.source_map import KeyPath
 from meshlab.model.spec.violation import SpecViolation
 from meshlab.model.suggestions import suggest_names
 
-_CHAIN_KEYS = ("files", "run-as-user", "expose", "initial-data")
+_CHAIN_KEYS = ("files", "run-as-user", "expose", "initial-data", "planned-restarts")
 
 
 def iter_workloads(spec: Spec) -> Iterator[tuple[KeyPath, ApplicationSpec]]:
@@ -99,7 +99,8 @@ def check_chain_settings(spec: Spec) -> Iterator[SpecViolation]:
         client_by_key = {"consensus-args" if client.image else "args": client for client in clients}
         allowed = (*client_by_key, *_CHAIN_KEYS) if clients else ()
         for key in ("args", "consensus-args", *_CHAIN_KEYS):
-            if key not in allowed and getattr(workload, key.replace("-", "_")) not in (None, ()):
+            field = key.replace("-", "_")
+            if key not in allowed and getattr(workload, field) != type(workload).model_fields[field].default:
                 owner = "a chain with a consensus client" if key == "consensus-args" else "a chain"
                 message = f"{workload.name} sets `{key}`, which only {owner} has"
                 hint = "remove it" if workload.role else "add the chain's `role`, or remove it"
