@@ -11,6 +11,7 @@ import meshlab
 from meshlab.availability import availability
 from meshlab.availability.exact.services import DowntimeSampler
 from meshlab.model.components import Uplink
+from meshlab.model.recovery import estimate_recovery
 from meshlab.parameters import Parameters
 from support.workload_clusters import YEAR_S
 
@@ -27,13 +28,13 @@ def test_ethereum_downtime_matches_arithmetic(controller: str, evicted: float) -
     """All times are in minutes. The uplink outages that exceed 350 s evict an imported pod without tolerations."""
     uplink, site, machine = compute_mean(30, 1.2), compute_mean(120, 1), compute_mean(480, 1)
     boot, warm_up, resync = compute_mean(4, 0.4), compute_mean(3, 0.6), compute_mean(360, 0.25)
-    replay = (1 / 12) / (
-        21 - 1 / 12
-    )  # per minute of lag; 21 blocks/s is the harmonic mean of the replay rate
+    # Per minute of lag. 3.92 blocks/s is the harmonic mean of the consensus client's rate.
+    replay = (1 / 12) / (3.92 - 1 / 12)
+    restart = (boot + warm_up) * (1 + replay) - 0.6 * replay  # A node within 0.6 minutes of the head serves.
     recovery = (
-        3 * (evicted * (53 / 60 + warm_up) + replay * uplink)
-        + 0.3 * (boot + warm_up + replay * site)
-        + (0.08 - 0.008) * (boot + warm_up + replay * machine)
+        3 * (evicted * (53 / 60 + warm_up) * (1 + replay) + replay * (uplink - 0.6))
+        + 0.3 * (restart + replay * site)
+        + (0.08 - 0.008) * (restart + replay * machine)
         + 0.008 * (boot + resync)
     )
     row = REFERENCE.update("ethereum", object=controller).availability().to_frame().loc["ethereum"]
@@ -108,9 +109,10 @@ def sample_downtime(cluster, role: str, years: int, rng) -> tuple[float, float]:
             for a, b, kind in draw_outages(machine.name, POWERED_OFF)
         ]
         outages = merge(shared + own)
+        recovery = estimate_recovery(cluster, cluster[role], machine.name)
         speeds = (
-            table.distribution(f"{role}.{key}").sample(rng, len(outages)).tolist()
-            for key in ("warm-restart", "catch-up", "resync")
+            speed.sample(rng, len(outages)).tolist()
+            for speed in (recovery.warm_restart, recovery.catch_up, recovery.resync)
         )
         periods = []
         for (start, end, kind), *speed in zip(outages, *speeds, strict=True):

@@ -15,6 +15,8 @@ from hypothesis import strategies as st
 from fakes.priced_clusters import make_busy_reference
 from meshlab.availability import availability
 from meshlab.model import Distribution, InputError, MachineGroup, Reliability, Topology, UnknownComponent
+from meshlab.model.inputs import Inputs
+from meshlab.model.profiles import CHAINS
 from meshlab.model.spec import reference
 from meshlab.planning.capacity import forecast
 from meshlab.planning.cost import monthly_cost
@@ -217,13 +219,8 @@ def test_repair_time_with_spare_matches_simulation() -> None:
     cluster = reference()
     for worker in cluster.workers:
         cluster = cluster.with_component(replace(worker, reliability=Reliability(rate, repair)))
-    resync = Distribution.constant(2_000.0)
-    from unittest.mock import patch
-
-    from meshlab.parameters import Parameters
-
-    with patch.object(Parameters, "distribution", lambda self, name: resync):
-        with_spare = with_spare_workers(cluster, "1")
+    measured = tuple((f"{role}.resync", Distribution.constant(2_000.0)) for role in CHAINS)
+    with_spare = with_spare_workers(replace(cluster, inputs=Inputs(parameters=measured)), "1")
     mean_repairs_s = [with_spare.machine(f"worker-{i}").reliability.repair.mean for i in (1, 2, 3)]  # type: ignore[union-attr]
 
     rng = np.random.default_rng(8)

@@ -5,8 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from meshlab.model.distribution import Distribution
+
 if TYPE_CHECKING:
     from meshlab.model.parsing.table import CsvTable
+
+ParameterValues = tuple[tuple[str, Distribution], ...]
+"""Model parameters that differ from the bundled ones, by name."""
 
 
 @dataclass(frozen=True)
@@ -93,8 +98,9 @@ class Measurement:
 
 @dataclass(frozen=True)
 class Inputs:
-    """The user's tables by kind, measured usage, and notes on the series that were not used."""
+    """The user's tables by kind, measured usage, notes on the series that were not used, and own parameters."""
 
     tables: tuple[tuple[str, CsvTable], ...] = ()
     measurements: tuple[Measurement, ...] = ()
     notes: tuple[str, ...] = ()
+    parameters: ParameterValues = ()

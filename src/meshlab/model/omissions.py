@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from typing import Literal
 
 from meshlab.model.components import Firewall, Link, Uplink
-from meshlab.model.internet import get_internet_routes, list_chain_sites
 from meshlab.model.reachability import assumes_private_route, find_pairs
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.settings import VXLAN_OVERHEAD_BYTES
@@ -28,7 +27,6 @@ _SLOW_LINK_S = 0.25
 _DEFAULT_ETCD_QUOTA = 2 * 2**30
 _MIN_CONTROL_PLANE_MEMORY = 2 * 2**30
 _MIN_CONTROL_PLANE_CORES = 2
-_SLOW_DOWNLOAD_S = 12 * 3600
 
 
 @dataclass(frozen=True)
@@ -52,13 +50,6 @@ def _find_slow_links(topology: Topology) -> Iterable[str]:
 def _find_narrow_links(topology: Topology) -> Iterable[str]:
     links: list[Link | Uplink] = [*topology.links, *topology.get_components(Uplink)]
     return (link.name for link in links if 0 < link.bandwidth < _LOW_BANDWIDTH_BPS)
-
-
-def _find_slow_downloads(topology: Topology) -> Iterable[str]:
-    for site, chains in list_chain_sites(topology).items():
-        bits = 8 * max(topology.workload(name).storage for name in chains)
-        if 0 < get_internet_routes(topology).compute_bandwidth(site) * _SLOW_DOWNLOAD_S < bits:
-            yield f"the uplink of {site}"
 
 
 def _find_unknown_backups(topology: Topology) -> Iterable[str]:
@@ -169,12 +160,6 @@ OMISSIONS = (
     Omission("`latency`", _STEADY, _find_slow_links, "no request or heartbeat times out; see `latency`"),
     Omission("`latency`", ("simulate",), _find_slow_links, "it delays only Raft messages; see `latency`"),
     Omission("`bandwidth`", _ALL, _find_narrow_links, _SEE_LATENCY),
-    Omission(
-        "`bandwidth`",
-        ("simulate", "availability"),
-        _find_slow_downloads,
-        "downloading a full volume takes over 12 h, so a resync may take longer than shown",
-    ),
     Omission(
         "the backup uplink",
         _ALL,

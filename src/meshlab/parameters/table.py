@@ -22,6 +22,7 @@ from meshlab.model.parsing.table import TableRow, parse_table, raise_problems
 from meshlab.model.units import UNITS
 
 if TYPE_CHECKING:
+    from meshlab.model.inputs import ParameterValues
     from meshlab.model.topology import Topology
 
 
@@ -161,6 +162,14 @@ class Parameters:
     @cached_property
     def _items(self) -> tuple[tuple[str, Parameter], ...]:
         return tuple(sorted(self.rows.items()))
+
+    @cached_property
+    def overrides(self) -> ParameterValues:
+        """The values that replace bundled ones."""
+        bundled = _load_bundled_table("parameters.csv")
+        return tuple(
+            (name, row.value) for name, row in self._items if row.value != bundled.get(name, row).value
+        )
 
     def __getstate__(self) -> dict[str, dict[str, Parameter]]:
         return {"rows": dict(self.rows)}

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 
 from meshlab.model.components import Workload
 from meshlab.model.disks import find_volume_disk
-from meshlab.model.first_sync import describe_first_sync
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import LOST_NODE_TAINTS
+from meshlab.model.recovery import estimate_recovery
 from meshlab.model.topology import Topology
 from meshlab.model.volume_layout import DATA_VOLUME, list_client_volumes
 from meshlab.review.interface import Finding, is_specified, join_names, review_rule
@@ -147,7 +147,7 @@ def check_chain_first_sync(topology: Topology) -> Iterator[Finding]:
             "chain-first-sync",
             "info",
             (workload.name,),
-            f"the first sync of {workload.name} takes {describe_first_sync(workload)}",
+            f"the first sync of {workload.name} takes {estimate_recovery(topology, workload).describe_first_sync()}",
             "A replica serves nothing until it has synced, and it syncs again after a lost disk.",
             f"workloads {workload.name}: initial-data",
             "To start from a database snapshot, set `initial-data: {url: URL, checksum: md5:HEX}`."

@@ -21,11 +21,11 @@ from meshlab.model.failover import failover_assumptions
 from meshlab.model.internet import list_uplink_assumptions
 from meshlab.model.omissions import list_omissions
 from meshlab.model.reachability import cannot_join_cluster
+from meshlab.model.recovery import estimate_recovery
 from meshlab.model.scope import (
     PARTIAL_RESULT,
     compute_scope,
 )
-from meshlab.parameters.resync import estimate_resync
 from meshlab.planning.assumptions import describe_assumed_fields
 from meshlab.review.interface import join_names
 from meshlab.views.shortlist import most_affected
@@ -119,9 +119,9 @@ class Availability(Result):
                 "An operator is assumed to restore a snapshot at once whenever that is faster than replaying blocks."
             )
             notes += [
-                f"After a lost disk, {role} syncs in {resync}."
-                for role in sorted({chain.role for chain in chains if not chain.initial_data})
-                if (resync := estimate_resync(role)).is_manual
+                f"After a lost disk, {chain.name} syncs in {recovery.describe_resync()}."
+                for chain in dict.fromkeys(chains)
+                if (recovery := estimate_recovery(self._topology, chain)).is_manual or recovery.unknown
             ]
         if self._topology.get_components(Uplink) and len(self._topology.sites) > 1:
             notes.append(

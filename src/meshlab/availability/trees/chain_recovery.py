@@ -7,6 +7,7 @@ The rules are those of `simulate.layers.chains`, for a failure that does not int
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import lru_cache
@@ -16,6 +17,7 @@ import numpy as np
 
 from meshlab.model import Component, Distribution, Machine, MachineGroup, Reliability, Topology, Workload
 from meshlab.model.internet import get_internet_routes
+from meshlab.model.recovery import ChainRecovery, SyncTime, estimate_recovery
 from meshlab.model.serving import control_plane_available, list_dependency_edges, node_ready
 from meshlab.model.shortages import get_chain_shortages
 from meshlab.model.units import UNITS
@@ -65,17 +67,17 @@ def _iter_recoveries(
     topology: Topology, chain: Workload, machine: Machine
 ) -> Iterator[tuple[str, Reliability, float]]:
     """Yield each component that stops one replica, with the mean seconds from its repair until the replica serves."""
-    role = chain.role
+    speeds = estimate_recovery(topology, chain, machine.name)
     groups = (
         g.name for g in topology.get_components(MachineGroup) if g.reliability and machine.name in g.machines
     )
     for name in filter(None, (chain.name, machine.name, machine.host, machine.zone, machine.site, *groups)):
         if reliability := _get_reliability(topology[name]):
             boot_s = 0.0 if name == chain.name else machine.boot.mean
-            recovery_s = _compute_restart(role, reliability.repair, boot_s)
+            recovery_s = _compute_restart(speeds, reliability.repair, boot_s)
             if name == machine.name and chain.volume == "local":
-                resync_s = boot_s + _get_mean(f"{role}.resync")
-                recovery_s += _compute_disk_share(machine, reliability) * (resync_s - recovery_s)
+                resync_s = boot_s + float(_sample(speeds.resync, "resync").mean())
+                recovery_s += _compute_disk_share(topology, machine, reliability) * (resync_s - recovery_s)
             yield name, reliability, recovery_s
     narrowed_hops = get_chain_shortages(topology).narrowed_hops.get(machine.site, {})
     for hop in (narrowed_hops.get(hop, hop) for hop in get_internet_routes(topology).hops[machine.site]):
@@ -89,51 +91,58 @@ def _iter_recoveries(
         evicts = (
             chain.evictable and not node_ready(failures, machine.name) and control_plane_available(failures)
         )
-        yield (
-            name,
-            reliability,
-            _compute_reconnection(role, reliability.repair.scaled(overlap), evicts) / overlap,
+        eviction_s = _get_mean(topology, "node.grace") + _get_mean(topology, "node.toleration")
+        recovery_s = _compute_reconnection(
+            speeds,
+            reliability.repair.scaled(overlap),
+            eviction_s if evicts else math.inf,
+            _get_mean(topology, "pod.restart"),
         )
+        yield name, reliability, recovery_s / overlap
 
 
-def _compute_disk_share(machine: Machine, reliability: Reliability) -> float:
+def _compute_disk_share(topology: Topology, machine: Machine, reliability: Reliability) -> float:
     """Return the fraction of a machine's failures in which it loses a data disk."""
     disk_count = max(1, sum(not disk.system for disk in machine.disks))
-    return min(1.0, disk_count * _get_mean("disk.yearly-loss") / (reliability.rate * UNITS["duration"]["y"]))
+    yearly_losses = disk_count * _get_mean(topology, "disk.yearly-loss")
+    return min(1.0, yearly_losses / (reliability.rate * UNITS["duration"]["y"]))
 
 
 @lru_cache(maxsize=1_000)
-def _compute_restart(role: str, repair: Distribution, boot_s: float) -> float:
-    delay_s = boot_s + _sample_parameter(f"{role}.warm-restart")
-    return _compute_mean_recovery(role, _sample(repair, "repair"), delay_s)
+def _compute_restart(speeds: ChainRecovery, repair: Distribution, boot_s: float) -> float:
+    delay_s = boot_s + _sample(speeds.warm_restart, "warm-restart")
+    return _compute_mean_recovery(speeds, _sample(repair, "repair"), delay_s)
 
 
 @lru_cache(maxsize=1_000)
-def _compute_reconnection(role: str, outage: Distribution, evicts: bool) -> float:
-    """With `evicts`, the node also loses the control plane, so a long outage ends with a restart of the pod."""
+def _compute_reconnection(
+    speeds: ChainRecovery, outage: Distribution, eviction_s: float, pod_restart_s: float
+) -> float:
+    """An outage that lasts longer than `eviction_s` ends with a restart of the pod."""
     outage_s = _sample(outage, "repair")
-    is_evicted = evicts & (outage_s > _get_mean("node.grace") + _get_mean("node.toleration"))
-    restart_s = _get_mean("pod.restart") + _sample_parameter(f"{role}.warm-restart")
-    return _compute_mean_recovery(role, outage_s, is_evicted * restart_s)
+    restart_s = pod_restart_s + _sample(speeds.warm_restart, "warm-restart")
+    return _compute_mean_recovery(speeds, outage_s, (outage_s > eviction_s) * restart_s)
 
 
-def _compute_mean_recovery(role: str, outage_s: NDArray[np.float64], delay_s: NDArray[np.float64]) -> float:
+def _compute_mean_recovery(
+    speeds: ChainRecovery, outage_s: NDArray[np.float64], delay_s: NDArray[np.float64]
+) -> float:
     """Return the mean of the delay plus the faster of a replay and a snapshot restore."""
-    block_rate = 1 / _get_mean(f"{role}.block-time")
-    lag_blocks = np.maximum(0, (outage_s + delay_s) * block_rate - _get_mean(f"{role}.health-limit"))
-    net_rate = np.maximum(_sample_parameter(f"{role}.catch-up") - block_rate, 1e-12)
-    return float(np.mean(delay_s + np.minimum(lag_blocks / net_rate, _sample_parameter(f"{role}.resync"))))
+    lag_blocks = np.maximum(0, (outage_s + delay_s) * speeds.block_rate - speeds.health_limit)
+    net_rate = np.maximum(_sample(speeds.catch_up, "catch-up") - speeds.block_rate, 1e-12)
+    return float(np.mean(delay_s + np.minimum(lag_blocks / net_rate, _sample(speeds.resync, "resync"))))
+
+
+def _get_mean(topology: Topology, parameter: str) -> float:
+    measured = dict(topology.inputs.parameters).get(parameter)
+    return measured.mean if measured else _get_default_mean(parameter)
 
 
 @lru_cache(maxsize=64)
-def _get_mean(parameter: str) -> float:
-    return Parameters.defaults().distribution(parameter).mean
+def _get_default_mean(parameter: str) -> float:
+    return Parameters.defaults().value(parameter)
 
 
-def _sample_parameter(name: str) -> NDArray[np.float64]:
-    return _sample(Parameters.defaults().distribution(name), name)
-
-
-@lru_cache(maxsize=16)
-def _sample(distribution: Distribution, stream: str) -> NDArray[np.float64]:
+@lru_cache(maxsize=32)
+def _sample(distribution: Distribution | SyncTime, stream: str) -> NDArray[np.float64]:
     return np.asarray(distribution.sample(np.random.default_rng(list(stream.encode())), _INTEGRATION_POINTS))

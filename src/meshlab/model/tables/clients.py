@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from datetime import date
 
 from meshlab.model.components import Workload
 from meshlab.model.profiles import MAIN_NETWORKS
@@ -105,6 +106,18 @@ class RowSelector:
             if quantity in _SCALING_QUANTITIES and default_key in table
             else ()
         )
+
+    def project_size(self, table: Mapping[WorkloadRowKey, RangeRow], day: date) -> float:
+        """Return the most likely bytes of data on a day, from a growth table."""
+        rates = {key.workload: row for key, row in self.select_rows(table, "growth")}
+        size = 0.0
+        for key, row in self.select_rows(table, "size"):
+            initial_size = row.mid * UNIT_SCALE[row.unit]
+            size += initial_size
+            if (rate := rates.get(key.workload)) and row.day:
+                base = initial_size if rate.unit == RELATIVE_GROWTH_UNIT else 1.0
+                size += base * rate.mid * UNIT_SCALE[rate.unit] * (day - row.day).days
+        return size
 
     def sum_requirements(
         self, table: Mapping[WorkloadRowKey, RangeRow], quantity: str

@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from meshlab.model import Estimate, Topology
+from meshlab.model.recovery import estimate_recovery
 from meshlab.model.tables.clients import build_row_selector
 from meshlab.model.tables.loading import load_growth_table
 from meshlab.parameters import Parameters
@@ -57,15 +58,14 @@ def recoveries(
     method = f"{samples} samples, seed {seed}"
     results = []
     for position, workload in enumerate(topology.workloads):
-        # Members of a Raft group are covered by `_estimate_voter_recoveries`.
-        if workload.group:
+        if not workload.is_blockchain:
             continue
-        role = workload.role
+        speeds = estimate_recovery(topology, workload, measured=parameters.overrides if parameters else None)
         rng = np.random.Generator(np.random.Philox(key=[seed, 1000 + position]))
-        replay_rate = np.asarray(effective_parameters.distribution(f"{role}.catch-up").sample(rng, samples))
-        resync_s = np.asarray(effective_parameters.distribution(f"{role}.resync").sample(rng, samples))
+        replay_rate = np.asarray(speeds.catch_up.sample(rng, samples))
+        resync_s = speeds.resync.sample(rng, samples)
         disk_swap_s = np.asarray(effective_parameters.distribution("disk.replace").sample(rng, samples))
-        block_rate = 1 / effective_parameters.value(f"{role}.block-time")
+        block_rate = speeds.block_rate
         net_rate = replay_rate - block_rate
         for outage in outages:
             with np.errstate(divide="ignore"):
@@ -79,7 +79,7 @@ def recoveries(
                     Estimate.from_samples(fastest_s, method=method),
                     strategy,
                     float(np.mean(net_rate <= 0)),
-                    effective_parameters[f"{role}.catch-up"].source,
+                    speeds.catch_up.source,
                 )
             )
         results.append(
@@ -89,7 +89,7 @@ def recoveries(
                 Estimate.from_samples(disk_swap_s + resync_s, method=method),
                 "snapshot",
                 0.0,
-                f"{effective_parameters['disk.replace'].source}; {effective_parameters[f'{role}.resync'].source}",
+                f"{effective_parameters['disk.replace'].source}; {speeds.resync.client.source}",
             )
         )
     return (*results, *_estimate_voter_recoveries(topology, effective_parameters, samples, seed))

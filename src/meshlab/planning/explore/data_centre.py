@@ -13,9 +13,9 @@ from meshlab.model import Distribution, InputError, MachineGroup, Reliability, T
 from meshlab.model.chain_replicas import get_pod_limit, resize_pod
 from meshlab.model.components import Link, Uplink
 from meshlab.model.internet import get_internet_routes
+from meshlab.model.recovery import SyncTime, estimate_recovery
 from meshlab.model.tables.loading import load_exploration_table
 from meshlab.model.units import parse_with_unit
-from meshlab.parameters import Parameters
 from meshlab.planning.cost.hardware import carry_cost
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore.workers import add_worker
@@ -174,13 +174,12 @@ def with_spare_workers(topology: Topology, value: str) -> Topology:
         return topology
     offered_load = sum(m.reliability.rate * m.reliability.repair.mean for m in hosts if m.reliability)
     blocking_probability = erlang_loss(count, offered_load)
-    parameters = Parameters.for_topology(topology)
     variant = topology
     for workload in list_blockchain_workloads(topology):
         for name in workload.machines[: workload.replicas]:
             machine = topology.machine(name)
             if machine.reliability:
-                resync = parameters.distribution(f"{workload.role}.resync")
+                resync = estimate_recovery(topology, workload, name).resync
                 repair = _fit_repair_with_spare(
                     workload.role, machine.reliability.repair, resync, blocking_probability
                 )
@@ -202,7 +201,7 @@ def erlang_loss(servers: int, offered_load: float) -> float:
 
 @lru_cache(maxsize=64)
 def _fit_repair_with_spare(
-    role: str, repair: Distribution, resync: Distribution, blocking_probability: float
+    role: str, repair: Distribution, resync: SyncTime, blocking_probability: float
 ) -> Distribution:
     """Fit a lognormal to the outage duration when a spare can take over, matching mean and variance."""
     import numpy as np
@@ -211,12 +210,12 @@ def _fit_repair_with_spare(
     rng = np.random.default_rng([0, *role.encode()])
     repair_s = np.asarray(repair.sample(rng, _SAMPLE_COUNT))
     takeover_s = rng.triangular(row.low, row.mid, row.high, _SAMPLE_COUNT)
-    with_spare_s = np.minimum(repair_s, takeover_s + np.asarray(resync.sample(rng, _SAMPLE_COUNT)))
+    with_spare_s = np.minimum(repair_s, takeover_s + resync.sample(rng, _SAMPLE_COUNT))
     outage_s = np.where(rng.random(_SAMPLE_COUNT) < blocking_probability, repair_s, with_spare_s)
     mean = float(outage_s.mean())
     deviation = float(outage_s.std())
     sigma = math.sqrt(math.log1p((deviation / mean) ** 2))
-    source = f"{repair.source}; with a spare: {row.source}; {resync.source}".strip("; ")
+    source = f"{repair.source}; with a spare: {row.source}; {resync.client.source}".strip("; ")
     return Distribution.lognormal(mean / math.exp(sigma**2 / 2), sigma, source=source)
 
 

@@ -14,11 +14,10 @@ from meshlab.model.components import Link, Medium, Uplink, is_specified
 from meshlab.model.disks import find_resource_disk, find_volume_disk, list_disk_loads
 from meshlab.model.inputs import Measurement
 from meshlab.model.loads import DISK_QUANTITIES, format_in_unit, get_disk_speed, list_loads
+from meshlab.model.recovery import estimate_recovery
 from meshlab.model.scheduling import place
 from meshlab.model.units import humanize_bandwidth, humanize_bytes
 from meshlab.model.volume_layout import list_data_volumes
-from meshlab.parameters import Parameters
-from meshlab.parameters.resync import estimate_resync
 from meshlab.planning.capacity.fits import fits
 from meshlab.planning.capacity.headroom import Exhaustion
 from meshlab.planning.capacity.requirements import get_claim_bytes
@@ -155,10 +154,9 @@ class Upgrade:
         rating += f" rated for {self.endurance / 1e15:.3g} PB written" if self.endurance else ""
         phrases = [f"replace the disk {self.part} of {self.subject} with {self.size / 1e12:g} TB{rating}"]
         phrases += ["on an instance type that has it"] if machine.instance_type else []
-        parameters = Parameters.for_topology(topology)
         phrases += [
             f"{'one replica at a time, ' if workload.replicas > 1 else ''}then {workload.name} resyncs "
-            f"for {estimate_resync(workload.role, parameters, has_archive=bool(workload.initial_data))}"
+            f"for {estimate_recovery(topology, workload, self.subject).describe_resync()}"
             for workload in topology.workloads
             if workload.is_blockchain
             and self.subject in workload.machines
@@ -243,7 +241,7 @@ def _stagger_resyncs(topology: Topology, upgrades: Sequence[Upgrade], day: date)
     """Bring disks forward, so that each replica of a blockchain node is in sync before the next one stops."""
     staggered = list(upgrades)
     for workload in (w for w in topology.workloads if w.is_blockchain and w.replicas > 1):
-        seconds = estimate_resync(workload.role, Parameters.for_topology(topology)).seconds.quantile(0.95)
+        seconds = estimate_recovery(topology, workload).resync.quantile(0.95)
         latest = date.max
         for index, upgrade in reversed(list(enumerate(staggered))):
             if upgrade.kind == "disk" and upgrade.subject in workload.machines:

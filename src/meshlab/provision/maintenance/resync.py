@@ -5,6 +5,7 @@ from __future__ import annotations
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology, Workload
 from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.recovery import estimate_recovery
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.units import humanize_duration
 from meshlab.provision.manifests.chains import describe_network
@@ -90,9 +91,8 @@ def add_resync_steps(builder: PlanBuilder, workload: Workload, machine: str) -> 
     spares = [item for item in others if item.is_ready and get_deployed_network(item) == network]
     changes_network = get_deployed_network(replica) != network
     copies = [] if changes_network else spares
-    sync_time = replica_steps.estimate_time_to_head(
-        role, from_scratch=True, has_archive=bool(workload.initial_data)
-    )
+    recovery = estimate_recovery(builder.topology, workload, machine)
+    sync_time = replica_steps.estimate_time_to_head(role, recovery.unattended)
     seconds = sync_time.for_target(builder.target).quantile(0.5)
     duration = f"about {humanize_duration(seconds)}"
     settings = replica_steps.build_guard(name, [spare.name for spare in copies], 1)

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from meshlab.model import Topology, Workload
 from meshlab.model.components import Orchestrator
 from meshlab.model.platform.platform import ServingGroup
+from meshlab.model.recovery import estimate_recovery
 from meshlab.model.units import humanize_duration
 from meshlab.parameters import Parameters
 from meshlab.parameters.pod_timing import PodTiming
@@ -162,7 +163,7 @@ def _iter_unprotected_chains(
             continue
         node_s = _estimate_node_downtime(plan, drains[0])
         # The next drain starts once the node is Ready, or at the same time if workers are upgraded in parallel.
-        overlap_s = _estimate_chain_recovery(chain, node_s) + (
+        overlap_s = _estimate_chain_recovery(topology, chain, node_s) + (
             node_s if count_parallel_workers(topology) > 1 else 0
         )
         has_budget = any(step.id == f"kubernetes/{chain.name}-budget" for step in plan)
@@ -180,11 +181,11 @@ def count_parallel_workers(topology: Topology) -> int:
     return max((omni.workers_at_once for omni in topology.get_components(Orchestrator)), default=1)
 
 
-def _estimate_chain_recovery(chain: Workload, downtime_s: float) -> float:
+def _estimate_chain_recovery(topology: Topology, chain: Workload, downtime_s: float) -> float:
     """Return the median time from a replica's start until it is back at the head."""
     parameters = Parameters.defaults()
-    start_s = parameters.distribution(f"{chain.role}.warm-restart").quantile(0.5)
-    rate = parameters.distribution(f"{chain.role}.catch-up").quantile(0.5)
+    recovery = estimate_recovery(topology, chain)
+    start_s, rate = recovery.warm_restart.quantile(0.5), recovery.catch_up.quantile(0.5)
     lag_blocks = count_blocks(0.0, downtime_s + start_s, chain.role, parameters)
     return start_s + compute_catch_up_time(lag_blocks, 0.0, chain.role, parameters, rate)
 
@@ -197,7 +198,7 @@ def _iter_pod_downtimes(
         workload = topology.workload(pod.workload)
         delay_s = _estimate_move(workload, drain, timing) if pod.outcome == "moves" else node_downtime_s
         startup_s = (
-            _estimate_chain_recovery(workload, delay_s)
+            _estimate_chain_recovery(topology, workload, delay_s)
             if workload.is_blockchain
             else timing.draw_startup(workload)
         )

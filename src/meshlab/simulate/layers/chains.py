@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from meshlab.model.recovery import estimate_recovery
 from meshlab.model.units import humanize_duration
-from meshlab.parameters.resync import estimate_resync
 from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import Track
 
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     import numpy as np
 
     from meshlab.model.components import Workload
+    from meshlab.model.topology import Topology
     from meshlab.parameters import Parameters
 
 
@@ -77,10 +78,17 @@ class SyncResult(NamedTuple):
 class ChainSync:
     """The recoveries of one node, in order. What an outage interrupts is left for the next recovery."""
 
-    def __init__(self, workload: Workload, parameters: Parameters, halted: Track[bool]) -> None:
+    def __init__(
+        self,
+        topology: Topology,
+        workload: Workload,
+        machine: str,
+        parameters: Parameters,
+        halted: Track[bool],
+    ) -> None:
         self._name = workload.name
         self._role = workload.role
-        self._has_archive = workload.initial_data is not None
+        self._speeds = estimate_recovery(topology, workload, machine, parameters.overrides)
         self._parameters = parameters
         self._halted = halted
         self._backlog_blocks = 0.0
@@ -98,21 +106,17 @@ class ChainSync:
         rng: np.random.Generator,
     ) -> SyncResult:
         """Recover from an outage by replay or from a snapshot, whichever is faster. For `kind`, see `ChainOutage`."""
-        role, parameters = self._role, self._parameters
-
-        def draw(quantity: str) -> float:
-            return float(parameters.distribution(f"{role}.{quantity}").sample(rng))
-
+        role, parameters, speeds = self._role, self._parameters, self._speeds
         if kind == "empty":
             self._backlog_blocks, self._remaining_resync_s = FOREVER, 0.0
             warm_up_s = rate = 0.0
         else:
-            warm_up_s, rate = draw("warm-restart"), draw("catch-up")
+            warm_up_s, rate = float(speeds.warm_restart.sample(rng)), float(speeds.catch_up.sample(rng))
         ready_at = end + (self._remaining_warm_up_s if kind == "resume" else warm_up_s)
         backlog = self._backlog_blocks + count_blocks(0.0, rewind_s, role, parameters)
         lag = backlog + count_blocks(start, ready_at, role, parameters, self._halted)
         replay_s = compute_catch_up_time(lag, ready_at, role, parameters, rate, self._halted)
-        resync_s = self._remaining_resync_s or draw("resync")
+        resync_s = self._remaining_resync_s or float(speeds.resync.sample(rng))
         restores = resync_s < replay_s
         synced_at = ready_at + min(replay_s, resync_s)
 
@@ -130,9 +134,9 @@ class ChainSync:
     def _describe(self, kind: str, lag_blocks: float, replay_s: float, restores: bool) -> tuple[str, str]:
         name = self._name
         if lag_blocks == FOREVER:
-            resync = estimate_resync(self._role, self._parameters, has_archive=self._has_archive)
             description = f"{name} syncs from an empty disk"
-            return description, f"{description} in {resync}" if resync.is_manual else ""
+            manual_step = f"{description} in {self._speeds.describe_resync()}"
+            return description, manual_step if self._speeds.is_manual else ""
         lag = humanize_duration(lag_blocks * self._parameters.value(f"{self._role}.block-time"))
         description = f"{name} {'resumes' if kind == 'resume' else 'restarts'} {lag} behind the chain"
         if not restores:

@@ -147,7 +147,7 @@ def simulate_chain_replica(
         return IntervalBuilder(workload.name, State.DOWN, cause)
     if load := get_chain_shortages(topology).stale.get((workload.name, machine)):
         return IntervalBuilder(workload.name, State.DOWN, f"stale: {load.describe()}")
-    sync = ChainSync(workload, parameters, faults.get_halted(workload.name))
+    sync = ChainSync(topology, workload, machine, parameters, faults.get_halted(workload.name))
     builder = IntervalBuilder(workload.name)
     outages = _list_outages(workload, machine, topology, parameters, faults, control_plane, streams)
     for index, (start, end, cause, recovery) in enumerate(outages):

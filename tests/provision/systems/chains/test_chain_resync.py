@@ -39,7 +39,7 @@ def test_new_machine_gets_resync_estimate(
         replace(existing, actions={**existing.actions, step.format("worker-3"): comes}), cluster
     )
     assert warning.startswith("tron keeps its data only if its old disk is now in worker-3")
-    assert "60.2 d to 120 d, from genesis" in warning
+    assert "65 d to 125 d, from genesis" in warning
     changing = {step.format(master.name): Action.CHANGE for master in cluster.control_plane}
     both = replace(existing, actions={**existing.actions, **changing, step.format("worker-3"): comes})
     assert describe_resyncs(both, cluster) == [warning], "also where the masters' configuration changes"

@@ -12,7 +12,7 @@ import meshlab
 from fakes.chain_objects import deploy, list_objects, plan_chains
 from meshlab.live.initial_data import read_download
 from meshlab.live.kubernetes import KubernetesError
-from meshlab.parameters.resync import estimate_resync
+from meshlab.model.recovery import estimate_recovery
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.systems import context as context_module
@@ -207,7 +207,7 @@ def list_tron_notes(cluster, **plan_fields):
 
 def test_only_a_new_replica_without_an_archive_gets_a_first_sync_estimate(plain, restored):
     [note] = list_tron_notes(plain)
-    assert "60.2 d to 120 d" in note and "unknown" not in note
+    assert "65 d to 125 d" in note and "unknown" not in note
     assert not list_tron_notes(restored)
     assert not list_tron_notes(plain, actions={STEP: Action.CHANGE})
 
@@ -219,16 +219,16 @@ def test_an_archive_for_an_existing_replica_needs_a_resync(plain, restored):
 
 
 @pytest.mark.parametrize(
-    ("change", "is_known"), [({}, True), ({"chain_network": "nile"}, False), ({"mode": "lite"}, False)]
+    ("change", "is_known"), [({}, True), ({"chain_network": "nile"}, False), ({"mode": "lite"}, True)]
 )
 def test_review_gives_the_first_sync_only_for_mainnet(plain, change, is_known):
     findings = plain.update("tron", **change).review().findings
     [message] = [
         item.message for item in findings if (item.rule, item.components) == ("chain-first-sync", ("tron",))
     ]
-    assert "60.2 d to 120 d" in message and ("unknown" not in message) == is_known
+    assert "65 d to 125 d" in message and ("unknown" not in message) == is_known
 
 
-def test_an_archive_makes_a_resync_unattended():
-    resync = estimate_resync("tron", has_archive=True)
-    assert not resync.is_manual and resync.unattended_seconds.quantile(0.5) < DAY
+def test_an_archive_makes_a_resync_unattended(restored):
+    recovery = estimate_recovery(restored, restored["tron"])
+    assert not recovery.is_manual and recovery.unattended.quantile(0.5) < DAY

@@ -78,7 +78,7 @@ def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
             settings={"pods": {f"{replica.name}-0": replica.machine}},
         )
         if is_serving and replica is not replicas[-1]:
-            duration = estimate_time_to_head(replica.role, from_scratch=False)
+            duration = estimate_time_to_head(replica.role)
             last_step = add_head_wait(
                 builder, replica.role, replica.name, replica.machine, duration, last_step, settles=True
             )

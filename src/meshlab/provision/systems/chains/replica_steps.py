@@ -8,8 +8,8 @@ from typing import Any
 from meshlab.model import State
 from meshlab.model.chain_replicas import NAMESPACE
 from meshlab.model.profiles import CHAINS
+from meshlab.model.recovery import SyncTime
 from meshlab.parameters import Parameters
-from meshlab.parameters.resync import estimate_resync
 from meshlab.provision.manifests import chains, probe
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.data_loss import CHAIN_DATA, DataLoss
@@ -27,13 +27,10 @@ SETTLE_S = 30.0
 """The TTL of a headless Service's DNS records. Until then, a client may know only the replica that is stopped next."""
 
 
-def estimate_time_to_head(role: str, *, from_scratch: bool, has_archive: bool = False) -> StepDuration:
-    """Return how long a replica takes to reach the head: after a restart, or with an empty disk."""
+def estimate_time_to_head(role: str, resync: SyncTime | None = None) -> StepDuration:
+    """Return how long a replica takes to reach the head: after a restart, or by a `resync` from an empty disk."""
     profile = CHAINS[role]
-    if from_scratch:
-        seconds = estimate_resync(role, has_archive=has_archive).unattended_seconds
-    else:
-        seconds = Parameters.defaults().distribution(f"{role}.warm-restart")
+    seconds = resync or Parameters.defaults().distribution(f"{role}.warm-restart")
     return StepDuration(seconds.quantile(0.5), 0.6, profile.emulated_start + profile.block_interval)
 
 

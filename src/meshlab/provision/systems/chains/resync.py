@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from meshlab.live.chains import get_pinned_machine
 from meshlab.model import Topology, Workload
-from meshlab.model.first_sync import describe_first_sync
+from meshlab.model.recovery import estimate_recovery
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.chains.rollout import applies_replica, get_replica_and_workload
@@ -21,12 +21,10 @@ def describe_resyncs(plan: Plan, topology: Topology) -> list[str]:
         machine = get_pinned_machine(step.settings["manifest"]["spec"]["template"]["spec"])
         if not _is_joining(plan, machine):
             continue
-        if workload.initial_data:
-            outcome = "it starts from `initial-data`"
-        else:
-            outcome = f"its resync takes {describe_first_sync(workload)}"
+        duration = estimate_recovery(topology, workload, step.settings["machine"]).describe_first_sync()
         warnings.append(
-            f"{step.settings['replica']} keeps its data only if its old disk is now in {machine}; otherwise {outcome}"
+            f"{step.settings['replica']} keeps its data only if its old disk is now in {machine};"
+            f" otherwise its resync takes {duration}"
         )
     return warnings
 
@@ -37,7 +35,7 @@ def describe_first_syncs(plan: Plan, topology: Topology) -> list[str]:
     for step, workload in _iter_replica_steps(plan, topology):
         action = plan.actions.get(step.id, Action.CREATE)
         if not workload.initial_data and action is Action.CREATE:
-            duration = describe_first_sync(workload)
+            duration = estimate_recovery(topology, workload).describe_first_sync()
             notes.append(f"{workload.name} has no `initial-data`, so its first sync takes {duration}")
         elif workload.initial_data and any(
             "initContainers" in edit.path for edit in plan.edits.get(step.id, ())

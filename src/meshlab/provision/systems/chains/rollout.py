@@ -11,6 +11,7 @@ from typing import Any
 
 from meshlab.model import State
 from meshlab.model.chain_replicas import ChainReplica
+from meshlab.model.recovery import estimate_recovery
 from meshlab.model.units import humanize_duration
 from meshlab.provision.manifests import chain_files, chains
 from meshlab.provision.manifests.vault import Manifest
@@ -118,7 +119,7 @@ def add_rollout_steps(
                 replica.role,
                 replica.name,
                 replica.machine,
-                _estimate_wait(change),
+                _estimate_wait(builder, change),
                 step,
                 settles=was_down and is_followed,
                 rollback=rollback,
@@ -151,13 +152,14 @@ def stops_serving_replica(step: Step) -> bool:
     return "outage" in step.settings or step.operation == "chains.scale"
 
 
-def _estimate_wait(change: ReplicaChange) -> StepDuration:
+def _estimate_wait(builder: PlanBuilder, change: ReplicaChange) -> StepDuration:
     if change.is_ready and not change.changes_pod:
         return StepDuration(15.0, 0.5, 3.0)
-    has_archive = change.replica.workload.initial_data is not None
-    return estimate_time_to_head(
-        change.replica.role, from_scratch=change.deployed is None, has_archive=has_archive
-    )
+    replica = change.replica
+    if change.deployed:
+        return estimate_time_to_head(replica.role)
+    recovery = estimate_recovery(builder.topology, replica.workload, replica.machine)
+    return estimate_time_to_head(replica.role, recovery.unattended)
 
 
 def _add_apply_step(builder: PlanBuilder, change: ReplicaChange, guard: dict[str, Any], *needs: str) -> str:
@@ -170,7 +172,7 @@ def _add_apply_step(builder: PlanBuilder, change: ReplicaChange, guard: dict[str
             f"Restart {replica.name} on {replica.machine}{'' if change.is_ready else ', which is not Ready'}"
         )
     if change.interrupts:
-        seconds = _estimate_wait(change).for_target(builder.target).quantile(0.5)
+        seconds = _estimate_wait(builder, change).for_target(builder.target).quantile(0.5)
         duration = f"about {humanize_duration(seconds)}"
         is_down = guard["needed"] < replica.workload.min_ready
         outage = predict_outage(workload, replica.workload.replicas, seconds if is_down else 0.0)
