@@ -238,6 +238,8 @@ PLAN_ONLY = {
 """Only provisioning reads these; ``tests/provision/plan/test_spec_coverage.py`` covers plans."""
 PURCHASING_ONLY = {
     "demand.scale",
+    "workloads.requests-per-second",
+    "workloads.max-requests-per-second",
     "groups.max-cores",
     "groups.max-memory",
     "groups.max-nodes",
@@ -246,7 +248,7 @@ PURCHASING_ONLY = {
     "workloads.containers.memory",
     "workloads.containers.memory-limit",
 }
-"""``test_purchasing.py``, ``test_rightsizing.py`` and ``test_valid_fixes.py`` in ``tests/planning`` check these."""
+"""``tests/planning`` checks these."""
 
 
 def build_cluster(changes: str) -> meshlab.Cluster:

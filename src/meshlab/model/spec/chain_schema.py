@@ -129,6 +129,7 @@ ArgumentMap = Annotated[
     WithJsonSchema({"type": "object", "additionalProperties": {"type": [*_SCALAR_TYPES, "array"]}}),
 ]
 Files = Annotated[tuple[str, ...], BeforeValidator(_wrap_in_list), AfterValidator(_check_files)]
+RequestRate = Annotated[float, Field(ge=0, le=1e12, strict=True, allow_inf_nan=False)]
 
 
 class ExposureSpec(SpecModel):

@@ -12,7 +12,7 @@ from meshlab.model.distribution import Distribution
 from meshlab.model.observed import HARDWARE
 from meshlab.model.profiles import PROFILES
 from meshlab.model.spec.base import AssumedValues, Name, SpecModel
-from meshlab.model.spec.chain_schema import ArgumentMap, ExposureSpec, Files, InitialDataSpec
+from meshlab.model.spec.chain_schema import ArgumentMap, ExposureSpec, Files, InitialDataSpec, RequestRate
 from meshlab.model.spec.monitoring_schema import MonitoringSpec
 from meshlab.model.spec.profile_schema import MAX_VOLUME_REPLICAS, ProfileSpec
 from meshlab.model.spec.provisioning_values import (
@@ -417,6 +417,8 @@ class WorkloadSpec(ApplicationSpec):
     initial_data: InitialDataSpec | None = Field(
         None, description="Archive from which an empty replica starts."
     )
+    requests_per_second: RequestRate = Field(0.0, description="Peak for all replicas of a chain.")
+    max_requests_per_second: RequestRate = Field(0.0, description="What one chain replica can serve.")
     planned_restarts: Frequency = Field(
         0.0, description="How often each chain replica restarts, such as 12/y."
     )
@@ -522,7 +524,7 @@ class ControlPlaneSpec(SpecModel):
 class DemandSpec(SpecModel):
     at: Date = Field(description="Date of the change.")
     scale: float = Field(gt=0, le=1e6, description="Factor by which demand changes.")
-    workloads: tuple[Name, ...] = Field((), description="Default: all Deployments and StatefulSets.")
+    workloads: tuple[Name, ...] = Field((), description="Default: Deployments, StatefulSets and chains.")
 
 
 class AcceptedRiskSpec(SpecModel):

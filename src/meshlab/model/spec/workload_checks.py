@@ -15,7 +15,15 @@ from meshlab.model.spec.source_map import KeyPath
 from meshlab.model.spec.violation import SpecViolation
 from meshlab.model.suggestions import suggest_names
 
-_CHAIN_KEYS = ("files", "run-as-user", "expose", "initial-data", "planned-restarts")
+_CHAIN_KEYS = (
+    "files",
+    "run-as-user",
+    "expose",
+    "initial-data",
+    "requests-per-second",
+    "max-requests-per-second",
+    "planned-restarts",
+)
 
 
 def iter_workloads(spec: Spec) -> Iterator[tuple[KeyPath, ApplicationSpec]]:

@@ -41,6 +41,7 @@ UNIT_SCALE = {
     "cores": 1.0,
     "cores/day": 1.0,
     "pods/day": 1.0,
+    "requests/s": 1.0,
     "/y": 1 / 365.25,
 }
 """Factors from the units of validated rows to bytes, bits per second and counts; growth is per day."""
@@ -96,6 +97,8 @@ _UNITS_BY_QUANTITY: dict[str, dict[str, tuple[str, ...]]] = {
         "writes": ("GB/day",),
         "traffic": ("Mbps",),
         "traffic-growth": (RELATIVE_GROWTH_UNIT,),
+        "requests": ("requests/s",),
+        "requests-growth": (RELATIVE_GROWTH_UNIT,),
         "cores-growth": (RELATIVE_GROWTH_UNIT, "cores/day"),
         "memory-growth": (RELATIVE_GROWTH_UNIT, "GB/day"),
         "replicas-growth": (RELATIVE_GROWTH_UNIT, "pods/day"),

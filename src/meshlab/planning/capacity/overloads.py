@@ -1,0 +1,75 @@
+"""Find the day from which a chain's remaining replicas cannot serve its requests after a single loss."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import date as Date
+from datetime import timedelta
+
+from meshlab.model import Topology
+from meshlab.model.chain_load import ChainLoad, build_chain_load, find_worst_loss, list_ready_machines
+from meshlab.model.scheduling.redundancy import DOMAINS
+
+REQUEST_LOAD = "request load"
+"""The `limited_by` of a pool whose chain is overloaded."""
+
+
+@dataclass(frozen=True)
+class Overload:
+    """A chain that may be overloaded within the horizon, once `domain` is lost. The dates are as in `Headroom`."""
+
+    workload: str
+    domain: str
+    earliest: Date
+    date: Date | None
+    latest: Date | None
+    summary: str
+
+
+def iter_chain_loads(
+    design: Topology, day: Date, quantile: float = 0.5, growth: float = 1.0
+) -> Iterator[ChainLoad]:
+    """Yield the demand on each blockchain workload that has machines."""
+    for workload in design.workloads:
+        if workload.is_blockchain and workload.machines:
+            yield build_chain_load(design, workload, day, quantile, growth)
+
+
+def find_planned_loss(
+    design: Topology, load: ChainLoad, domains: Sequence[str] = DOMAINS
+) -> tuple[int, str, str]:
+    """Return how many replicas of a design must serve a chain's peak, and the loss that leaves them, if any."""
+    workload = design.workload(load.workload.name)
+    if load.needs_spare:
+        return find_worst_loss(design, workload, domains)
+    return len(list_ready_machines(design, workload)), "", ""
+
+
+def list_overloads(
+    design: Topology, day: Date, last_day: int, growth: float = 1.0, domains: Sequence[str] = DOMAINS
+) -> tuple[Overload, ...]:
+    """Return the chains that may be overloaded within `last_day` days, earliest first."""
+    overloads = []
+    for load in (load for load in iter_chain_loads(design, day, growth=growth) if load.is_planned):
+        serving, kind, lost = find_planned_loss(design, load, domains)
+        fast, slow = (build_chain_load(design, load.workload, day, q, growth) for q in (0.95, 0.05))
+        first_days = [variant.find_overload_day(serving, last_day) for variant in (fast, load, slow)]
+        earliest, median, latest = (None if days is None else day + timedelta(days) for days in first_days)
+        if earliest is None:
+            continue
+        if median is None:
+            claim = f"N+1 capacity ends on {earliest} if growth is at the top of its range"
+        elif median == day:
+            claim = "No N+1 capacity today"
+        else:
+            spread = "" if earliest == latest else f" ({earliest} to {latest or 'beyond the horizon'})"
+            claim = f"N+1 capacity ends on {median}{spread}"
+        name = load.workload.name
+        condition = f"if {kind} {lost} is lost" if lost else "even with every replica up"
+        cause = f"no replica serves the requests to {name}"
+        if serving:
+            detail = (load if median else fast).describe(serving, ((median or earliest) - day).days)
+            cause = f"{name} is overloaded ({detail})"
+        overloads.append(Overload(name, lost, earliest, median, latest, f"{claim}: {condition}, {cause}"))
+    return tuple(sorted(overloads, key=lambda overload: (overload.date or Date.max, overload.earliest)))
