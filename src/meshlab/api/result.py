@@ -58,6 +58,11 @@ class Result(ABC):
         """Assumptions and limits that apply to this answer."""
         return ()
 
+    @property
+    def _heading(self) -> str:
+        """The title above the table; override it where the title repeats a row."""
+        return self.title
+
     def _display_frame(self) -> pd.DataFrame:
         """The rows and columns to display; override it where the whole frame is too wide."""
         return self.to_frame()
@@ -66,7 +71,7 @@ class Result(ABC):
         """Fill one screen with the title and the first notes, then with rows, and then with the other notes."""
         frame = self._display_frame()
         cells = _format_frame(frame.head(_MAX_REPR_ROWS))
-        title = shorten(self.title, _MAX_TEXT_LENGTH)
+        title = shorten(self._heading, _MAX_TEXT_LENGTH)
         notes = [f"Note: {shorten(note.strip(), _MAX_TEXT_LENGTH)}" for note in self.notes]
 
         def render(row_count: int, note_count: int) -> str:
@@ -87,9 +92,10 @@ class Result(ABC):
         return render(row_count, note_count)
 
     def _repr_html_(self) -> str:
-        from meshlab.reporting.html import render_message
+        from meshlab.reporting.html import keep_dates_whole, render_message
 
-        return f"<p><strong>{render_message(self.title)}</strong></p>" + self._render_details(self.notes)
+        heading = f"<p><strong>{render_message(self._heading)}</strong></p>"
+        return keep_dates_whole(heading + self._render_details(self.notes))
 
     def _render_details(self, notes: Sequence[str]) -> str:
         """Return the table and some notes as HTML."""

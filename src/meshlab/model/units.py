@@ -210,6 +210,15 @@ def humanize_bytes(size_bytes: float) -> str:
     return f"{value:.4g} PiB"
 
 
+def humanize_size(size_bytes: float, like: float = 0.0) -> str:
+    """Format a size as it was typed, ``7.68 TB`` or ``3 TiB``, or in the same kind of unit as the size `like`."""
+    reference = round(like or size_bytes)
+    if reference < 1e9 or reference % 1_000_000:
+        return humanize_bytes(size_bytes)
+    unit = next((name for name in ("PB", "TB", "GB") if size_bytes >= _SIZE_UNITS[name]), "MB")
+    return f"{size_bytes / _SIZE_UNITS[unit]:.4g} {unit}"
+
+
 def humanize_bandwidth(bits_per_second: float) -> str:
     """Format a bandwidth in decimal units: ``1 Gbps``."""
     value = float(bits_per_second)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from base64 import b64encode
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 
 _PACKAGE_DIR = Path(__file__).parents[1]
 _CSS_CLASS_BY_SYMBOL = {"●": "good", "▲": "look", "✖": "bad"}
+_DATE_PATTERN = re.compile(r"(?<![\w-])\d{4}-\d\d-\d\d(?![\w-]| \d\d:)")
 _SHORT_CELL_CHARS = 13
 _LONG_CELL_CHARS = 32
 _LONG_WORD_CHARS = 26
@@ -84,6 +86,11 @@ def render_literal(text: str) -> str:
     if "$" in text or "\\" in text:
         return f'<span class="tex2jax_ignore mathjax_ignore">{markup}</span>'
     return markup
+
+
+def keep_dates_whole(markup: str) -> str:
+    """Stop a browser from wrapping dates at their hyphens. No attribute in `markup` may contain a date."""
+    return _DATE_PATTERN.sub(r'<span style="white-space:nowrap">\g<0></span>', markup)
 
 
 def _choose_cell_class(cell: Text) -> str:

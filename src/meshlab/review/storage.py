@@ -8,7 +8,7 @@ from meshlab.model.disks import find_data_disks, list_disk_loads
 from meshlab.model.profiles import PROFILES
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
-from meshlab.model.units import humanize_bytes, humanize_duration
+from meshlab.model.units import humanize_bytes, humanize_duration, humanize_size
 from meshlab.review.interface import Finding, Severity, is_specified, join_names, review_rule
 from meshlab.review.raft_groups import find_etcd_groups
 
@@ -68,8 +68,8 @@ def check_disk_too_small(topology: Topology) -> Iterator[Finding]:
                 "disk-too-small",
                 "error" if required_bytes > load.size else "warning",
                 (machine.name, *names),
-                f"the volumes of {join_names(names)} need {humanize_bytes(required_bytes)} "
-                f"on {machine.name}, {required_bytes / load.size:.0%} of its {humanize_bytes(load.size)} "
+                f"the volumes of {join_names(names)} need {humanize_size(required_bytes, load.size)} "
+                f"on {machine.name}, {required_bytes / load.size:.0%} of its {humanize_size(load.size)} "
                 + (f"disk {load.disk.name}; a volume cannot span disks" if is_one_of_several else "for data"),
                 "A full disk stops the pods that write to it, and some databases do not recover.",
                 f"machines {machine.name}: disks; workloads: storage",

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import pandas as pd
 
-from meshlab.model.units import humanize_bytes, humanize_rounded_duration
+from meshlab.model.units import humanize_rounded_duration, humanize_size
 from meshlab.reporting.blocks import to_plain_text
 from meshlab.reporting.html import html_table, render_message
 
@@ -96,8 +96,8 @@ def resource_fit(fits: Iterable[Fit]) -> Sheet:
         {
             "machine": fit.machine,
             "resource": fit.resource,
-            "needed": _format_amount(fit.resource, fit.used),
-            "there is": _format_amount(fit.resource, fit.available),
+            "needed": _format_amount(fit, fit.used),
+            "there is": _format_amount(fit, fit.available),
             "fits": "● yes" if fit.fits else f"✖ no: {fit.reason}",
         }
         for fit in fits
@@ -185,8 +185,8 @@ def _format_milliseconds(seconds: float) -> str:
     return "unbounded" if math.isinf(seconds) else f"{1000 * seconds:.3g} ms"
 
 
-def _format_amount(resource: str, value: float) -> str:
-    return f"{value:g}" if resource in ("cores", "pods", "nodes") else humanize_bytes(value)
+def _format_amount(fit: Fit, value: float) -> str:
+    return f"{value:g}" if fit.resource in ("cores", "pods", "nodes") else humanize_size(value, fit.available)
 
 
 def plan(provision_plan: Plan) -> Sheet:

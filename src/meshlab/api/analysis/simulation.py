@@ -327,10 +327,9 @@ class Simulation(Result):
 
         arguments.require_widgets()
         files = sorted(Path(folder).expanduser().glob("*.y*ml")) if folder else []
-        choices: dict[str, Scenario | Path] = {
-            **bundled_scenarios(self._topology),
-            **{f.name: f for f in files},
-        }
+        choices: dict[str, Scenario | Path] = dict(bundled_scenarios(self._topology))
+        # `meshlab init` copies the bundled scenarios into the folder. The user's copy replaces the original.
+        choices |= {file.stem if file.stem in choices else file.name: file for file in files}
         return ScenarioPanel(
             self._topology,
             choices | {self.scenario.name: self.scenario},

@@ -11,7 +11,7 @@ from meshlab.api import edits
 from meshlab.api.design import Design
 from meshlab.model import Component, Link, Machine, Topology
 from meshlab.model.components import Workload, is_specified
-from meshlab.model.units import humanize_bandwidth, humanize_bytes
+from meshlab.model.units import humanize_bandwidth, humanize_size
 
 DesignT = TypeVar("DesignT", bound=Design)
 
@@ -103,7 +103,7 @@ def _format_number(value: float) -> str:
 
 
 def _format_size(size_bytes: float) -> str:
-    return humanize_bytes(size_bytes) if size_bytes else ""
+    return humanize_size(size_bytes) if size_bytes else ""
 
 
 def apply_fields(design: DesignT, names: Sequence[str], values: Mapping[str, str]) -> DesignT:

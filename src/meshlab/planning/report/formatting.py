@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Estimate
 from meshlab.model.sanitize import join_truncated
-from meshlab.model.units import humanize_bytes
+from meshlab.model.units import humanize_size
 
 if TYPE_CHECKING:
     from meshlab.planning.cost import CostItem
@@ -145,10 +145,10 @@ def money_between(monthly: Estimate) -> str:
     return f"{money(monthly.mid)} ({money(monthly.low)} to {money(monthly.high)})"
 
 
-def used(unit: str, value: float) -> str:
-    """Format an amount of a resource."""
+def used(unit: str, value: float, limit: float = 0.0) -> str:
+    """Format an amount of a resource. Bytes get the kind of unit in which their `limit` was typed."""
     if unit == "B":
-        return humanize_bytes(value)
+        return humanize_size(value, limit)
     return f"{value / 1e6:,.0f} Mbps" if unit == "bps" else f"{value:,.4g} {unit}"
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshlab.model import Component, Link, Machine, RaftGroup, Site, Zone
 from meshlab.model.components import Host, LoadBalancer, Uplink, Workload
 from meshlab.model.sanitize import join_truncated
-from meshlab.model.units import humanize_bandwidth, humanize_bytes
+from meshlab.model.units import humanize_bandwidth, humanize_size
 from meshlab.views.topology.drawing import TopologyDrawer
 from meshlab.views.topology.links import describe_link
 from meshlab.views.topology.places import describe_site_type
@@ -82,7 +82,7 @@ def _describe_machine(drawer: TopologyDrawer, machine: Machine) -> list[str]:
     services = [group.name for group in topology.raft_groups if machine.name in group.voters]
     services += [workload.name for workload in topology.workloads if machine.name in workload.machines]
     services += drawer.placement.pods_on(machine.name) if drawer.placement else ()
-    disks = ", ".join(f"{disk.name} {humanize_bytes(disk.size)}" for disk in machine.disks)
+    disks = ", ".join(f"{disk.name} {humanize_size(disk.size)}" for disk in machine.disks)
     return [
         f"{machine.role} node in {machine.place}" + (f", on {machine.host}" if machine.host else ""),
         describe_hardware(machine),

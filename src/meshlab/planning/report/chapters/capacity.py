@@ -60,7 +60,9 @@ def get_resource_kind(fit: Fit) -> str:
 def _format_runout(runout: Runout, sources: Sources) -> Row:
     resource = runout.resource
     basis = get_resource_basis(resource, sources)
-    used, limit = (formatting.used(resource.unit, value) for value in (resource.used.mid, resource.limit))
+    used, limit = (
+        formatting.used(resource.unit, value, resource.limit) for value in (resource.used.mid, resource.limit)
+    )
     risk = f"✖ does not fit: {resource.reason}"
     if resource.fits:
         symbol = (
