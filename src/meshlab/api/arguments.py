@@ -147,6 +147,28 @@ def check_number(argument: str, value: Any) -> float:
     return float(value)
 
 
+def parse_objective(value: float | str | None) -> float | None:
+    """Convert an optional availability objective to a fraction: 0.999, ``"99.9%"`` and 99.9 are the same.
+
+    A number from 1 to 10 is refused, because it could count nines.
+    """
+    if value is None:
+        return None
+    hint = "write the share of a month in which the service is up, such as 0.999 or 99.9%"
+    try:
+        share = parse_with_unit(str(value), "share")
+    except UnitError:
+        raise InputError.single(
+            "objective", f"expected a fraction or a percentage, got {value!r}", hint
+        ) from None
+    if share >= 10 and "%" not in str(value):
+        share /= 100
+    share = round(share, 12)
+    if not 0 < share < 1:
+        raise InputError.single("objective", f"must be above 0 and below 1 (100 %), got {value!r}", hint)
+    return share
+
+
 def check_sampling(samples: int, seed: int) -> tuple[int, int]:
     """Check and return a Monte Carlo sample count and seed."""
     return check_integer("samples", samples, 100, 10_000_000), check_integer("seed", seed, 0)

@@ -2,12 +2,21 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date
 from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
+from meshlab.api.analysis.availability import list_leading_services
+from meshlab.api.analysis.promise import (
+    describe_causes,
+    format_miss,
+    format_objective,
+    get_miss_probability,
+    list_promise_notes,
+)
 from meshlab.api.arguments import Duration
 from meshlab.api.orders import build_order_frame
 from meshlab.api.result import Result, build_frame, format_name_list
@@ -26,6 +35,8 @@ if TYPE_CHECKING:
     import pandas as pd
 
 _USAGE = "pass a dict such as {'today': cluster, 'bigger': bigger}"
+_SAME_CHANCE_RATIO = 1.01
+"""Designs whose chances of missing an objective differ by less than this are equally good."""
 
 
 @arguments.explain_call_errors
@@ -35,6 +46,7 @@ def compare(
     horizon: Duration = "24mo",
     growth: float = 1.0,
     load: float = 0.0,
+    objective: float | str | None = None,
     on: date | str | None = None,
     samples: int = DEFAULT_SAMPLE_COUNT,
     seed: int = 0,
@@ -51,6 +63,9 @@ def compare(
         A factor applied to all growth rates.
     load
         Requests per second at which latency is compared.
+    objective
+        A monthly availability objective, such as 0.999. It adds the column ``monthly_miss_probability``, and
+        ``promises()`` has that of each chain beside the cost.
     on
         The date to start from; by default today.
     samples, seed
@@ -74,14 +89,16 @@ def compare(
     change = Change(arguments.check_number("growth", growth), arguments.check_number("load", load))
     samples, seed = arguments.check_sampling(samples, seed)
     day = arguments.parse_date(on)
+    objective = arguments.parse_objective(objective)
     evaluated = []
     for label, design in designs.items():
         # A `Cluster` is validated, and a bound one adds its running workloads. A plain topology is used as it is.
         topology = design._prepare_design() if hasattr(design, "_prepare_design") else design
         with NotebookProgressBar(f"Evaluating {label}"):
-            result = WhatIfEvaluator(topology, samples=samples, seed=seed, day=day)(change, horizon_s)
+            evaluator = WhatIfEvaluator(topology, samples=samples, seed=seed, day=day, objective=objective)
+            result = evaluator(change, horizon_s)
         evaluated.append(EvaluatedDesign(label, topology, result))
-    return DesignComparison(evaluated, day)
+    return DesignComparison(evaluated, day, objective)
 
 
 def _check_designs(designs: object) -> None:
@@ -117,6 +134,17 @@ class EvaluatedDesign:
         total = self.result.total
         return None if total.missing and not total.monthly.high else total.monthly.mid
 
+    @property
+    def promised_services(self) -> list[str]:
+        """The services that an objective applies to: the chains, or all if there is none."""
+        return list_leading_services(self.topology, self.services)
+
+    @property
+    def monthly_miss_probability(self) -> float:
+        """The highest probability among `promised_services` of missing the objective; NaN if one is unknown."""
+        misses = [get_miss_probability(self.result.services[name]) for name in self.promised_services]
+        return math.nan if any(map(math.isnan, misses)) else max(misses, default=math.nan)
+
     def get_p99_ms(self, request: str) -> float | None:
         """Return a request's p99 latency, which is infinite if too many fail; None if there is no such request."""
         return next((1000 * item.p99.value for item in self.result.requests if item.request == request), None)
@@ -125,7 +153,10 @@ class EvaluatedDesign:
 class DesignComparison(Result):
     """The N+1 date, downtime, latency and cost of several designs. Returned by `meshlab.compare`."""
 
-    def __init__(self, designs: Sequence[EvaluatedDesign], day: date | None = None) -> None:
+    def __init__(
+        self, designs: Sequence[EvaluatedDesign], day: date | None = None, objective: float | None = None
+    ) -> None:
+        self.objective = objective
         self._day = day
         self._designs = tuple(designs)
         self._requests = [
@@ -136,6 +167,8 @@ class DesignComparison(Result):
 
     @property
     def title(self) -> str:
+        if self.objective is not None:
+            return _summarize_promises(self._designs, self.objective)
         period = span(self._designs[0].result.horizon)
         frame = self.to_frame()
         statuses = frame["n_plus_one"]
@@ -154,6 +187,10 @@ class DesignComparison(Result):
     @property
     def notes(self) -> Sequence[str]:
         notes_by_label = {design.label: _list_notes(design) for design in self._designs}
+        for design in self._designs if self.objective else ():
+            notes_by_label[design.label][:0] = list_promise_notes(
+                design.topology, design.result.services, self.objective
+            )
         notes = []
         for note in dict.fromkeys(note for design_notes in notes_by_label.values() for note in design_notes):
             labels = [label for label, design_notes in notes_by_label.items() if note in design_notes]
@@ -166,6 +203,7 @@ class DesignComparison(Result):
         ``n_plus_one`` is ``lost``, ``ends`` (on ``n_plus_one_date``), ``holds``, ``no-growth-data`` or ``unknown``.
         A full disk, volume, link or quota also ends it.
         ``downtime_min_per_year`` sums all services. ``usd_per_month`` is a lower bound unless ``fully_priced``.
+        With an objective, ``monthly_miss_probability`` is that of the worst chain, or else of the worst service.
         """
         rows = []
         for design in self._designs:
@@ -192,7 +230,51 @@ class DesignComparison(Result):
             "usd_per_month": float,
             "fully_priced": bool,
         }
-        return build_frame(rows, columns)
+        frame = build_frame(rows, columns)
+        if self.objective is not None:
+            frame["monthly_miss_probability"] = [design.monthly_miss_probability for design in self._designs]
+        return frame
+
+    def promises(self) -> pd.DataFrame:
+        """Return each chain's probability of missing the objective in each design, beside the design's cost.
+
+        A design without chains lists every service. ``extra_usd_per_month`` is relative to the first design.
+        With ``unrated_components``, the probability is a lower bound.
+
+        Raises
+        ------
+        InputError
+            The comparison has no objective.
+        """
+        if self.objective is None:
+            raise InputError.single(
+                "promises()", "no objective given", "use compare(designs, objective=0.999)"
+            )
+        rows = (
+            (
+                design.label,
+                name,
+                get_miss_probability(design.result.services[name]),
+                describe_causes(design.result.services[name]),
+                len(design.result.services[name].unrated),
+                design.usd_per_month,
+                _compute_extra_cost(design, self._designs[0]),
+                not design.result.total.missing,
+            )
+            for design in self._designs
+            for name in design.promised_services
+        )
+        columns = {
+            "design": str,
+            "service": str,
+            "monthly_miss_probability": float,
+            "main_cause": str,
+            "unrated_components": int,
+            "usd_per_month": float,
+            "extra_usd_per_month": float,
+            "fully_priced": bool,
+        }
+        return build_frame(rows, columns, 2)
 
     def schedule(self) -> pd.DataFrame:
         """Return the orders of each design, as `Cluster.size_workers` does."""
@@ -244,6 +326,44 @@ class DesignComparison(Result):
         ]
         headings = [span(self._designs[0].result.horizon), *(design.label for design in self._designs)]
         return html_table("meshlab-comparison", "", headings, rows)
+
+
+def _compute_extra_cost(design: EvaluatedDesign, first: EvaluatedDesign) -> float | None:
+    if design.usd_per_month is None or first.usd_per_month is None:
+        return None
+    return design.usd_per_month - first.usd_per_month
+
+
+def _summarize_promises(designs: Sequence[EvaluatedDesign], objective: float) -> str:
+    """Compare the first design with the cheapest of those that miss the objective least often."""
+    first = designs[0]
+    if unknown := [design.label for design in designs if math.isnan(design.monthly_miss_probability)]:
+        return f"Whether {format_objective(objective)} is met is unknown for: {format_name_list(unknown)}"
+    lowest = min(design.monthly_miss_probability for design in designs)
+    equals = [design for design in designs if design.monthly_miss_probability <= _SAME_CHANCE_RATIO * lowest]
+    best = min(equals, key=lambda design: _compute_extra_cost(design, first) or 0.0)
+
+    def describe_worst(design: EvaluatedDesign) -> str:
+        worst = max(
+            (design.result.services[name] for name in design.promised_services), key=get_miss_probability
+        )
+        missed = f"{format_objective(objective)} in {format_miss(worst)} of months"
+        return f"With {design.label}, {worst.service} misses {missed}"
+
+    if best is first:
+        return describe_worst(first) + (
+            ". No other design lowers the worst chance" if len(designs) > 1 else ""
+        )
+    extra = _compute_extra_cost(best, first)
+    if extra is None:
+        return f"{describe_worst(first)}. {describe_worst(best)}, at an unknown cost"
+    cost = f"{abs(extra):,.0f} USD {'less' if extra < 0 else 'more'} per month"
+    unpriced = (
+        ", without the items that have no price"
+        if best.result.total.missing != first.result.total.missing
+        else ""
+    )
+    return f"{describe_worst(first)}. {describe_worst(best)}, for {cost}{unpriced}"
 
 
 def _list_notes(design: EvaluatedDesign) -> list[str]:

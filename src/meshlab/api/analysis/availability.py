@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
@@ -15,6 +15,7 @@ from meshlab.availability.exact.services import (
     require_services,
 )
 from meshlab.availability.trees.chain_recovery import list_needed_chains
+from meshlab.availability.trees.restarts import is_restart
 from meshlab.model import Topology
 from meshlab.model.components import Uplink
 from meshlab.model.failover import failover_assumptions
@@ -48,6 +49,13 @@ def format_minutes(unavailability: float) -> str:
     return f"{minutes:,.0f}" if minutes >= 10 else f"{minutes:.2g}"
 
 
+def list_leading_services(topology: Topology, names: Iterable[str]) -> list[str]:
+    """Return the chains among some services, or all of them if there is no chain."""
+    services = list(names)
+    chains = {workload.name for workload in topology.workloads if workload.is_blockchain}
+    return [name for name in services if name in chains] or services
+
+
 class Availability(Result):
     """The exact availability of each service. Returned by `Cluster.availability`.
 
@@ -57,30 +65,53 @@ class Availability(Result):
     """
 
     def __init__(
-        self, topology: Topology, service: str | None, seed: int, *, mission_s: float | None = None
+        self,
+        topology: Topology,
+        service: str | None,
+        seed: int,
+        *,
+        mission_s: float | None = None,
+        objective: float | None = None,
     ) -> None:
         seed = arguments.check_integer("seed", seed, 0)
         require_services(topology)
         self._topology = topology
         self.coverage = compute_scope(topology)
-        self.services = availability(topology, service, mission_seconds=mission_s, seed=seed)
+        self.services = availability(
+            topology, service, mission_seconds=mission_s, seed=seed, objective=objective
+        )
+
+    def find_worst(self) -> str | None:
+        """Return the least available chain, or else service, among those whose downtime is known."""
+        known = (name for name, result in self.services.items() if not result.unknown)
+        leading = list_leading_services(self._topology, known)
+        never_available = (name for name, result in self.services.items() if result.unavailability == 1)
+        return max((*leading, *never_available), key=self._get_unavailabilities().__getitem__, default=None)
 
     @property
     def title(self) -> str:
-        known_results = [result for result in self.services.values() if not result.unknown]
-        if not known_results:
+        if (name := self.find_worst()) is None:
             return "Availability is unknown: the spec has no failure rates for these services"
-        worst = max(known_results, key=lambda result: result.unavailability)
+        worst = self.services[name]
         minutes = f"{'at least' if worst.unrated else 'about'} {format_minutes(worst.unavailability)} minutes per year"
         title = f"Expected downtime of {worst.service}: {minutes}"
         if len(self.services) > 1:
-            title = f"The least available service is {self._label(worst.service)}, down {minutes}"
+            kind = (
+                "service" if worst.unavailability == max(self._get_unavailabilities().values()) else "chain"
+            )
+            title = f"The least available {kind} is {self._label(worst.service)}, down {minutes}"
         if worst.unavailability and worst.cut_sets and (events := worst.cut_sets[0].events):
-            causes = [
-                f"{self._topology[name].kind} {name}" if name in self._topology else name for name in events
-            ]
-            title += f". The main cause is the loss of {format_name_list(causes, 3)}"
+            title += f". The main cause is {self._describe_events(events)}"
         return f"{title}. {PARTIAL_RESULT.removesuffix('.')}" if self.coverage.missing else title
+
+    def _describe_events(self, events: Sequence[str]) -> str:
+        losses = [
+            f"{self._topology[name].kind} {name}" if name in self._topology else name
+            for name in events
+            if not is_restart(name)
+        ]
+        parts = [f"the loss of {format_name_list(losses, 3)}"] if losses else []
+        return " during ".join(parts + ["planned restarts"] * (len(losses) < len(events)))
 
     def _label(self, name: str) -> str:
         """Return a service's name, explained if it is not a program."""
@@ -123,6 +154,16 @@ class Availability(Result):
                 for chain in dict.fromkeys(chains)
                 if (recovery := estimate_recovery(self._topology, chain)).is_manual or recovery.unknown
             ]
+        restarts = [
+            f"{name} {format_minutes(result.restart_unavailability)}"
+            for name, result in self.services.items()
+            if result.restart_unavailability
+        ]
+        if restarts:
+            notes.append(
+                f"Included for planned restarts, in minutes per year: {format_name_list(restarts)}. "
+                "Replicas restart one at a time, even while another has failed, and are down until they catch up."
+            )
         if self._topology.get_components(Uplink) and len(self._topology.sites) > 1:
             notes.append(
                 "Not included: the restart of a blockchain pod that is evicted during a partition between sites."
@@ -180,7 +221,9 @@ class Availability(Result):
         columns = ["availability", "downtime_min_per_year", "single_points_of_failure"]
         if any(result.recovery_unavailability for result in self.services.values()):
             columns.insert(2, "recovery_min_per_year")
-        return self.to_frame().loc[most_affected(self._topology, self._get_unavailabilities(), None), columns]
+        names = most_affected(self._topology, self._get_unavailabilities(), None)
+        chains_first = dict.fromkeys([*list_leading_services(self._topology, names), *names])
+        return self.to_frame().loc[list(chains_first), columns]
 
     def _get_unavailabilities(self) -> dict[str, float]:
         return {name: result.unavailability for name, result in self.services.items()}

@@ -173,13 +173,18 @@ class FailureMethods(AnalysedDesign):
             design, resolved_scenario, self._observe_state(design), replicates, seed, parameters, workers
         )
 
-    def availability(self, service: str | None = None, *, seed: int = 0) -> Availability:
+    def availability(
+        self, service: str | None = None, *, objective: float | str | None = None, seed: int = 0
+    ) -> Availability:
         """Compute the exact long-run availability of each service from the failure and repair rates.
 
         Parameters
         ----------
         service
             One service instead of all.
+        objective
+            A monthly availability objective, such as 0.999 or ``"99.9%"``. It adds the column
+            ``monthly_miss_probability``, and ``miss_causes()`` lists the failures that contribute most.
         seed
             Random seed for the 90 % interval that uncertain rates give.
 
@@ -187,6 +192,8 @@ class FailureMethods(AnalysedDesign):
         ------
         UnknownComponent
             There is no such service.
+        InputError
+            The objective is not between 0 and 100 %.
 
         Examples
         --------
@@ -195,9 +202,14 @@ class FailureMethods(AnalysedDesign):
         7
         """
         from meshlab.api.analysis.availability import Availability
+        from meshlab.api.analysis.promise import MonthlyAvailability
 
+        objective = arguments.parse_objective(objective)
+        service = service and arguments.get_name(service)
         with NotebookProgressBar("Solving the fault trees"):
-            return Availability(self._prepare_design(), service and arguments.get_name(service), seed)
+            if objective is None:
+                return Availability(self._prepare_design(), service, seed)
+            return MonthlyAvailability(self._prepare_design(), service, seed, objective=objective)
 
     def advise(self, *down: Names) -> RecoveryOptions:
         """List the recovery options of each Raft group, safest first, and the actions to avoid.

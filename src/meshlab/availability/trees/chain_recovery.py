@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
@@ -31,6 +31,51 @@ _INTEGRATION_POINTS = 2**16
 """With a fixed seed. The relative error of a mean recovery time is about 1 %."""
 
 
+@dataclass(frozen=True)
+class ReplicaOutage:
+    """One cause that takes a replica out of service: a `stop`, and the recovery that follows it.
+
+    Attributes
+    ----------
+    start_s
+        The seconds until the client starts again, if the stop lasts longer than `restarts_after_s`.
+    disk_share
+        The fraction of stops that end with an empty disk.
+    overlap
+        The fraction of a repair in which the replica is cut off. It is below 1 for one of several uplinks.
+    """
+
+    speeds: ChainRecovery
+    stop: Distribution
+    start_s: float = 0.0
+    restarts_after_s: float = -math.inf
+    disk_share: float = 0.0
+    overlap: float = 1.0
+
+    def sample(self) -> tuple[NDArray[np.float64], NDArray[np.float64], NDArray[np.float64]]:
+        """Return samples of the seconds of the stop, and of the recovery with the data and without it.
+
+        With the data, the recovery is the restart plus the faster of a replay and a snapshot restore.
+        """
+        speeds = self.speeds
+        stop_s = _sample(self.stop, "repair") * self.overlap
+        delay_s = (stop_s > self.restarts_after_s) * (
+            self.start_s + _sample(speeds.warm_restart, "warm-restart")
+        )
+        lag_blocks = np.maximum(0, (stop_s + delay_s) * speeds.block_rate - speeds.health_limit)
+        net_rate = np.maximum(_sample(speeds.catch_up, "catch-up") - speeds.block_rate, 1e-12)
+        resync_s = _sample(speeds.resync, "resync")
+        recovery_s = delay_s + np.minimum(lag_blocks / net_rate, resync_s)
+        return stop_s / self.overlap, recovery_s / self.overlap, self.start_s + resync_s
+
+
+@lru_cache(maxsize=1_000)
+def compute_mean_recovery(outage: ReplicaOutage) -> float:
+    """Return the mean seconds from the end of the stop until the replica serves."""
+    _, with_data_s, without_data_s = outage.sample()
+    return float(with_data_s.mean() + outage.disk_share * (without_data_s.mean() - with_data_s.mean()))
+
+
 def list_needed_chains(topology: Topology, service: str) -> list[Workload]:
     """Return the blockchain workloads among a service and its dependencies."""
     workload = topology[service]
@@ -40,16 +85,40 @@ def list_needed_chains(topology: Topology, service: str) -> list[Workload]:
     return [part for name in names if isinstance(part := topology[name], Workload) and part.is_blockchain]
 
 
-def extend_repairs(topology: Topology, service: str) -> dict[str, Reliability]:
-    """Return the components whose failures last longer for a service than their repair, with that duration."""
-    extended: dict[str, Reliability] = {}
+def collect_outages(topology: Topology, service: str) -> dict[str, ReplicaOutage]:
+    """Return the components that stop a replica that a service needs, each with its slowest recovery."""
+    outages: dict[str, ReplicaOutage] = {}
     for chain in list_needed_chains(topology, service):
         for machine in map(topology.machine, chain.machines[: chain.replicas]):
-            for name, reliability, recovery_s in _iter_recoveries(topology, chain, machine):
-                repair = reliability.repair.scaled(1 + recovery_s / reliability.repair.mean)
-                if repair.mean > extended.get(name, reliability).repair.mean:
-                    extended[name] = replace(reliability, repair=repair)
-    return extended
+            for name, outage in _iter_outages(topology, chain, machine):
+                if compute_mean_recovery(outage) > (
+                    compute_mean_recovery(outages[name]) if name in outages else 0
+                ):
+                    outages[name] = outage
+    return outages
+
+
+def extend_repairs(topology: Topology, service: str) -> dict[str, Reliability]:
+    """Return the components whose failures last longer for a service than their repair, with that duration."""
+    return {
+        name: replace(reliability, repair=extend_stop(outage))
+        for name, outage in collect_outages(topology, service).items()
+        if (reliability := topology[name].reliability)
+    }
+
+
+def extend_stop(outage: ReplicaOutage) -> Distribution:
+    """Return the distribution of the stop, scaled so that its mean includes the recovery."""
+    recovery_s = compute_mean_recovery(outage)
+    stop = outage.stop
+    return stop.scaled(1 + recovery_s / stop.mean) if stop.mean else Distribution.constant(recovery_s)
+
+
+def build_restart(topology: Topology, chain: Workload, machine: str) -> ReplicaOutage:
+    """Return the outage of a replica whose pod is restarted."""
+    measured = dict(topology.inputs.parameters).get("pod.restart")
+    stop = measured or Parameters.defaults().distribution("pod.restart")
+    return ReplicaOutage(estimate_recovery(topology, chain, machine), stop)
 
 
 def collect_reliabilities(topology: Topology, service: str) -> dict[str, Reliability]:
@@ -63,10 +132,10 @@ def _get_reliability(component: Component) -> Reliability | None:
     return reliability if reliability and reliability.unavailability else None
 
 
-def _iter_recoveries(
+def _iter_outages(
     topology: Topology, chain: Workload, machine: Machine
-) -> Iterator[tuple[str, Reliability, float]]:
-    """Yield each component that stops one replica, with the mean seconds from its repair until the replica serves."""
+) -> Iterator[tuple[str, ReplicaOutage]]:
+    """Yield each component that stops one replica."""
     speeds = estimate_recovery(topology, chain, machine.name)
     groups = (
         g.name for g in topology.get_components(MachineGroup) if g.reliability and machine.name in g.machines
@@ -74,11 +143,9 @@ def _iter_recoveries(
     for name in filter(None, (chain.name, machine.name, machine.host, machine.zone, machine.site, *groups)):
         if reliability := _get_reliability(topology[name]):
             boot_s = 0.0 if name == chain.name else machine.boot.mean
-            recovery_s = _compute_restart(speeds, reliability.repair, boot_s)
-            if name == machine.name and chain.volume == "local":
-                resync_s = boot_s + float(_sample(speeds.resync, "resync").mean())
-                recovery_s += _compute_disk_share(topology, machine, reliability) * (resync_s - recovery_s)
-            yield name, reliability, recovery_s
+            has_disk = name == machine.name and chain.volume == "local"
+            disk_share = _compute_disk_share(topology, machine, reliability) if has_disk else 0.0
+            yield name, ReplicaOutage(speeds, reliability.repair, boot_s, disk_share=disk_share)
     narrowed_hops = get_chain_shortages(topology).narrowed_hops.get(machine.site, {})
     for hop in (narrowed_hops.get(hop, hop) for hop in get_internet_routes(topology).hops[machine.site]):
         reliabilities = {part.name: rates for part in hop if (rates := _get_reliability(part))}
@@ -92,13 +159,13 @@ def _iter_recoveries(
             chain.evictable and not node_ready(failures, machine.name) and control_plane_available(failures)
         )
         eviction_s = _get_mean(topology, "node.grace") + _get_mean(topology, "node.toleration")
-        recovery_s = _compute_reconnection(
-            speeds,
-            reliability.repair.scaled(overlap),
-            eviction_s if evicts else math.inf,
-            _get_mean(topology, "pod.restart"),
+        start_s = _get_mean(topology, "pod.restart")
+        yield (
+            name,
+            ReplicaOutage(
+                speeds, reliability.repair, start_s, eviction_s if evicts else math.inf, overlap=overlap
+            ),
         )
-        yield name, reliability, recovery_s / overlap
 
 
 def _compute_disk_share(topology: Topology, machine: Machine, reliability: Reliability) -> float:
@@ -106,31 +173,6 @@ def _compute_disk_share(topology: Topology, machine: Machine, reliability: Relia
     disk_count = max(1, sum(not disk.system for disk in machine.disks))
     yearly_losses = disk_count * _get_mean(topology, "disk.yearly-loss")
     return min(1.0, yearly_losses / (reliability.rate * UNITS["duration"]["y"]))
-
-
-@lru_cache(maxsize=1_000)
-def _compute_restart(speeds: ChainRecovery, repair: Distribution, boot_s: float) -> float:
-    delay_s = boot_s + _sample(speeds.warm_restart, "warm-restart")
-    return _compute_mean_recovery(speeds, _sample(repair, "repair"), delay_s)
-
-
-@lru_cache(maxsize=1_000)
-def _compute_reconnection(
-    speeds: ChainRecovery, outage: Distribution, eviction_s: float, pod_restart_s: float
-) -> float:
-    """An outage that lasts longer than `eviction_s` ends with a restart of the pod."""
-    outage_s = _sample(outage, "repair")
-    restart_s = pod_restart_s + _sample(speeds.warm_restart, "warm-restart")
-    return _compute_mean_recovery(speeds, outage_s, (outage_s > eviction_s) * restart_s)
-
-
-def _compute_mean_recovery(
-    speeds: ChainRecovery, outage_s: NDArray[np.float64], delay_s: NDArray[np.float64]
-) -> float:
-    """Return the mean of the delay plus the faster of a replay and a snapshot restore."""
-    lag_blocks = np.maximum(0, (outage_s + delay_s) * speeds.block_rate - speeds.health_limit)
-    net_rate = np.maximum(_sample(speeds.catch_up, "catch-up") - speeds.block_rate, 1e-12)
-    return float(np.mean(delay_s + np.minimum(lag_blocks / net_rate, _sample(speeds.resync, "resync"))))
 
 
 def _get_mean(topology: Topology, parameter: str) -> float:

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from meshlab.availability.trees.chain_recovery import extend_repairs
+from meshlab.availability.trees.chain_recovery import ReplicaOutage, collect_outages
 from meshlab.availability.trees.delays import collect_delays
-from meshlab.availability.trees.restarts import collect_restarts
+from meshlab.availability.trees.restarts import iter_restarts
 from meshlab.model import Distribution
 
 if TYPE_CHECKING:
@@ -22,6 +22,7 @@ Persistence = Callable[["NDArray[np.float64]"], "NDArray[np.float64]"]
 """Returns the probability that an event in progress lasts for each of some numbers of seconds more."""
 _QUANTILES = 2_000
 _MAX_DEVIATIONS = 7.0
+_GROUPED_SAMPLES = 16
 
 
 class Durations:
@@ -50,17 +51,23 @@ class EventDurations:
     def __init__(self, topology: Topology) -> None:
         self._topology = topology
         self._delays = collect_delays(topology)
-        self._reliabilities = collect_restarts(topology) | {
-            c.name: c.reliability for c in topology if c.reliability
+        # Without a spare, a chain is down for its replicas' restarts in a row. Each event has a share of that outage.
+        self._restarts = {
+            event: _sample_outage(outage, chain.replicas if chain.min_ready >= chain.replicas else 1)
+            for event, chain, outage in iter_restarts(topology)
         }
+        self._repairs = {c.name: c.reliability.repair for c in topology if c.reliability}
 
     def list_for(self, service: str, events: Iterable[str]) -> list[Persistence]:
         """Return the persistence of some events of a service, with the recovery of the chains that it needs."""
-        extended = extend_repairs(self._topology, service)
+        outages = collect_outages(self._topology, service)
 
         def get_durations(event: str) -> Durations:
-            reliability = extended.get(event) or self._reliabilities.get(event)
-            return _discretise(reliability.repair if reliability else Distribution.constant(0.0))
+            if event in self._restarts:
+                return self._restarts[event]
+            if event in outages:
+                return _sample_outage(outages[event])
+            return _discretise(self._repairs.get(event, Distribution.constant(0.0)))
 
         return [
             partial(_compute_delay_persistence, get_durations(delay.component), delay.seconds)
@@ -76,6 +83,17 @@ def _compute_delay_persistence(
     """A delay occurs only with its component. The product of both persistences is that of the limited repair."""
     still_down = repair.compute_persistence(times)
     return repair.limit(delay_s).compute_persistence(times) / np.where(still_down > 0, still_down, 1.0)
+
+
+@lru_cache(maxsize=256)
+def _sample_outage(outage: ReplicaOutage, count: int = 1) -> Durations:
+    """Return the durations of `count` stops in a row, with their recoveries. Each is the mean of similar samples."""
+    stop_s, *recoveries = outage.sample()
+    totals = (np.sum([np.roll(stop_s + part, i) for i in range(count)], axis=0) for part in recoveries)
+    seconds = np.concatenate([np.sort(total).reshape(-1, _GROUPED_SAMPLES).mean(axis=1) for total in totals])
+    weights = np.repeat([1 - outage.disk_share, outage.disk_share], seconds.size // 2)
+    order = np.argsort(seconds, kind="stable")
+    return Durations(seconds[order], weights[order])
 
 
 @lru_cache(maxsize=256)

@@ -6,14 +6,12 @@ Replicas restart one at a time, so a formula never lets two of these events add 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from meshlab.availability.trees.chain_recovery import extend_repairs
+from meshlab.availability.trees.chain_recovery import ReplicaOutage, build_restart, extend_stop
 from meshlab.availability.trees.formula import Formula, Works, all_of, any_of, at_least
-from meshlab.model import Distribution, Reliability
-from meshlab.parameters import Parameters
+from meshlab.model import Reliability
 
 if TYPE_CHECKING:
     from meshlab.model import Topology, Workload
@@ -36,21 +34,19 @@ def list_restart_suffixes(topology: Topology) -> list[str]:
     return [restart_event("", chain).strip() for chain in topology.workloads if chain.planned_restarts]
 
 
+def iter_restarts(topology: Topology) -> Iterator[tuple[str, Workload, ReplicaOutage]]:
+    """Yield each event with its chain and the outage of its replica."""
+    for chain in topology.workloads:
+        for machine in chain.machines if chain.planned_restarts else ():
+            yield restart_event(machine, chain), chain, build_restart(topology, chain, machine)
+
+
 def collect_restarts(topology: Topology) -> dict[str, Reliability]:
-    """Return how often each event occurs, and how long it takes until the replica is in sync again."""
+    """Return the rate of each event, and how long it takes until the replica is in sync again."""
     return {
-        restart_event(machine, chain): Reliability(chain.planned_restarts, estimate_restart(topology, chain))
-        for chain in topology.workloads
-        if chain.planned_restarts
-        for machine in chain.machines
+        event: Reliability(chain.planned_restarts, extend_stop(outage))
+        for event, chain, outage in iter_restarts(topology)
     }
-
-
-def estimate_restart(topology: Topology, chain: Workload) -> Distribution:
-    """Return the seconds from the stop of a replica until it is in sync again."""
-    restart = Reliability(chain.planned_restarts, Parameters.defaults().distribution("pod.restart"))
-    extended = extend_repairs(topology.with_component(replace(chain, reliability=restart)), chain.name)
-    return extended.get(chain.name, restart).repair
 
 
 def ready_despite_restarts(chain: Workload, count: int, replicas: Sequence[tuple[str, Formula]]) -> Formula:

@@ -50,9 +50,16 @@ def availability(
         Path | None, typer.Argument(metavar="SPEC", help="a spec file, or `reference` for the example")
     ] = None,
     files: Annotated[
-        list[Path] | None, typer.Argument(metavar="FILE", help="further files for --open-psa")
+        list[Path] | None,
+        typer.Argument(
+            metavar="FILE", help="further files for --open-psa, or specs to compare with --objective"
+        ),
     ] = None,
     service: Annotated[str | None, typer.Option("--service", help="analyse one service in detail")] = None,
+    objective: Annotated[
+        str | None,
+        typer.Option(metavar="SHARE", help="compute the chance of missing this monthly availability (99.9%)"),
+    ] = None,
     mission: Annotated[
         str | None,
         typer.Option(
@@ -107,6 +114,12 @@ def availability(
     verbose: Verbose = False,
 ) -> None:
     """Compute each service's availability and what limits it. Example: `meshlab availability cluster.yaml`"""
+    from meshlab.api.arguments import parse_objective
+
+    if objective is not None and (open_psa or export):
+        raise InputError.single(
+            "--objective", "does not apply to Open-PSA files", "remove one of the options"
+        )
     if open_psa:
         # Options that take several values stop at the first one: `--open-psa a.xml b.xml` puts b.xml into SPEC.
         extra_files = [path for path in (spec, *(files or [])) if path]
@@ -114,40 +127,51 @@ def availability(
         return
     if spec is None:
         raise InputError.single("availability", "no input given", "specify SPEC or --open-psa FILE")
-    if files:
-        raise InputError.single(str(files[0]), "expected only one SPEC", "only --open-psa takes several")
+    if files and objective is None:
+        raise InputError.single(
+            str(files[0]), "expected only one SPEC", "only --open-psa and --objective take several"
+        )
     if export:
         _export_fault_tree(spec, service, export, as_json)
         return
     sampling_options = sampling.SamplingOptions(samples, half_width, seed, workers, scheduler)
     sampling_options.check()
-    _analyse_services(
-        spec,
-        service,
-        mission,
-        sampling_options,
-        CrewOptions(crews, repair_order, inspection),
-        as_json,
-        verbose,
-    )
+    crew_options = CrewOptions(crews, repair_order, inspection)
+    with errors_as_options(objective="--objective"):
+        share = parse_objective(objective)
+    if files and share:
+        from meshlab.commands.capacity.promise import compare_specs
+
+        if service or mission or sampling_options or crew_options != CrewOptions(0, "first", None):
+            raise InputError.single(
+                str(files[0]),
+                "--service, --mission, sampling and crews take only one SPEC",
+                "remove those options",
+            )
+        compare_specs([spec, *files], share, seed, as_json, verbose)
+        return
+    _analyse_services(spec, service, mission, share, sampling_options, crew_options, as_json, verbose)
 
 
 def _analyse_services(
     spec: Path,
     service: str | None,
     mission: str | None,
+    objective: float | None,
     sampling_options: sampling.SamplingOptions,
     crew_options: CrewOptions,
     as_json: bool,
     verbose: bool,
 ) -> None:
     from meshlab.api.analysis.availability import Availability
+    from meshlab.api.analysis.promise import MonthlyAvailability
     from meshlab.commands.capacity.availability_text import (
         TableFormatter,
         format_details,
         format_requested_tables,
         format_summary,
     )
+    from meshlab.commands.capacity.promise import format_promise_summary, format_promise_table
     from meshlab.planning.assumptions import describe_assumed_fields
     from meshlab.views.shortlist import describe_omitted, most_affected
 
@@ -158,7 +182,9 @@ def _analyse_services(
     )
     start = time.perf_counter()
     with errors_as_options(), show_activity("solving the fault trees"):
-        result = Availability(topology, service, sampling_options.seed, mission_s=mission_s)
+        analyse = Availability if objective is None else partial(MonthlyAvailability, objective=objective)
+        result = analyse(topology, service, sampling_options.seed, mission_s=mission_s)
+    verbose = verbose or bool(objective and mission_s)  # Only the long form has room for both.
     if as_json:
         for note in (*describe_assumed_fields(topology, "the failure rates", "fails"), *result.warnings):
             print_notice(note)
@@ -166,8 +192,11 @@ def _analyse_services(
     service_documents = {name: service_result.to_dict() for name, service_result in results.items()}
     scope = result.coverage
     notes = list(result.model_notes if as_json else result.notes)
-    if result.includes_applications and (repair_crews.count or (sampling_options and mission_s is not None)):
-        notes.append("Figures for repair crews and sampled missions exclude the eviction delay.")
+    if repair_crews.count or (sampling_options and mission_s is not None):
+        if result.includes_applications:
+            notes.append("Figures for repair crews and sampled missions exclude the eviction delay.")
+        if any(service_result.restart_unavailability for service_result in results.values()):
+            notes.append("Figures for repair crews and sampled missions exclude planned restarts.")
     if not as_json and (repair_crews.count or sampling_options):
         displayed_services = most_affected(
             topology, {name: service_result.unavailability for name, service_result in results.items()}
@@ -179,6 +208,8 @@ def _analyse_services(
             0, "That downtime assumes unlimited crews; the table of repair crews applies your limit."
         )
     tables: list[TableFormatter] = []
+    if isinstance(result, MonthlyAvailability) and (verbose or repair_crews.count or sampling_options):
+        tables.append(partial(format_promise_table, result))
     if repair_crews.count:
         crew_results = solve_with_crews(
             topology,
@@ -204,6 +235,8 @@ def _analyse_services(
                 service_documents[name]["mission"]["sampled"] = mission_estimate.to_dict()
             tables.append(partial(sampling.format_missions, missions))
     document = {"services": service_documents, "elapsed_s": time.perf_counter() - start, **scope.json_entry()}
+    if objective:
+        document["objective"] = objective
     if notes:
         document["notes"] = notes
     if as_json and len(service_documents) > _MAX_INDENTED_SERVICES:
@@ -215,6 +248,8 @@ def _analyse_services(
         text = format_details(result, notes, [format_table(list(results)) for format_table in tables])
     elif tables:
         text = format_requested_tables(result, notes, tables, list(results))
+    elif isinstance(result, MonthlyAvailability):
+        text = format_promise_summary(result, notes)
     else:
         text = format_summary(result, notes)
     print_result(document, as_json, text)

@@ -60,7 +60,7 @@ def format_summary(result: Availability, notes: Sequence[str]) -> str:
         )
     if any(len(set(map(format_minutes, service.interval))) > 1 for service in services):
         columns[2] += " (90 % range)"
-    worst = services[0]
+    worst = result.services[result.find_worst() or services[0].service]
     closing = []
     if len(services) > 1 and 0 < worst.unavailability < 1:
         closing = [

@@ -66,6 +66,8 @@ class WhatIfEvaluator:
         Sample count for estimating a change in latency.
     day
         Reference date (default: today).
+    objective
+        A monthly availability objective. Each service then has a `promise`.
     """
 
     def __init__(
@@ -76,6 +78,7 @@ class WhatIfEvaluator:
         comparison_samples: int = COMPARISON_SAMPLES,
         seed: int = 0,
         day: date | None = None,
+        objective: float | None = None,
     ) -> None:
         from meshlab.model.tables.loading import load_growth_table
         from meshlab.planning.cost.price_sampling import PriceSampler
@@ -85,6 +88,7 @@ class WhatIfEvaluator:
         self.samples = samples
         self.comparison_samples = comparison_samples
         self.seed = seed
+        self.objective = objective
         self._growth_sampler = GrowthSampler(load_growth_table(topology), samples, seed, day)
         self._price_sampler = PriceSampler(samples, seed, topology=topology)
         # A cached function that returns the topology after a `Change`.
@@ -128,7 +132,7 @@ class WhatIfEvaluator:
         from meshlab.planning.cost import compute_monthly_total
 
         design = without_planned(self.design(Change(workers=workers)), self._growth_sampler.day)
-        services = availability(design, top=1, seed=self.seed)
+        services = availability(design, top=1, seed=self.seed, objective=self.objective)
         return (
             services,
             fits(design, self._growth_sampler.day),
