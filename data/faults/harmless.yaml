@@ -75,3 +75,12 @@ no-ipv6-route:
     - error: 'dial udp \[[0-9a-f:]+\]:123: connect: (?:network is unreachable|cannot assign)'
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] ntp query error: dial udp [2001:db8::7]:123: connect: network is unreachable'
       ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] ntp query error: dial udp 192.0.2.7:123: connect: network is unreachable'
+
+agave-stops:
+  title: a thread of Agave ends because the validator stops
+  role: harmless
+  source: Agave 4, a validator that was stopped cleanly
+  signatures:
+    - error: 'build reward certs channel is disconnected; exiting|sigverifier input channel disconnected: Exiting'
+      matches: '[2026-05-02T03:04:05.120000000Z ERROR agave_bls_sigverify::bls_sigverifier] sigverifier input channel disconnected: Exiting.'
+      ignores: '[2026-05-02T03:04:05.120000000Z ERROR agave_validator] Failed to start validator: channel disconnected'

@@ -91,9 +91,7 @@ full-disk:
     - fallback: true
       error: 'Low disk space\. Gracefully shutting down Geth'
       matches: 'Low disk space. Gracefully shutting down Geth to prevent database corruption.'
-  check:
-    - talosctl -n {address} mounts
-    - df -h
+  check: talosctl -n {address} mounts
   advice:
     do: free space or enlarge the volume, then restart whatever stopped
     why: a program that cannot write exits or stalls, and may not resume by itself
@@ -568,7 +566,7 @@ limit:
   severity: major
   persistent: true
   leads-to: [crash, chain-stands, unclean-shutdown]
-  check: sysctl vm.max_map_count fs.nr_open
+  check: talosctl -n {address} read /proc/sys/vm/max_map_count
   advice:
     do: raise the limit and restart {component}
     why: the kernel can report a limit as a lack of memory even when memory is free
@@ -593,9 +591,7 @@ open-files:
       ignores: 'write /var/log/pods/0.log: no space left on device'
     - error: 'too many open files|VFS: file-max limit \d+ reached'
       matches: 'accept tcp [::]:8080: accept4: too many open files'
-  check:
-    - talosctl -n {address} read /proc/sys/fs/inotify/max_user_watches
-    - sysctl fs.inotify fs.file-max
+  check: talosctl -n {address} read /proc/sys/fs/inotify/max_user_watches
   advice:
     do: raise fs.inotify.max_user_instances and max_user_watches (machine.sysctls on Talos), or the open file limit of the process
     why: containers share the inotify limits, and the kernel reports exhausted watches as ENOSPC

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 import meshlab
+from meshlab.commands.incidents.overview import render_overview
 from meshlab.incident.current_state import read_final_state
 from meshlab.incident.parse.parsers.chains.ethereum import PARSER
 from meshlab.incident.parse.parsers.interface import LogRecord
@@ -214,3 +215,49 @@ def test_follower_that_misses_heartbeats_is_no_failed_election(tmp_path):
     )
     cause = triage(tmp_path, {"vault-1.log": log})[2]
     assert (cause["fault"], cause["components"]) == ("vault-peer", ["vault-1"])
+
+
+def test_screen_has_each_replica_and_what_a_stalled_one_repeats(tmp_path):
+    log = write_geth(20, *((s, f"Waiting for {s}") for s in range(300, 400, 10)), (470, "The last words"))
+    files = {"ethereum-0.log": log.replace("WARN", "INFO"), "ethereum-1.log": write_geth(40)}
+    incident, _, _ = triage(tmp_path, files, cluster="hardened")
+    (digest,) = incident._summary["failing_logs"]
+    lines = [(line["place"], line["count"], line["is_last"]) for line in digest["lines"]]
+    assert lines == [("ethereum-0.log:30", 10, False), ("ethereum-0.log:31", 1, True)]
+    screen = render_overview(incident._summary)
+    assert "ethereum-0-0 on worker-2: stalled since 09:03:48, height 519" in screen
+    assert "ethereum-1-0 on worker-5: following since 09:00:00, height 539" in screen
+    assert all(
+        text in screen for text in ("Waiting for 390", "The last words", "-n chains logs ethereum-0-0 ")
+    )
+
+
+def test_screen_has_the_retries_of_a_replica_that_never_starts(tmp_path):
+    line = "[2026-09-14T09:0{}:00.000000000Z INFO  agave_validator::bootstrap] No snapshots available\n"
+    incident, _, _ = triage(tmp_path, {"agave-0.log": "".join(map(line.format, range(9)))})
+    assert "No snapshots available" in render_overview(incident._summary)
+
+
+def test_quote_of_a_bad_block_has_its_error(tmp_path):
+    report = "########## BAD BLOCK #########\nChain config: {}\nNumber: 505\nHash: 0x5d\nError: invalid merkle root\n"
+    cause = triage(tmp_path, {"geth-0.log": f"{write_geth(5)}ERROR[09-14|09:01:10.000]\n{report}"})[2]
+    assert "invalid merkle root" in cause["quote"]["text"]
+
+
+def test_full_disk_is_checked_on_the_node_of_the_pod(tmp_path):
+    pods = "NAMESPACE   NAME     READY   STATUS   RESTARTS   AGE   IP           NODE\n"
+    pods += "chains      geth-0   0/1     Error    6          90d   10.244.0.7   worker-2\n"
+    log = write_geth(9) + 'CRIT [09-14|09:02:00.000] Failed to write err="no space left on device"\n'
+    incident, _, _ = triage(tmp_path, {"geth-0.log": log, "pods.txt": pods})
+    assert incident._summary["ranking"]["advice"][0]["commands"] == ["talosctl -n worker-2 mounts"]
+
+
+CUT_OFF_HEIGHTS = [12, 14, 15, *[16] * 17, 20, 34, 37, 39, 40, 41, 42, 44, 45]
+"""Scrapes of a real geth. A client that asked it every second saw no current block for 319 s."""
+
+
+def test_outage_lasts_until_the_replica_stops_gaining(tmp_path):
+    series = write_series("chain_head_block", CUT_OFF_HEIGHTS, pod="ethereum-1-0")
+    incident, _, _ = triage(tmp_path, {"range.json": series})
+    assert incident.replicas().query("state != 'following'")["duration_s"].sum() == pytest.approx(319, abs=30)
+    assert incident._summary["episodes"][0]["notable"]

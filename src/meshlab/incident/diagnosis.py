@@ -359,16 +359,12 @@ class _DiagnosisWriter:
         if top_hypothesis is None or top_hypothesis.lead.finding is None:
             return {"decide_by": [], "advice": []}
         is_ambiguous = len(hypotheses) > 1 and top_hypothesis.probability < SURE and not top_hypothesis.root
-        command = (
-            build_check_command(top_hypothesis.lead.finding, self._evidence, self._capture)
-            if is_ambiguous
-            else ""
-        )
+        finding, fault, root = top_hypothesis.lead.finding, top_hypothesis.lead.fault, top_hypothesis.root
+        if root and fault and fault.subject == "chain":  # Its finding may name only the workload.
+            finding = replace(finding, details={**root.finding.details, **finding.details})
+        command = build_check_command(finding, self._evidence, self._capture) if is_ambiguous else ""
         cautious = bool(top_hypothesis.lead.resolved) or top_hypothesis.confidence == "low"
-        advice = build_advice(
-            top_hypothesis.lead.finding, self._evidence, resolved=cautious, capture=self._capture
-        )
-        root = top_hypothesis.root
+        advice = build_advice(finding, self._evidence, resolved=cautious, capture=self._capture)
         if root and root.explanation.fault.id == "api-server-exits":
             # kubectl may not work without this API server.
             commands = [command for command in advice["commands"] if not command.startswith("kubectl ")]

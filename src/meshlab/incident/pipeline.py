@@ -37,6 +37,7 @@ from meshlab.incident.detect.timeline import build_observed_timeline
 from meshlab.incident.diagnosis import diagnose
 from meshlab.incident.edits.applying import apply_saved_edits
 from meshlab.incident.episodes.baseline import Baseline
+from meshlab.incident.episodes.log_digests import digest_failing_logs
 from meshlab.incident.episodes.selection import select, with_episodes
 from meshlab.incident.graph.alerts import Alert, select_focus
 from meshlab.incident.graph.causes import add_findings, diagnose_objects
@@ -363,9 +364,8 @@ def _analyse(
     objects = ObjectIndex(capture)
     logs = LogIndex(objects, all_evidence, LogStore(folder, ingested.sources, messages))
     samples = samples and _correct_epoch(samples, evidence.rows)
-    replicas = build_histories(
-        collect_readings(folder, all_evidence, logs.find, messages, samples), capture, within
-    )
+    readings = collect_readings(folder, all_evidence, logs.find, messages, samples)
+    replicas = build_histories(readings, capture, within)
     log_findings = tuple(detect_outages(replicas, log_findings, evidence))
     options = base_incident.about.get("asked", {})
     clients = Clients(objects, logs)
@@ -404,6 +404,8 @@ def _analyse(
         summary, [machine.name for machine in cluster.machines] if has_spec else ()
     )
     summary["client_failures"] = find_client_failures(messages)
+    is_cut = within[1] < capture.at
+    summary["failing_logs"] = [] if is_cut else digest_failing_logs(logs, readings, replicas, failing)
     named_rows = _resolve_member_ids(evidence, samples)
     metadata = (
         _build_recording_metadata(ingested, samples)

@@ -6,7 +6,7 @@ reports it. Elsewhere it is the time that the replica has lost against the netwo
 | State | Evidence |
 |---|---|
 | following | The lag is within the limit. |
-| catching up | The lag exceeds the limit and shrinks. |
+| catching up | The lag exceeds the limit and shrinks. The state lasts until the lag stops shrinking. |
 | falling behind | The lag exceeds the limit and does not shrink, although the height advances. |
 | stalled | The height has not changed for the limit, or the replica has had no source of blocks for as long. |
 | down | The client does not run. |
@@ -292,6 +292,7 @@ def _classify(readings: Sequence[Reading], block_s: float, limit_s: float) -> li
             states.append(ReplicaState.FOLLOWING)
     _mark_pauses(readings, states, limit_s)
     _drop_stray_samples(readings, states)
+    _complete_catch_ups(readings, lags_s, states, block_s)
     return states
 
 
@@ -351,6 +352,26 @@ def _mark_pauses(readings: Sequence[Reading], states: list[ReplicaState], limit_
             states[indexes[0] : indexes[-1] + 1] = [ReplicaState.STALLED] * len(indexes)
         elif not has_advanced and first.head_age_s is None:
             states[indexes[0] : indexes[-1] + 1] = [ReplicaState.UNKNOWN] * len(indexes)
+
+
+def _complete_catch_ups(
+    readings: Sequence[Reading], lags_s: Sequence[float | None], states: list[ReplicaState], block_s: float
+) -> None:
+    """Let a catch-up last until the replica stops gaining on its chain, and not only until it is within the limit."""
+    lag_s = 0.0
+    for index, (reading, later) in enumerate(pairwise(readings)):
+        if states[index] is not ReplicaState.FOLLOWING:
+            was_behind = states[index] not in (ReplicaState.DOWN, ReplicaState.UNKNOWN)
+            lag_s = (lags_s[index + 1] or 0.0) if was_behind else 0.0
+            continue
+        step_s = later.time - reading.time
+        pace = _get_pace(reading, later, block_s)
+        gain_s = lag_s - (lags_s[index + 1] or 0.0) if pace is None else (pace - 1) * step_s
+        if lag_s > block_s and later.has_head and gain_s > (NORMAL_PACE[1] - 1) * step_s:
+            states[index] = ReplicaState.CATCHING_UP
+            lag_s -= gain_s
+        else:
+            lag_s = 0.0
 
 
 def _drop_stray_samples(readings: Sequence[Reading], states: list[ReplicaState]) -> None:

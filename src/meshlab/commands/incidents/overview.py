@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from textwrap import wrap
 
+from meshlab.commands.incidents.replicas import describe_log, describe_replicas
 from meshlab.incident.detect.formatting import format_count, summarize_names
 from meshlab.incident.report.actions import list_advice_actions
 from meshlab.incident.report.from_logs import content
@@ -16,7 +17,7 @@ from meshlab.incident.report.from_logs.changes import (
     list_capture_warnings,
 )
 from meshlab.incident.report.from_logs.client_failures import describe_client_failures
-from meshlab.incident.report.from_logs.content import Entry, Quote, excerpt
+from meshlab.incident.report.from_logs.content import Entry, Quote, excerpt, limited
 from meshlab.incident.report.from_logs.summary import Summary, cause_line, covered, missing, selected
 from meshlab.model.sanitize import sanitize_text
 from meshlab.views.terminal import get_terminal_width
@@ -24,9 +25,11 @@ from meshlab.views.terminal import get_terminal_width
 MAX_LINES, MAX_WIDTH = 25, 120
 LABEL_WIDTH = 9
 DECISIVE_LENGTH, QUOTE_LENGTH, TEXT_LENGTH = 460, 300, 210
+LOG_LENGTH = 190
 MAX_COMMANDS = 3
+MAX_REPLICAS = 6
 FOOTER = "More: --verbose or --json."
-_LABELS = ("", "state", "cause", "earlier", "trigger", "changed", "impact", "next", "also")
+_LABELS = ("", "state", "replicas", "cause", "earlier", "log", "trigger", "changed", "impact", "next", "also")
 _REQUIRED = 0
 
 
@@ -47,6 +50,10 @@ def render_overview(summary: Summary, causes_note: str = "", reserved_lines: int
     else:
         items += (*_list_cause(summary), *_list_changes(summary), *_list_next_steps(summary))
     items += (*_list_impact(summary), *_list_others(summary, with_causes=not causes_note))
+    items += (
+        _Item("replicas", one) for one in limited(describe_replicas(summary), MAX_REPLICAS, "--verbose")
+    )
+    items = _add_logs(summary, items)
 
     shown: list[_Item] = []
     free_lines = MAX_LINES - 2  # the empty line after the headline, and the footer
@@ -130,6 +137,29 @@ def _list_cause(summary: Summary) -> Iterator[_Item]:
         yield _Item(label, _shorten(Entry("", quotes=(quote,))), 1 + 5 * position)
     if cause["confidence"] in ("medium", "low") and cause["confidence_evidence"]:
         yield _Item(label, _shorten(Entry(f"({cause['confidence_evidence'][-1]})")), 3)
+
+
+def _add_logs(summary: Summary, items: Sequence[_Item]) -> list[_Item]:
+    """Add what failing programs repeat and log last, those of the first cause first. No line is quoted twice."""
+    cause: Summary = next(iter(summary["ranking"]["causes"]), {})
+    digests = summary.get("failing_logs", [])
+    own = [digest for digest in digests if digest["name"] in cause.get("name", "")] or digests[:1]
+    quoted = {
+        _get_words(item.entry) for item in items if item.label in ("cause", "earlier") and item.rank <= 1
+    }
+    added = []
+    for digest in sorted(digests, key=lambda digest: digest not in own):
+        rank = 5 if digest not in own else _REQUIRED if digest["is_replica"] else 3
+        for entry in (_shorten(entry, LOG_LENGTH) for entry in describe_log(digest)):
+            if _get_words(entry) not in quoted:
+                added.append(_Item("log", entry, rank))
+    repeated = {_get_words(item.entry) for item in added if item.rank == _REQUIRED}
+    return [*(item for item in items if item.rank <= 1 or _get_words(item.entry) not in repeated), *added]
+
+
+def _get_words(entry: Entry) -> str:
+    """Return the last letters of an entry's quote. They identify its message, even if it is shortened."""
+    return "".join(filter(str.isalpha, "".join(quote.text[-LOG_LENGTH // 2 :] for quote in entry.quotes)))
 
 
 def _list_changes(summary: Summary) -> Iterator[_Item]:

@@ -11,6 +11,7 @@ from textwrap import wrap
 from typing import Any
 
 from meshlab.commands.incidents.overview import render_overview
+from meshlab.commands.incidents.replicas import describe_log, describe_replicas
 from meshlab.commands.output import print_result
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.changes import describe_changes, describe_trigger
@@ -71,9 +72,11 @@ def render_screen(summary: Summary) -> str:
         {
             "state": limited(content.state(summary), 3),
             "coverage": limited(content.coverage(summary), 3),
+            "replicas": describe_replicas(summary),
             "episode": [*content.current_episode(summary), *_describe_other_episodes(summary)],
         },
         {"causes": causes, "trigger": describe_trigger(summary)},
+        {"logs": [entry for digest in summary.get("failing_logs", ()) for entry in describe_log(digest)]},
         {
             "failing": limited(list(_describe_failing(summary)), MAX_ENTRIES_PER_LABEL),
             "unused": limited(list(_describe_broken_references(summary)), 4),

@@ -12,6 +12,7 @@ from meshlab.incident.advise.confirmation import STATE_TESTS, is_confirmed
 from meshlab.incident.advise.roles import adapt_to_role
 from meshlab.incident.catalogue.interface import VARIABLE_PATTERN, FaultDefinition, fill_template
 from meshlab.incident.detect.capture import Capture
+from meshlab.incident.detect.chains.nodes import identify_chain
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, get_fault_definition
 from meshlab.incident.detect.subjects import identify
 from meshlab.model import Topology
@@ -48,7 +49,7 @@ def build_advice(
         and capture is not None
         and is_confirmed(fault, finding, evidence, capture)
     )
-    return _render_advice(fault, finding.component, _collect_variables(finding, evidence), confirmed)
+    return _render_advice(fault, finding.component, _collect_variables(finding, evidence, capture), confirmed)
 
 
 def build_check_command(
@@ -56,7 +57,7 @@ def build_check_command(
 ) -> str:
     """Return the read-only command that shows most about a finding, or an empty string if it has none."""
     fault = _get_adapted_fault(finding, capture)
-    return _select_check(fault, _collect_variables(finding, evidence)) if fault else ""
+    return _select_check(fault, _collect_variables(finding, evidence, capture)) if fault else ""
 
 
 def build_fault_advice(
@@ -117,8 +118,15 @@ def _render_advice(
     }
 
 
-def _collect_variables(finding: IncidentFinding, evidence: Evidence | None) -> dict[str, str]:
+def _collect_variables(
+    finding: IncidentFinding, evidence: Evidence | None, capture: Capture | None
+) -> dict[str, str]:
     values = {**(identify(finding.component, evidence) if evidence else {}), **finding.details}
+    if evidence and identify_chain(name := values.get("pod") or values.get("replica", finding.component)):
+        checks = capture.checks if capture else ()
+        nodes = (check.node for check in checks if (check.kind, check.name) == ("pod", name))
+        if node := next(nodes, "") or values.get("node"):
+            values |= {"node": node, "address": identify(node, evidence).get("address", node)}
     # A pod whose node is unknown is listed among the machines under its own name.
     return {
         name: value

@@ -17,6 +17,7 @@ from meshlab.incident.episodes.baseline import GAP_S, SURGE_FACTOR, SURGE_LINES,
 from meshlab.incident.episodes.consequences import Consequences
 from meshlab.incident.episodes.signals import RETRY_S, Signal
 from meshlab.incident.graph.objects import guess_workload_name
+from meshlab.model.replica_states import ReplicaState
 
 _SEVERITY = {"critical": 6.0, "major": 4.0, "minor": 1.5}
 _ROLE = {"cause": 1.0, "intermediate": 0.8, "symptom": 0.5}
@@ -88,7 +89,9 @@ class Episode:
         faults = {signal.fault.id for signal in self.signals if signal.fault}
         confirmed = any(signal.confirmed for signal in self.signals)
         repeated = min(math.log10(worst.count * len(self.occurrences)), 1.0) / 2
-        return _weigh(worst) + math.log(max(len(faults), 1)) + repeated + 2 * confirmed
+        score = _weigh(worst) + math.log(max(len(faults), 1)) + repeated + 2 * confirmed
+        states = {signal.finding.details.get("replica_state") for signal in self.signals if signal.finding}
+        return max(score, NOTABLE) if states - {None, ReplicaState.CATCHING_UP} else score
 
 
 def _weigh(signal: Signal) -> float:

@@ -123,19 +123,23 @@ class LogIndex:
         """Return the logs of a pod or service. A pod without any has the log that is named after its controller."""
         return self._by_owner.get(record) or self._by_owner.get(self._objects.get_workload(record), [])
 
+    def get_file_logs(self, file: str, pod: str) -> list[ProgramLog]:
+        """Return a pod's sections of a cluster dump, or else the whole file, even if it has no owner."""
+        logs = self._by_file.get(file) or [ProgramLog(file, None)]
+        return [log for log in logs if not log.first_line or (log.owner and log.owner.name == pod)]
+
     def get_messages(self, log: ProgramLog) -> list[Message]:
         """Return the messages of a log in the order of their last lines."""
         if log not in self._messages:
-            self._split_file(log.file)
+            self._split_file(self._by_file.get(log.file) or [log])
         return self._messages[log]
 
-    def _split_file(self, file: str) -> None:
+    def _split_file(self, logs: Sequence[ProgramLog]) -> None:
         import numpy as np
 
-        logs = self._by_file[file]
         self._messages.update((log, []) for log in logs)
         starts = np.array([log.first_line for log in logs])
-        for template in self._templates[file]:
+        for template in self._templates[logs[0].file]:
             if _NO_LOG_PATTERN.match(template.example):
                 continue
             positions = np.searchsorted(starts, template.lines, side="right") - 1

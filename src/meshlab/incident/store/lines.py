@@ -20,7 +20,7 @@ SEVERITY_RANKS = {"warning": 1, "error": 2, "critical": 3}
 _MAX_CONTINUATION_LINES = 3
 _RESULT_LAST_COMMANDS = ("ping", "traceroute", "tracepath", "mtr")
 """Commands that print their result last."""
-_OPEN_END_PATTERN = re.compile(r"(?::|=<?|\]\(\w+\.java:\d+\))$")
+_OPEN_END_PATTERN = re.compile(r"(?::|=<?|\]\(\w+\.java:\d+\)|\|[\d:.]{8,18}\])$")
 """The end of a line whose message or error is on the following lines."""
 _CONTROL_CHARACTER_PATTERN = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
 
@@ -92,9 +92,9 @@ def _summarize_records(folder: Path, lines: dict[str, str]) -> dict[str, str]:
             elif value := _join_multiline_value(_read_continuation(folder, row)):
                 texts[location][0] = [f"{line} {value}"]
             elif _OPEN_END_PATTERN.search(line):
-                texts[location][0] = [
-                    " ".join((line, *_read_continuation(folder, row)[:_MAX_CONTINUATION_LINES]))
-                ]
+                rest = _read_continuation(folder, row)
+                errors = [text for text in rest[_MAX_CONTINUATION_LINES:] if text.startswith("Error: ")]
+                texts[location][0] = [" ".join((line, *rest[:_MAX_CONTINUATION_LINES], *errors[:1]))]
             elif row["program"] in _RESULT_LAST_COMMANDS:
                 texts[location][0] = [" ".join((line, "…", *_read_continuation(folder, row)[-2:]))]
             elif exception := _find_last_exception(_read_continuation(folder, row)):

@@ -156,11 +156,12 @@ class ReadingCollector:
             role = _CHAIN_BY_PROGRAM[first.program]
             log = find_log(f"{file}:{first.number}")
             named = POD_PATTERN.search(f"{first.component} {' '.join(reversed(file.split('/')))}")
-            pod = (
-                log.owner.name if log and log.owner and log.owner.kind == "Pod" else named[0] if named else ""
-            )
+            pod = named[0] if named else ""
+            pod = next((one.pod for one in self._designed if one.name == pod), pod)
+            pod = log.owner.name if log and log.owner and log.owner.kind == "Pod" else pod
             row = EvidenceRow(0, 0, "", first.component, "", "", file, actor=first.program)
             machine = (log.machine if log else "") or get_host(self._evidence, row)
+            machine = machine or (log.owner.node if log and log.owner and pod else "")
             replica = self._find(role, pod, machine, "" if machine else _name_after_file(file))
             replica.files.add(file)
             replica.namespace = (log.namespace if log else "") or replica.namespace

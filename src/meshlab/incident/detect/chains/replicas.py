@@ -21,7 +21,7 @@ MAX_SILENCE_S = 3600.0
 """A log that ends longer than this before the others was probably saved at another time."""
 _SOURCES = ("probe", "metrics", "log", "events", "consensus metrics", "consensus log")
 """The sources of a replica's heads, the most direct first. A consensus client counts slots, and not blocks."""
-_RUNNING_STATUSES = ("Running", "NotReady")
+RUNNING_STATUSES = ("Running", "NotReady")
 
 
 @dataclass(frozen=True, eq=False)
@@ -144,7 +144,7 @@ def _read_capture(
     last = next((one for one in reversed(readings) if one.has_head or not one.is_running), None)
     pod = next((one for one in capture.checks if (one.kind, one.name) == ("pod", replica.name)), None)
     now = max(capture.at if pod and replica.is_dated else -math.inf, siblings_end)
-    if pod and not pod.healthy and pod.status not in _RUNNING_STATUSES and math.isfinite(now):
+    if pod and not pod.healthy and pod.status not in RUNNING_STATUSES and math.isfinite(now):
         since = max(last.time if last else now, min(pod.since or -math.inf, now))
         return [
             Reading(time, is_running=False, is_sample=False, evidence=pod.proof) for time in (since, now)
