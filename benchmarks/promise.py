@@ -29,8 +29,10 @@ print(time.process_time() - start)
 
 
 def make_cluster(replicas: int) -> meshlab.Cluster:
-    """Return `hardened` with a worker for each replica of each chain."""
+    """Return `hardened` with a worker for each replica of each chain, and uplinks that carry them all."""
     cluster = meshlab.load("hardened")
+    for uplink in ("isp-a", "isp-b"):
+        cluster = cluster.update(uplink, bandwidth=f"{5 * replicas}Gbps")
     for chain in (workload for workload in cluster.workloads if workload.is_blockchain):
         added = [f"{chain.name}-worker-{i}" for i in range(chain.replicas, replicas)]
         for name in added:
@@ -55,7 +57,12 @@ def measure(small: bool, baseline: str | None) -> list[Document]:
     with tempfile.TemporaryDirectory() as folder:
         specs = {replicas: Path(folder) / f"{replicas}.yaml" for replicas in (2, many)}
         for replicas, spec in specs.items():
-            make_cluster(replicas).save(spec)
+            cluster = make_cluster(replicas)
+            if cluster.availability().to_frame()["availability"].min() < 0.99:
+                raise SystemExit(
+                    f"with {replicas} replicas, a service is down; its timing would be meaningless"
+                )
+            cluster.save(spec)
         for call in CALLS:
             few_s, many_s = (time_call(sys.executable, spec, call, runs) for spec in specs.values())
             rows.append(Row(f"{call}, 2 replicas", few_s, sizing_s, "s", note=note))

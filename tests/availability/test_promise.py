@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import re
 import sys
 from dataclasses import replace
 
@@ -206,6 +207,19 @@ def test_missing_rates_give_no_probability_and_a_broken_design_misses_every_mont
     assert result.services["etcd"].to_dict()["monthly_miss_probability"] is None
     assert "unknown" in result.title
     assert compute_miss(make_rack(replace(make_app("web", "", gib=1e6), replicas=1)), "web", 0.5) == 1
+
+
+def test_the_advised_min_ready_counts_an_overload_as_downtime() -> None:
+    def analyse(rate: int, min_ready: int):
+        chain = {"requests_per_second": rate, "max_requests_per_second": 400, "min_ready": min_ready}
+        result = HARDENED.update("tron", **chain).availability("tron", objective=0.999)
+        return result.services["tron"], re.findall(r"`min-ready: (\d+)`", " ".join(result.notes))
+
+    before, [advised] = analyse(600, 1)
+    after, further_advice = analyse(600, int(advised))
+    assert "worker-3" in after.single_points_of_failure and not further_advice
+    assert after.promise.miss_probability > before.promise.miss_probability
+    assert not analyse(400, 1)[1]
 
 
 def test_the_chains_come_before_omni() -> None:

@@ -32,6 +32,7 @@ EXAMPLES = (
     "simulate crowded.yaml --scenario lose-worker --replicates 1",
     "availability starter --mission 30d",
     "availability reference --service etcd",
+    "availability reference --objective 99.9%",
     "availability reference --samples 1000 --mission 30d --crews 1",
     "availability starter --samples 1000 --mission 30d",
     "availability --open-psa etcd.xml",

@@ -10,7 +10,8 @@ from meshlab.api.analysis.availability import Availability, list_leading_service
 from meshlab.api.result import build_frame, format_name_list
 from meshlab.availability.exact.promise import Promise, compute_budget
 from meshlab.availability.exact.services import ServiceAvailability
-from meshlab.model import Topology
+from meshlab.model import Topology, Workload
+from meshlab.model.chain_load import build_chain_load
 from meshlab.model.scope import PARTIAL_RESULT
 
 if TYPE_CHECKING:
@@ -73,15 +74,34 @@ def list_promise_notes(
         "Failures and planned restarts come at random, independent times, and repairs follow the spec's distributions."
     ]
     chains = [w for w in topology.workloads if w.is_blockchain and w.name in services]
-    if redundant := [chain.name for chain in chains if chain.replicas > chain.min_ready]:
-        notes.append(
-            "A degraded or overloaded chain counts as up. To count the loss of a replica as downtime, raise "
-            f"`min-ready` of {format_name_list(redundant)}."
-        )
+    notes += _list_overload_notes(topology, chains)
     if without_restarts := [chain.name for chain in chains if not chain.planned_restarts]:
         notes.append(
             f"No planned restarts are counted for {format_name_list(without_restarts)}. "
             "For monthly upgrades, set `planned-restarts: 12/y`."
+        )
+    return notes
+
+
+def _list_overload_notes(topology: Topology, chains: Sequence[Workload]) -> list[str]:
+    """Return the notes on chains that count as up with too few replicas for their peak, or perhaps too few."""
+    notes, unknown = [], []
+    for chain in (chain for chain in chains if chain.replicas > chain.min_ready):
+        load = build_chain_load(topology, chain)
+        if not load.is_known:
+            unknown.append(chain.name)
+        elif load.is_overloaded(chain.replicas):
+            notes.append(f"{chain.name} counts as up, although its peak overloads all of its replicas.")
+        elif load.is_overloaded(chain.min_ready):
+            needed = next(count for count in range(1, chain.replicas + 1) if not load.is_overloaded(count))
+            notes.append(
+                f"{chain.name} counts as up with fewer than {needed} replicas, although its peak overloads them. "
+                f"To count that as downtime, set `min-ready: {needed}`."
+            )
+    if unknown:
+        notes.append(
+            "A degraded or overloaded chain counts as up. To count the loss of a replica as downtime, raise "
+            f"`min-ready` of {format_name_list(unknown)}."
         )
     return notes
 
@@ -121,7 +141,9 @@ class MonthlyAvailability(Availability):
         title = f"{self._label(name)} misses {objective} in {format_miss(worst)} of months"
         if len(peers := list_leading_services(self._topology, self.services)) > 1:
             title += f", and no other {'service' if len(peers) == len(self.services) else 'chain'} more often"
-        if promise.causes and promise.causes[0].miss_probability >= _SMALLEST_SHOWN:
+        if worst.unavailability == 1:
+            title += ". It is down even with no failures"
+        elif promise.causes and promise.causes[0].miss_probability >= _SMALLEST_SHOWN:
             title += f". The main cause is {self._describe_events(promise.causes[0].events)}"
         return f"{title}. {PARTIAL_RESULT.removesuffix('.')}" if self.coverage.missing else title
 
