@@ -67,7 +67,7 @@ db-pool-exhausted:
 | `recovery` | Signatures that close the finding. Their named groups must equal the finding's. |
 | `confirmation` | Signatures of independent evidence from the same component within an hour. |
 | `check` | Read-only commands. The first whose variables are known is shown. |
-| `advice` | `do`, `why`, `never`, `commands`; `destructive`, `destructive-commands` and `confirmed-by` (see below). |
+| `advice` | `do`, `why`, `never`, `commands`, `prevent`; `destructive`, `destructive-commands`, `confirmed-by`. |
 
 Commands may use `{node}`, `{address}`, `{pod}`, `{namespace}`, `{host}`, `{port}` and named groups. A value with shell
 metacharacters counts as unknown.
@@ -196,6 +196,7 @@ def _render_fault(fault: FaultDefinition) -> Iterator[str]:
         "Action": advice.do,
         f"Destructive, only if confirmed by `{advice.confirmed_by}`": advice.destructive,
         "Caution": advice.never,
+        "Prevention": advice.prevent,
         "Check": f"`{fault.check[0]}`",
         "Can cause": ", ".join(fault.leads_to),
         "Scenario": " and ".join(f"`{scenario}`" for scenario in fault.scenario),

@@ -13,6 +13,7 @@ unclean-shutdown:
   advice:
     do: let it replay, and raise terminationGracePeriodSeconds
     why: it recomputes its in-memory state from the last state on disk
+    prevent: 'stop the client cleanly: give it time to save its state, and keep free space on its volume'
     never: 'do not delete its database or restart it: the replay would start over'
   scenario: 'rewind: ethereum, by: 4d'
   names-scenario: true
@@ -40,6 +41,7 @@ missed-fork:
   advice:
     do: upgrade the {component} node
     why: it rejects every block that uses the new rules
+    prevent: 'upgrade before each fork: MeshlabForkApproaching alerts if the spec has `monitoring`'
     never: 'do not wipe its database before upgrading: it would reject the same block'
     destructive: if it followed the wrong chain, resync it from a checkpoint
   scenario: 'fail: ethereum, for: 2h'
@@ -74,6 +76,7 @@ missed-upgrade:
   advice:
     do: upgrade the {component} node
     why: it rejects every block that uses the new rules
+    prevent: 'upgrade before each fork: MeshlabForkApproaching alerts if the spec has `monitoring`'
     never: 'do not wipe its database before upgrading: it would reject the same block'
     destructive: if it followed the wrong chain, resync it from a checkpoint
   scenario: 'fail: ethereum, for: 2h'
@@ -138,6 +141,7 @@ damaged-chain:
   advice:
     do: check the disk and how the node last stopped
     why: the chain can be recovered from other nodes
+    prevent: 'stop the client cleanly: give it time to save its state, and keep free space on its volume'
     never: do not delete its keys with its database
     destructive: restore a snapshot into a new directory
   injection:
@@ -380,6 +384,7 @@ chain-no-peers:
   advice:
     do: check its site's uplink, its peer-to-peer ports for TCP and UDP, and its clock
     why: it receives blocks only from peers
+    prevent: 'give each replica static peers, and run the replicas behind different uplinks'
   injection:
     effect: halt solana
     limitation: reproduces the effect only, without the fault's log lines
@@ -398,6 +403,7 @@ chain-client-missing:
   advice:
     do: check that the other client runs and is synced, and that both use the same Engine API address and JWT secret
     why: neither client can follow the chain alone
+    prevent: 'run both clients in one pod with one JWT secret, and give each enough memory'
   injection:
     effect: kill ethereum --machine worker-2
     limitation: reproduces the effect only, without the fault's log lines
@@ -427,6 +433,7 @@ chain-network:
   advice:
     do: 'compare its network flag, genesis and expected shred version with the data directory or checkpoint URL that it uses'
     why: 'the client refuses data of another network'
+    prevent: 'try each new version or setting on one replica, and wait until it follows its chain'
     never: 'do not delete the database before you have checked the flags'
   injection:
     symptoms: inject-log chain-network worker-1
@@ -460,6 +467,7 @@ chain-database-format:
   advice:
     do: 'use a client version, database engine, state scheme and paths that can read the data; if the version that wrote it failed, use a newer release with the fix'
     why: 'the error is about the format or location of the data, and does not show damage'
+    prevent: 'try each new version or setting on one replica, and wait until it follows its chain'
     never: 'do not resync before you have checked these settings, and do not return to a version that was rolled back because it failed'
   injection:
     symptoms: inject-log chain-database-format worker-3
@@ -495,6 +503,7 @@ chain-data-directory:
   advice:
     do: 'check that no second process uses the directory, and that its owner matches the runAsUser and fsGroup of the pod'
     why: 'the database needs exclusive write access'
+    prevent: 'try each new version or setting on one replica, and wait until it follows its chain'
     never: 'do not delete the LOCK file while another process runs'
   injection:
     symptoms: inject-log chain-data-directory worker-1
@@ -526,6 +535,7 @@ engine-jwt:
   advice:
     do: 'give both clients the same 32-byte secret (--authrpc.jwtsecret and --execution-jwt), and compare their clocks'
     why: 'the Engine API rejects a token with another secret or an old timestamp'
+    prevent: 'try each new version or setting on one replica, and wait until it follows its chain'
   injection:
     symptoms: inject-log engine-jwt worker-2
     log:
@@ -586,6 +596,7 @@ chain-host:
   advice:
     do: 'raise the limit or sysctl in the quoted line, or use a CPU with the required speed and instructions'
     why: 'the validator tests its host at start'
+    prevent: 'try each new version or setting on one replica, and wait until it follows its chain'
   injection:
     symptoms: inject-log chain-host worker-1
     log:
@@ -616,6 +627,7 @@ chain-ports:
   advice:
     do: 'open and forward the gossip port and the dynamic port range, for TCP and UDP'
     why: 'the validator exits if its entrypoint cannot connect back'
+    prevent: 'try each new version or setting on one replica, and wait until it follows its chain'
   injection:
     symptoms: inject-log chain-ports worker-1
     log:

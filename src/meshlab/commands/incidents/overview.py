@@ -18,6 +18,7 @@ from meshlab.incident.report.from_logs.changes import (
 )
 from meshlab.incident.report.from_logs.client_failures import describe_client_failures
 from meshlab.incident.report.from_logs.content import Entry, Quote, excerpt, limited
+from meshlab.incident.report.from_logs.replicas import list_outages
 from meshlab.incident.report.from_logs.summary import Summary, cause_line, covered, missing, selected
 from meshlab.model.sanitize import sanitize_text
 from meshlab.views.terminal import get_terminal_width
@@ -177,6 +178,7 @@ def _list_impact(summary: Summary) -> Iterator[_Item]:
         texts.insert(0, f"connections from {summarize_names(cause['clients'], 3)} fail")
     if cause.get("consequences"):
         texts.insert(0, f"failing as a result: {_count_objects(cause['consequences'])}")
+    texts += [one.describe(summary) for one in list_outages(summary)[:2] if one.recovery and cause]
     if not texts and "object" in cause:
         texts.append("nothing else is seen to fail as a result")
     elif not texts and cause and not _is_minor(summary) and selected(summary)["components"]:

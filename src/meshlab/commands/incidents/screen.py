@@ -26,6 +26,7 @@ from meshlab.incident.report.from_logs.summary import (
     missing,
     numbered,
     read,
+    selected,
 )
 from meshlab.model.sanitize import sanitize_text
 from meshlab.views.terminal import format_for_terminal, get_terminal_width
@@ -166,7 +167,7 @@ def _describe_other_episodes(summary: Summary) -> Iterator[Entry]:
 def _describe_findings(summary: Summary) -> Iterator[Entry]:
     """Yield the selected episode's findings that are not already listed as changes."""
     times = Times(summary)
-    change_locations = {change.evidence for change in content.changes(summary)}
+    change_locations = {tuple(change["proof"][:1]) for change in selected(summary).get("changes", ())}
     quoted_locations = {(quote.place,) for cause in content.causes(summary) for quote in cause.quotes}
     for finding in numbered(summary).values():
         if (location := tuple(finding["proof"][:1])) not in change_locations:

@@ -61,7 +61,7 @@ class FaultAdvice:
     """The recommended action, its reason and the actions to avoid.
 
     `destructive` is a step that can lose data. It is given only if the state at capture passes the test that
-    `confirmed_by` names, one of `CONFIRMING_STATES`.
+    `confirmed_by` names, one of `CONFIRMING_STATES`. `prevent` keeps a chain replica from failing like this again.
     """
 
     do: str
@@ -71,6 +71,7 @@ class FaultAdvice:
     destructive: str = ""
     destructive_commands: tuple[str, ...] = ()
     confirmed_by: str = "subject-failing"
+    prevent: str = ""
 
 
 @dataclass(frozen=True)

@@ -104,7 +104,7 @@ def build_finding_scenario(
     on_pod = entry and finding.component not in topology and entry.pod_scenario
     examples = _parse_examples(fault_id, on_pod or (entry.scenario if entry else ()))
     rows = [row for row in incident.rows if row.evidence in finding.proof]
-    faults = [_retarget(item, fault_id, finding.component, rows, topology) for item in examples]
+    faults = [_retarget(item, fault_id, finding, rows, topology) for item in examples]
     finding = _find_effective_finding(finding, incident.findings)
     if finding.start == UNKNOWN_TIME:
         raise NoScenarioError("the fault's start time is unknown")
@@ -188,9 +188,10 @@ def _find_effective_finding(finding: IncidentFinding, findings: Iterable[Inciden
 
 
 def _retarget(
-    example: Fault, fault_id: str, component: str, rows: list[EvidenceRow], topology: Topology
+    example: Fault, fault_id: str, finding: IncidentFinding, rows: list[EvidenceRow], topology: Topology
 ) -> Fault:
     """Return an example with the finding's components in place of those of the reference cluster."""
+    component = finding.component
     if example.groups:
         return replace(example, groups=_get_partition_sides(example, component, topology))
     (target,) = example.targets
@@ -204,11 +205,13 @@ def _retarget(
     if fault_id in ANY_PROGRAM_FAULTS or kind == "workload":
         if component not in chains:
             raise NoScenarioError(f"the cluster has no chain node {component}")
-        if example.machine and chains[component].replicas > 1:
-            raise NoScenarioError(f"the logs do not show which replica of {component} failed")
-        return replace(
-            example, targets=(component,), machine=example.machine and chains[component].machines[0]
-        )
+        machines = chains[component].machines
+        if chains[component].replicas > 1 and (node := finding.details.get("node")) in machines:
+            # One replica that stalls is out of service, but its chain goes on.
+            return replace(example, kind="fail", targets=(component,), machine=node)
+        if chains[component].replicas > 1 and (example.machine or "replica" in finding.details):
+            raise NoScenarioError(f"the machine of the failed replica of {component} is unknown")
+        return replace(example, targets=(component,), machine=example.machine and machines[0])
     if kind in ("machine", "zone"):
         return replace(
             example, targets=(_resolve_machine(component, topology) if kind == "machine" else component,)

@@ -14,7 +14,7 @@ from meshlab.incident.report.counterfactuals import Counterfactual
 from meshlab.incident.report.facts import ReportFacts
 from meshlab.incident.report.first_page import build_first_page, get_cause_name
 from meshlab.incident.report.quotes import read_quotes
-from meshlab.model import Estimate, Timeline, Topology
+from meshlab.model import Timeline, Topology
 
 
 @dataclass(frozen=True)
@@ -47,18 +47,6 @@ class Report(Page):
     @property
     def outages(self) -> tuple[Outage, ...]:
         return self.facts.replay.outages if self.facts.replay else ()
-
-    @property
-    def predicted_estimates(self) -> dict[str, Estimate]:
-        return {outage.service: outage.predicted for outage in self.outages}
-
-    @property
-    def observed_seconds(self) -> dict[str, float]:
-        return {outage.service: outage.observed for outage in self.outages if outage.observed is not None}
-
-    @property
-    def uncertainties(self) -> dict[str, float]:
-        return {outage.service: outage.uncertainty for outage in self.outages if outage.observed is not None}
 
     def to_dict(self) -> dict[str, Any]:
         return {

@@ -84,7 +84,7 @@ class ReportFacts:
         The description of each simulation, by its citation.
     trigger
         The change that most likely set off the first cause.
-    replay, lanes, worst_states, shifts
+    replay, lanes, worst_states, shifts, replicas
         The data of the figures.
     """
 
@@ -113,6 +113,7 @@ class ReportFacts:
     worst_states: Mapping[str, State] = field(default_factory=dict)
     trigger: Statement | None = None
     shifts: tuple[Shift, ...] = ()
+    replicas: tuple[Mapping[str, Any], ...] = ()
 
     @property
     def written(self) -> Mapping[str, Any]:

@@ -17,6 +17,7 @@ from meshlab.incident.report.sections import AUTOMATIC
 from meshlab.incident.store.store import ENTRIES_FILE
 from meshlab.model import State, Timeline
 from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
+from meshlab.views.plots.lag import plot_lags
 from meshlab.views.plots.lanes import render_swimlanes
 from meshlab.views.plots.outages import plot_comparison
 from meshlab.views.plots.shifts import plot_shifts
@@ -40,7 +41,7 @@ class ReportFiles:
 def render_report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
     """Return the report's figures as PNGs, by name."""
     if report.predicted is None:
-        return _render_cluster(report) | _render_series(report)
+        return _render_cluster(report) | _render_series(report) | _render_lags(report)
     predicted = report.predicted.clipped(report.observed.horizon)
     indirectly_probed = find_indirect_outages(report.observed, report.topology)
     timeline = plot_timeline(
@@ -67,6 +68,10 @@ def render_report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
 
 def _render_series(report: Report) -> dict[str, bytes]:
     return {"series": render_png(plot_shifts(report.facts.shifts), dpi=110)} if report.facts.shifts else {}
+
+
+def _render_lags(report: Report) -> dict[str, bytes]:
+    return {"lag": render_png(plot_lags(report.facts.replicas), dpi=110)} if report.facts.replicas else {}
 
 
 def _render_cluster(report: Report) -> dict[str, bytes]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from meshlab.incident.detect.chains.replicas import read_intervals
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.formatting import format_count, join_names, summarize_names
 from meshlab.incident.parse.shifts import format_value
@@ -18,6 +19,7 @@ from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.changes import describe_changes, describe_trigger
 from meshlab.incident.report.from_logs.content import Entry, limited
 from meshlab.incident.report.from_logs.lanes import Lane
+from meshlab.incident.report.from_logs.replicas import format_time, list_outages
 from meshlab.incident.report.from_logs.summary import (
     Summary,
     Times,
@@ -71,6 +73,7 @@ def list_detail_sections(
         *_tabulate_commands(incident.rows, times),
     )
     return (
+        Section("Chain replicas", _describe_replicas(summary), anchor="replicas"),
         Section(
             "Logged and predicted downtime", tuple(_compare_downtime(impacts, simulation)), anchor="downtime"
         ),
@@ -86,6 +89,35 @@ def list_detail_sections(
         Section("Clocks", _describe_clocks(summary), folded=True),
         Section("Files", tuple(_describe_files(summary)), folded=True, anchor="files"),
     )
+
+
+def select_plotted_replicas(summary: Summary) -> tuple[Summary, ...]:
+    """Return the replicas of the chains that had an outage, those that were out first."""
+    outages = [outage.states[0] for outage in list_outages(summary)]
+    chains = {(one.workload, outages[0].is_dated) for one in outages}
+    replicas = (
+        one
+        for one in summary.get("replicas", ())
+        if (one["workload"], one["intervals"][0]["is_dated"]) in chains
+    )
+    return tuple(sorted(replicas, key=lambda one: all(one["replica"] != out.replica for out in outages)))
+
+
+def _describe_replicas(summary: Summary) -> tuple[Block, ...]:
+    rows = (
+        (
+            one.replica,
+            one.state.value,
+            format_time(summary, one, one.start),
+            humanize_duration(round(one.duration_s)),
+            str(one.height or ""),
+            one.evidence[:1],
+        )
+        for one in read_intervals({"replicas": select_plotted_replicas(summary)})
+    )
+    caption = "Only a replica that follows its chain serves current data."
+    table = build_table(caption, ("replica", "state", "from", "duration", "last height"), rows)
+    return (Figure("lag", "How far was each replica behind its chain?"), *table) if table else ()
 
 
 def _describe_shifts(summary: Summary) -> tuple[Block, ...]:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.formatting import join_names, summarize_names
 from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.rank.scenario import has_topology
 from meshlab.incident.record import Incident
 from meshlab.incident.report.actions import Action, arrange_actions, list_advice_actions
 from meshlab.incident.report.counterfactuals import list_preventive_actions
-from meshlab.incident.report.episode.details import list_detail_sections
+from meshlab.incident.report.episode.details import list_detail_sections, select_plotted_replicas
 from meshlab.incident.report.episode.impact import Impact, assess_episode_impact, limit_to_episode
 from meshlab.incident.report.episode.milestones import find_onset, get_first_errors, list_milestones
 from meshlab.incident.report.episode.replay import (
@@ -24,6 +25,7 @@ from meshlab.incident.report.formatting import UNKNOWN_CAUSE
 from meshlab.incident.report.from_logs.changes import get_trigger, list_capture_warnings
 from meshlab.incident.report.from_logs.content import shifts
 from meshlab.incident.report.from_logs.lanes import build_lanes
+from meshlab.incident.report.from_logs.replicas import list_outages
 from meshlab.incident.report.from_logs.summary import (
     Summary,
     Times,
@@ -93,6 +95,7 @@ def collect_log_facts(
         ),
         simulations=simulation.descriptions if isinstance(simulation, CauseSimulation) else {},
         lanes=lanes,
+        replicas=select_plotted_replicas(summary),
         shifts=tuple(shifts(summary)),
         worst_states=find_worst_states(episode),
         trigger=Statement(
@@ -115,7 +118,14 @@ def list_log_actions(summary: Summary, simulation: CauseSimulation | NotSimulate
         text = f"undo the {trigger['action']} of {trigger['object']}"
         undo = [Action("now", text, "it is the likely trigger", tuple(trigger["proof"]), (trigger["undo"],))]
     advice = list_advice_actions(summary["ranking"], is_resolved=bool(selected(summary).get("resolved")))
-    return arrange_actions((*undo, *advice, *list_preventive_actions(simulation.tried or ())), written)
+    preventive = list_preventive_actions(simulation.tried or ())
+    if outages := list_outages(summary):
+        faults = (FAULTS.get(cause["fault"]) for cause in summary["ranking"]["causes"][:1])
+        own = [Action("prevent", fault.advice.prevent) for fault in faults if fault and fault.advice.prevent]
+        first = outages[0].states[0]
+        spare = f"keep a spare replica of {first.workload} at another site, until the cause is removed"
+        preventive = [*own, *preventive] or [Action("prevent", spare, f"{first.replica} can fail again")]
+    return arrange_actions((*undo, *advice, *preventive), written)
 
 
 def _conclude(summary: Summary) -> tuple[str, Statement]:
@@ -170,18 +180,24 @@ def _describe_period(summary: Summary, onset: float | None) -> str:
 
 def _describe_impact(summary: Summary, impacts: Sequence[Impact]) -> Iterator[Statement]:
     known = [impact for impact in impacts if impact.is_known]
+    outages = list_outages(summary)
+    yield from (Statement(f"{one.describe(summary)}.", one.states[0].evidence[:1]) for one in outages[:2])
+    if len(outages) > 2:
+        yield Statement(f"{len(outages) - 2} more under Chain replicas.")
     for impact in known:
         share = f"; {impact.share} of a month's error budget" if impact.at_least_s else ""
         scope = " for those clients" * (bool(share) and impact.client_failures_s > impact.outage_s)
         yield Statement(f"{impact.service}: {impact.text}{share}{scope}.", impact.proof[:1])
     failing = [] if selected(summary).get("resolved") else list(_describe_failing_objects(summary))
     yield from failing
-    if not any(impact.periods or impact.client_failures for impact in known):
+    if not outages and not any(impact.periods or impact.client_failures for impact in known):
         if failing and (errors := get_first_errors(summary)):
             for pod, error in list(errors.items())[:MAX_CONSEQUENCES]:
                 duration = humanize_duration(round(seconds(summary["capture"]["at"]) - seconds(error["at"])))
                 text = f"{pod} logged errors during the last {duration} before capture."
                 yield Statement(text, (error["place"],))
+        elif selected(summary).get("written", {}).get("impact"):
+            return
         elif failing:
             yield Statement("The logs do not show for how long clients were affected.")
         else:

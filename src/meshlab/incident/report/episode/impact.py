@@ -9,13 +9,15 @@ import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import combinations
+from itertools import combinations, groupby
 from typing import Any
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import group_by, group_overlapping
+from meshlab.incident.detect.chains.nodes import identify_chain
+from meshlab.incident.detect.chains.outages import FAULT_BY_STATE
 from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding, TimeBounds, measure_gap
-from meshlab.incident.rank.scenario import get_service_names, has_topology
+from meshlab.incident.rank.scenario import get_service_names, has_spec, has_topology
 from meshlab.incident.record import Incident
 from meshlab.incident.report.formatting import BUDGET_S, format_budget_share
 from meshlab.incident.report.from_logs.client_failures import (
@@ -23,9 +25,16 @@ from meshlab.incident.report.from_logs.client_failures import (
     measure_duration,
     select_client_failures,
 )
+from meshlab.incident.report.from_logs.replicas import (
+    iter_chain_states,
+    list_chain_pods,
+    list_histories,
+    list_outages,
+)
 from meshlab.incident.report.from_logs.summary import Summary, in_scope, seconds, selected
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import State, Topology
+from meshlab.model.replica_states import ReplicaState
 from meshlab.model.states import SERVICES
 from meshlab.model.units import humanize_duration
 
@@ -34,6 +43,8 @@ TIME_RESOLUTION_S = 0.001
 BURST_S = 1.0
 """Lines within this time are one message, and give no duration for a fault without an end."""
 MAX_CITATIONS = 2
+SERVED = "served throughout, because another replica followed the chain"
+SERVING_UNKNOWN = "the evidence does not show whether another replica served it"
 RECOVERY_KEYS = {"nospace": "alarm", "audit-blocked": "audit"}
 """The key of the rows that show recovery, by the kind of finding."""
 
@@ -59,7 +70,8 @@ class Impact:
     """What the logs prove about one service.
 
     `symptoms` are findings about it that prove no outage. `dependency` is the service whose outage it shares.
-    `client_failures` show that it failed those clients, which others may not have noticed.
+    `client_failures` show that it failed those clients, which others may not have noticed. `serving` says
+    what the states of a chain's replicas show, if that is no outage.
     """
 
     service: str
@@ -67,10 +79,11 @@ class Impact:
     symptoms: tuple[IncidentFinding, ...] = ()
     dependency: str = ""
     client_failures: tuple[Summary, ...] = ()
+    serving: str = ""
 
     @property
     def is_known(self) -> bool:
-        return bool(self.periods or self.client_failures or self.symptoms)
+        return bool(self.periods or self.client_failures or self.symptoms or self.serving)
 
     @property
     def outage_s(self) -> float:
@@ -106,7 +119,7 @@ class Impact:
     @property
     def text(self) -> str:
         """The outage and the client failures in words."""
-        parts = [self._describe_outage()] if self.periods else []
+        parts = [self._describe_outage()] if self.periods else [self.serving] * bool(self.serving)
         parts += [describe_failures(self.client_failures)] if self.client_failures else []
         return "; ".join(parts) or ("degraded, downtime unknown" if self.symptoms else "unknown")
 
@@ -114,7 +127,7 @@ class Impact:
     def share(self) -> str:
         """The share of the error budget in words."""
         if not self.at_least_s:
-            return "unknown"
+            return "none" if self.serving == SERVED else "unknown"
         return f"at least {format_budget_share(_round_down(self.at_least_s / BUDGET_S, 2) * BUDGET_S)}"
 
     def to_dict(self) -> dict[str, Any]:
@@ -166,7 +179,30 @@ def assess_episode_impact(incident: Incident, summary: Summary) -> tuple[Impact,
             if _ends_with_the_evidence(findings[index], episode):
                 findings[index] = replace(findings[index], end=None)
     incident = replace(incident, findings=tuple(findings))
-    return assess_impact(limit_to_episode(incident, summary), select_client_failures(summary))
+    chains = _assess_chains(incident, summary)
+    return assess_impact(limit_to_episode(incident, summary), select_client_failures(summary), chains)
+
+
+def _assess_chains(incident: Incident, summary: Summary) -> Iterator[Impact]:
+    """Yield the impact on each chain with an outage of a replica. It is unavailable only while all of them are out."""
+    histories = group_by(list_histories(summary), lambda history: history[0].workload)
+    designed = {one.name: one.replicas for one in incident.topology.workloads if has_spec(incident)}
+    pods = group_by(list_chain_pods(summary), identify_chain)
+    for name, outages in group_by(list_outages(summary), lambda outage: outage.states[0].workload).items():
+        known = [one for one in histories[name] if one[0].is_dated == outages[0].states[0].is_dated]
+        is_complete = len(known) >= max(len(histories[name]), designed.get(name) or len(pods[name]))
+        periods, is_served = [], True
+        for states, recovery in outages:
+            parts = list(iter_chain_states(known, states[0].start, states[-1].end))
+            is_served &= all(ReplicaState.FOLLOWING in part[2] for part in parts)
+            proof = (*states[0].evidence[:1], *(recovery or states[-1]).evidence[:1])
+            for are_all_out, run in groupby(parts, lambda part: part[2].issubset(FAULT_BY_STATE)):
+                starts, ends, _ = zip(*run, strict=True)
+                start, end = starts[0], ends[-1]
+                if are_all_out and is_complete:
+                    has_ended = bool(recovery) or end < states[-1].end
+                    periods.append(OutagePeriod((start, start), (end, end), end - start, has_ended, proof))
+        yield Impact(name, tuple(periods), serving=SERVED if is_served else SERVING_UNKNOWN)
 
 
 def _ends_with_the_evidence(finding: IncidentFinding, episode: Summary) -> bool:
@@ -179,10 +215,13 @@ def _ends_with_the_evidence(finding: IncidentFinding, episode: Summary) -> bool:
     return episode["resolved"] is False and silence_s < BURST_S
 
 
-def assess_impact(incident: Incident, client_failures: Iterable[Summary] = ()) -> tuple[Impact, ...]:
+def assess_impact(
+    incident: Incident, client_failures: Iterable[Summary] = (), chains: Iterable[Impact] = ()
+) -> tuple[Impact, ...]:
     """Return the impact on each service, the longest first.
 
-    Without a topology, only the services that a finding or a client names are listed.
+    Without a topology, only the services that a finding or a client names are listed. What the replicas' states
+    show about `chains` replaces what the findings suggest.
     """
     topology = incident.topology
     is_modelled = has_topology(incident)
@@ -191,11 +230,21 @@ def assess_impact(incident: Incident, client_failures: Iterable[Summary] = ()) -
     if is_modelled:
         for name, outage in _derive_from_machines(incident.findings, topology):
             periods[name].append(outage)
+    serving = {}
+    for chain in chains:
+        periods[chain.service], serving[chain.service] = list(chain.periods), chain.serving
     failures = group_by(
         client_failures, lambda failure: str(names.get(failure["service"], failure["service"]))
     )
     impacts = {
-        name: Impact(name, tuple(periods[name]), tuple(symptoms[name]), client_failures=tuple(failures[name]))
+        name: Impact(
+            name,
+            tuple(periods[name]),
+            tuple(symptoms[name]),
+            "",
+            tuple(failures[name]),
+            serving.get(name, ""),
+        )
         for name in (*(topology.service_names if is_modelled else ()), *periods, *symptoms, *failures)
     }
     for api in (service for service in topology.services if service.role == "api" and is_modelled):
@@ -233,7 +282,9 @@ def _classify_findings(
             continue
         is_full = (finding.kind, finding.fault) == ("nospace", "")
         # One sealed server, or one failed replica of several, may leave the service available.
-        if is_full or not (finding.state.serving or finding.state is State.SEALED or name in replicated):
+        if name not in replicated and (
+            is_full or not (finding.state.serving or finding.state is State.SEALED)
+        ):
             is_write_only = name == names.get("etcd", "etcd")
             periods[name].append(replace(_measure_outage(finding, rows), is_write_only=is_write_only))
         else:

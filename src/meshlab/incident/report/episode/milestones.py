@@ -11,6 +11,7 @@ from meshlab.incident.record import Incident
 from meshlab.incident.report.episode.impact import Impact
 from meshlab.incident.report.facts import Milestone
 from meshlab.incident.report.from_logs.changes import get_trigger
+from meshlab.incident.report.from_logs.replicas import list_outages
 from meshlab.incident.report.from_logs.summary import (
     CONTEXT_S,
     Summary,
@@ -21,16 +22,19 @@ from meshlab.incident.report.from_logs.summary import (
     selected,
 )
 from meshlab.incident.report.timeline import MAX_EARLIER_CHANGES
+from meshlab.model.replica_states import ReplicaState
 
 BOOT_S = 120.0
 
 
 def list_milestones(incident: Incident, summary: Summary, impacts: Sequence[Impact]) -> tuple[Milestone, ...]:
     """Return the milestones of the selected episode. Labels that come first are the last to be left out."""
-    outages = list(_list_outage_milestones(impacts))
+    outages = [*_list_replica_milestones(summary), *_list_outage_milestones(impacts)]
     symptoms = list(_list_symptoms(incident, summary))
     alerts = filter(None, [summary.get("alert")])
     end = _find_end(summary, any(milestone.label == "Recovery" for milestone in outages))
+    if any(one.label == "Recovery" and abs(one.time - last.time) < 1 for one in outages for last in end):
+        end = []
     return (
         *symptoms[:1],
         *outages,
@@ -107,6 +111,7 @@ def _list_symptoms(incident: Incident, summary: Summary) -> Iterator[Milestone]:
             or finding.start == UNKNOWN_TIME
             or finding.component == CHANGES_COMPONENT
             or keys & listed
+            or (index not in cause_indexes and "replica_state" in finding.details)
             or (index not in cause_indexes and _is_boot_noise(finding, summary))
         ):
             continue
@@ -139,10 +144,25 @@ def _is_boot_noise(finding: IncidentFinding, summary: Summary) -> bool:
     return any(boot <= finding.start[1] and end <= boot + BOOT_S for boot in boots)
 
 
+def _list_replica_milestones(summary: Summary) -> Iterator[Milestone]:
+    """Yield when each replica stopped following its chain, began its last catch-up, and followed it again."""
+    for (first, *later), recovery in (one for one in list_outages(summary) if one.states[0].is_dated):
+        yield Milestone(first.start, "Impact", f"{first.replica} was {first.state}", first.evidence)
+        for one in (one for one in later[-1:] if one.state is ReplicaState.CATCHING_UP):
+            yield Milestone(one.start, "Catch-up", f"{one.replica} began to catch up", one.evidence)
+        if recovery:
+            text = f"{recovery.replica} followed its chain again"
+            yield Milestone(recovery.start, "Recovery", text, recovery.evidence)
+
+
 def _list_outage_milestones(impacts: Sequence[Impact]) -> Iterator[Milestone]:
     for impact in impacts:
         dated = [outage for outage in impact.periods if outage.start != UNKNOWN_TIME]
-        if dated and not impact.dependency and all(outage.has_ended for outage in impact.periods):
+        if (
+            dated
+            and not (impact.dependency or impact.serving)
+            and all(outage.has_ended for outage in impact.periods)
+        ):
             last = max(dated, key=lambda outage: outage.last)
             yield Milestone(
                 sum(last.last) / 2, "Recovery", f"the outage of {impact.service} ended", last.proof[-1:]

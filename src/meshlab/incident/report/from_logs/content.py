@@ -223,18 +223,6 @@ def _templates(summary: Summary, errors: Iterable[Summary], shown: Iterable[Entr
     return entries
 
 
-def changes(summary: Summary) -> list[Entry]:
-    """Return what changed just before the selected episode, the latest first."""
-    times = Times(summary)
-    return [
-        Entry(
-            f"{times(change['at']) or 'time unknown'}: {excerpt(change['text'], 240)}",
-            tuple(change["proof"][:1]),
-        )
-        for change in sorted(selected(summary).get("changes", ()), key=lambda change: -seconds(change["at"]))
-    ]
-
-
 def actions(summary: Summary) -> list[Entry]:
     """Return the advice for the first cause as entries. Advice for a resolved episode is marked as such."""
     return [

@@ -1,17 +1,76 @@
-"""The states of the chain replicas in a summary."""
+"""The chain replicas of a summary: which were out in the selected episode, and whether their chains were served."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+from itertools import groupby, pairwise
+from typing import NamedTuple
+
+from meshlab.incident.detect.bursts import group_by
 from meshlab.incident.detect.chains.nodes import POD_PATTERN
+from meshlab.incident.detect.chains.outages import FAULT_BY_STATE
+from meshlab.incident.detect.chains.replicas import read_intervals
 from meshlab.incident.detect.formatting import format_time_of_day
-from meshlab.incident.report.from_logs.summary import Summary, Times
+from meshlab.incident.report.from_logs.summary import Summary, Times, period
 from meshlab.incident.store.events import format_rfc3339
-from meshlab.model.replica_states import StateInterval
+from meshlab.model.replica_states import MIN_LIMIT_S, ReplicaState, StateInterval
+from meshlab.model.units import humanize_duration
+
+History = Sequence[StateInterval]
 
 
-def list_histories(summary: Summary) -> list[list[StateInterval]]:
-    """Return the states of each replica. A summary of an earlier release has none."""
-    return [list(map(StateInterval.from_dict, one["intervals"])) for one in summary.get("replicas", ())]
+class ReplicaOutage(NamedTuple):
+    """The consecutive states in which a replica did not follow its chain, and the one in which it did again."""
+
+    states: History
+    recovery: StateInterval | None
+
+    def describe(self, summary: Summary) -> str:
+        first = self.states[0]
+        parts = [
+            f"{state} {humanize_duration(round(sum(one.duration_s for one in own)))}"
+            for state, own in group_by(self.states, lambda one: one.state).items()
+        ]
+        duration_s = round(self.states[-1].end - first.start)
+        duration = f"{'' if self.recovery else 'at least '}{humanize_duration(duration_s)}"
+        duration = duration if duration_s else "an unknown time"
+        text = f"{first.replica} was out for {duration} from {format_time(summary, first, first.start)}"
+        return f"{text} ({', '.join(parts) if len(parts) > 1 else first.state})"
+
+
+def list_histories(summary: Summary) -> list[History]:
+    """Return the states of each replica."""
+    return list(group_by(read_intervals(summary), lambda one: (one.workload, one.replica)).values())
+
+
+def list_outages(summary: Summary) -> list[ReplicaOutage]:
+    """Return the outages that overlap the selected episode, the longest first."""
+    start, end = period(summary, 1.0)
+    outages = []
+    for history in list_histories(summary):
+        runs = [list(run) for _, run in groupby(history, lambda one: one.state in FAULT_BY_STATE)]
+        for run, after in zip(runs, [*(run[0] for run in runs[1:]), None], strict=True):
+            overlaps = not run[0].is_dated or (run[0].start <= end and run[-1].end >= start)
+            if run[0].state in FAULT_BY_STATE and overlaps:
+                outages.append(ReplicaOutage(run, after if after and after.evidence else None))
+    return sorted(outages, key=lambda outage: outage.states[0].start - outage.states[-1].end)
+
+
+def iter_chain_states(
+    histories: Sequence[History], start: float, end: float
+) -> Iterator[tuple[float, float, set[ReplicaState]]]:
+    """Split a period at each change of state, and yield the start, the end and the replicas' states of each part."""
+
+    def get_state(history: History, time: float) -> ReplicaState:
+        # The logs of two replicas never begin and end in the same second.
+        slack_s = MIN_LIMIT_S / 2
+        if not history[0].start - slack_s <= time <= history[-1].end + slack_s:
+            return ReplicaState.UNKNOWN
+        return next((one for one in history if time < one.end), history[-1]).state
+
+    changes = {one.start for history in histories for one in history if start < one.start < end}
+    for low, high in pairwise([start, *sorted(changes), end]):
+        yield low, high, {get_state(history, (low + high) / 2) for history in histories}
 
 
 def list_chain_pods(summary: Summary) -> dict[str, Summary]:

@@ -55,7 +55,7 @@ _REASONS_BY_CLASSIFICATION = {
     ("nospace", "error"): "FreeDiskSpaceFailed ImageGCFailed",
     ("deleted", "warning"): "DeletingNode RemovingNode",
     ("change", ""): """RegisteredNode NodeNotSchedulable NodeSchedulable ScalingReplicaSet SuccessfulCreate
-        SuccessfulDelete SuccessfulRescale""",
+        SuccessfulDelete SuccessfulRescale FileSystemResizeSuccessful VolumeResizeSuccessful""",
     ("healthy", ""): "SuccessfulAttachVolume Scheduled",
     ("lease", "notice"): "LeaderElection",
     ("stalled", "error"): "TaskHung KernelDeadlock DockerHung",
