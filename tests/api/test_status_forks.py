@@ -82,3 +82,8 @@ def test_unreadable_table_is_a_warning(tmp_path):
     status = read_status("v1.17.12", topology=topology)
     assert "missing.csv" in status.to_dict()["forks"]["problem"]
     assert len(status.forks.warnings) == 1
+
+
+def test_an_unknown_network_is_reported_once_for_both_clients():
+    reminders = read_status("v1.17.12", "v1.17.12", labels={NETWORK_LABEL: "private-1"}).forks.reminders
+    assert len(reminders) == len(set(reminders)) == 2

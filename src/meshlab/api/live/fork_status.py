@@ -47,10 +47,10 @@ class ForkStatus:
             if readiness.verdict == "ready":
                 continue
             finding = report_readiness(tuple(pods), readiness, day)
-            if finding.severity == "info":
-                self.reminders.append(finding.message)
-            else:
+            if finding.severity != "info":
                 self.warnings.append(f"{finding.message}. {finding.fix}")
+            elif finding.message not in self.reminders:  # both clients of a pod share an unknown network
+                self.reminders.append(finding.message)
         if self.pods:
             self.reminders.append(describe_table_age(day))
 
