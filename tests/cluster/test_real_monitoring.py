@@ -167,7 +167,9 @@ def test_an_alert_leads_to_the_replica_and_its_outage(real_cluster, tmp_path):
         }
         spec = write_monitored_spec(real_cluster, tmp_path, workload | chain.settings)
         files = export_prometheus_files(real_cluster, spec)
-        live = meshlab.load(spec).bind(kubernetes=real_cluster.kubeconfig, state_dir=tmp_path / "state")
+        # The commands share this state, because they need its CA to read Vault.
+        state = tmp_path / "cli-state/bound"
+        live = meshlab.load(spec).bind(kubernetes=real_cluster.kubeconfig, state_dir=state)
         apply(live)
         with prometheus.run_prometheus(real_cluster, program, files, tmp_path / "prometheus-data") as url:
             stay_quiet_after_a_rollout(url, live)
