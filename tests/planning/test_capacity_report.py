@@ -196,9 +196,10 @@ def test_summary_explains_capacity_shortfall() -> None:
 
 
 def test_summary_names_saturated_stage() -> None:
-    plan = capacity_plan(compute_answers(reference(), load=600.0, samples=200))
+    tron = replace(reference().workload("tron"), max_requests_per_second=100)
+    plan = capacity_plan(compute_answers(reference().with_component(tron), load=600.0, samples=200))
     answer = {row[0]: row for row in plan.summary.list_rows()}
-    assert "chain node saturates at 383 " in answer["Is it fast enough?"][2]
+    assert "chain node tron saturates at 300 " in answer["Is it fast enough?"][2]
     assert parse_page(html(plan)).ids
 
 

@@ -88,10 +88,12 @@ def test_a_spec_with_an_unusable_volume_name_loads_and_fails_review(hardened, na
 def test_memory_runs_out_at_the_pods_limit_whatever_the_machine_has(hardened):
     larger = hardened.update("worker-1", memory="2TiB").update("worker-4", memory="2TiB")
     before, after = (get_forecasts(cluster, "solana")["memory"] for cluster in (hardened, larger))
-    assert (before.limit, before.used.mid) == (512 * GIB, 512e9)
+    assert (before.limit, before.used.mid) == (512 * GIB, 256e9)
     assert after.days_left == before.days_left
     raised = get_forecasts(larger.update("solana", memory="1TiB"), "solana")["memory"]
-    assert raised.days_left.mid > 10 * before.days_left.mid
+    assert raised.days_left.mid == pytest.approx(
+        before.days_left.mid * (1024 * GIB - 256e9) / (512 * GIB - 256e9)
+    )
 
 
 def test_a_machine_starts_from_its_requests_and_is_full_when_the_pod_needs_it_all(hardened):
@@ -194,6 +196,8 @@ def test_a_new_ec2_worker_has_the_one_volume_that_a_plan_supports():
 
 
 def test_the_exported_pods_have_what_was_bought(hardened, tmp_path):
+    with_indexes = {"workload": "solana", "quantity": "memory", "minimum": "512 GB"}
+    hardened = hardened.with_inputs(requirements=[with_indexes])
     fixed = size_workers(hardened, horizon=4 * YEAR_S, day=DAY).fix.apply(hardened)
     objects = yaml.safe_load_all(export_files(fixed, make_fast_target(tmp_path))[KUBERNETES_FILE])
     sets = {item["metadata"]["name"]: item["spec"] for item in objects if item["kind"] == "StatefulSet"}

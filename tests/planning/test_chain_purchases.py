@@ -79,8 +79,9 @@ def test_dates_orders_and_total_follow_from_the_bundled_rates(small_disks):
     # Solana needs 384 GiB, and a pod can get 496 of the 512. That grows by 0 to 22 % a year, most likely by 10 %.
     solana_days = 365.25 * (496 / 384 - 1) / (0.22 - sqrt(0.1 * 0.22 * 0.12))
     assert np.median(tron) > 3_840 and (result.status, result.date) == ("lost", DAY)
-    assert days == pytest.approx([0, np.quantile((1_920 - ethereum) / rate, 0.1), solana_days], abs=2)
-    assert (orders["needed_by"] - orders["order_by"]).dt.days.tolist() == [0, 42, 42]
+    assert days == pytest.approx([0, np.quantile((0.95 * 1_920 - ethereum) / rate, 0.1), solana_days], abs=2)
+    assert (orders["order_by"].dt.date == DAY).tolist() == [True, True, False]
+    assert (orders["needed_by"] - orders["order_by"]).dt.days.iloc[-1] == 42
     assert [machine.disks[1].size for machine in result.fixed.workers] == [7.68e12, 3.84e12, 7.68e12]
     assert ["resync" in text for text in orders["change"]] == [True, True, False]
 
@@ -192,7 +193,7 @@ def test_a_worn_disk_and_a_full_quota_are_ordered():
     growth = state_growth(("tron", "writes", "1000 GB/day"), ("etcd", "growth", "0.005 GB/day"))
     result = cluster.update("etcd", database_size="1GB").with_inputs(growth=growth).size_workers(on=DAY)
     days = [(day - DAY).days for day in result.schedule()["needed_by"].dt.date]
-    assert days == [100, int((2**31 - 1e9) / 5e6)]
+    assert days == [100, int((0.95 * 2**31 - 1e9) / 5e6)]
     assert result.fixed["etcd"].quota == 6 * 2**30  # 4.65 GB at the horizon, and at most 85 % full
     assert result.fixed.size_workers(on=DAY).schedule().empty
 
@@ -220,7 +221,7 @@ def test_a_chain_node_that_starts_later_needs_its_disk_then(small_disks):
 
 
 def test_demand_that_cannot_apply_is_named():
-    [note] = (
+    note, _ = (
         meshlab.reference()
         .add_demand(at="2027-06-01", scale=2)
         .size_workers("12mo", on=DAY)
@@ -259,10 +260,11 @@ def test_every_type_for_a_new_chain_node_has_a_price():
     ]
 
 
-@pytest.mark.parametrize(("machine", "cores"), [("worker-1", 20), ("worker-2", 7)])
-def test_vendors_needs_count_threads(machine, cores):
+@pytest.mark.parametrize(("machine", "cores", "needed"), [("worker-1", 20, 24), ("worker-2", 7, 8)])
+def test_vendors_needs_count_threads(machine, cores, needed):
     cluster = meshlab.reference().update(machine, cores=cores)
-    assert [(fit.machine, fit.resource) for fit in fits(cluster, DAY) if not fit.fits] == [(machine, "cores")]
+    [fit] = (fit for fit in fits(cluster, DAY) if (fit.machine, fit.resource) == (machine, "cores"))
+    assert fit.fits and f"needs {needed}" in fit.advice
 
 
 def draw_chain_cluster(rng):

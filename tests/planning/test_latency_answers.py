@@ -170,7 +170,7 @@ def test_load_saturates_a_link_for_the_clients_behind_it() -> None:
         ("worker-1", {"network_rate": "1Mbps"}, {}),
         ("master-1", {"disks": [{"name": "a", "size": "1TB", "fsync": "1s"}]}, {}),
         ("master-1", {"cores": 1}, {"load": 1_000}),
-        ("ethereum", {"cores": 1}, {"request": "chain-rpc", "load": 100}),
+        ("ethereum", {"max_requests_per_second": 50}, {"request": "chain-rpc", "load": 100}),
     ],
 )
 def test_worse_field_raises_the_tail(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import threading
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -29,7 +30,7 @@ from support.clock import WAIT_TIMEOUT_S
 
 @pytest.fixture(scope="module")
 def cluster() -> Topology:
-    return reference()
+    return reference().with_component(replace(reference().workload("tron"), max_requests_per_second=150))
 
 
 @pytest.fixture(scope="module")
@@ -54,7 +55,7 @@ def test_sliders_update_affected_results(cluster: Topology) -> None:
     months.value = 120
     assert "within 120 months" in panel._results.value
     load.value = 600.0
-    assert "chain-rpc saturates (chain node)" in panel._results.value
+    assert "chain-rpc saturates (chain node tron)" in panel._results.value
     delay.value = 80.0
     assert panel.change.distance == pytest.approx(20.0)
     workers.value = 1

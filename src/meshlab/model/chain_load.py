@@ -11,15 +11,18 @@ import math
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
-from datetime import date
+from datetime import UTC, date, datetime
+from statistics import NormalDist
 from typing import NamedTuple
 
 from meshlab.model.chain_replicas import get_pod_limit
 from meshlab.model.clock import today
 from meshlab.model.distribution import Distribution
+from meshlab.model.errors import InputError
+from meshlab.model.inputs import Measurement
 from meshlab.model.sanitize import join_truncated
-from meshlab.model.scheduling.redundancy import DOMAINS, group_by_domain
 from meshlab.model.tables.clients import RowSelector
 from meshlab.model.tables.loading import UNIT_SCALE, load_growth_table
 from meshlab.model.topology import Topology
@@ -156,12 +159,14 @@ def build_chain_load(
     if not workload.is_blockchain:
         return ChainLoad(workload)
     day = day or today()
-    rate, relative_growth = _read_rate(topology, workload, day, quantile)
-    serving, following = Ramp(), Ramp()
     machine_cores = (topology.machine(name).cores for name in workload.machines)
     cores = get_pod_limit(workload, "cores") or min(machine_cores, default=0)
-    if not cores:
-        serving = Ramp()
+    serving, following = _split_cpu_use(topology, workload, day, quantile) if cores else (Ramp(), Ramp())
+    rate, relative_growth = workload.requests_per_second, 0.0
+    if workload.max_requests_per_second or serving.level or topology.inputs.tables:
+        # A stored design may have lost its tables. `ChainShortages` reports that, and capacity plans raise it.
+        with suppress(InputError):
+            rate, relative_growth = _read_rate(topology, workload, day, quantile)
     steps = (
         (_count_days(day, step.at), step.scale)
         for step in topology.demand
@@ -204,6 +209,44 @@ def _read_rate(topology: Topology, workload: Workload, day: date, quantile: floa
     return max(workload.requests_per_second, measured), relative_growth
 
 
+def _split_cpu_use(topology: Topology, workload: Workload, day: date, quantile: float) -> tuple[Ramp, Ramp]:
+    """Return the cores that serve all requests at the peak, and those with which one replica follows the chain."""
+    series = _list_cpu_series(topology, workload) if topology.inputs.measurements else []
+    peak = sum(measurement.trend.level for measurement in series)
+    serving_share = 1 - sum(measurement.trough for measurement in series) / peak if peak else 0.0
+    if serving_share < _MIN_SERVING_SHARE:
+        return Ramp(), Ramp()
+    score = NormalDist().inv_cdf(quantile) / NormalDist().inv_cdf(0.95)
+    level = slope = 0.0
+    for trend in (measurement.trend for measurement in series):
+        daily_growth = max(trend.slope + score * trend.slope_margin, 0.0)
+        age_days = max((day - datetime.fromtimestamp(trend.end, UTC).date()).days, 0)
+        level += max(trend.level + score * trend.level_margin, 0.0) + daily_growth * age_days
+        slope += daily_growth
+    following_share = (1 - serving_share) / sum(measurement.measured_pods for measurement in series)
+    return (
+        Ramp(level * serving_share, slope * serving_share),
+        Ramp(level * following_share, slope * following_share),
+    )
+
+
+def _list_cpu_series(topology: Topology, workload: Workload) -> list[Measurement]:
+    """Return the chain's own series, or those of its nodes if it has them to itself. Each must span a day."""
+    from meshlab.model.scheduling import place
+
+    series = {m.subject: m for m in topology.inputs.measurements if m.resource == "cores" and m.measured_pods}
+    if workload.name in series:
+        return [series[workload.name]]
+    measured_machines = frozenset().union(*{m.spec_machines for m in series.values()})
+    machines = [name for name in dict.fromkeys(workload.machines) if name in measured_machines]
+    if not all(name in series and topology.machine(name).role == "worker" for name in machines):
+        return []
+    neighbours = {name for machine in machines for name in place(topology).pods_on(machine)} - {workload.name}
+    if any(topology.workload(name).controller not in ("daemonset", "static") for name in neighbours):
+        return []
+    return [series[name] for name in machines]
+
+
 def list_ready_machines(topology: Topology, workload: Workload) -> list[str]:
     """Return the machine of each replica, except for those that the spec states to be down."""
     unready = workload.unready_replicas
@@ -214,16 +257,18 @@ def list_ready_machines(topology: Topology, workload: Workload) -> list[str]:
 
 
 def find_worst_loss(
-    topology: Topology, workload: Workload, domains: Sequence[str] = DOMAINS
+    topology: Topology, workload: Workload, domains: Sequence[str] | None = None
 ) -> tuple[int, str, str]:
     """Return the fewest replicas that one loss leaves, and the kind and the name of that loss.
 
     The loss of a host, zone or site that has all replicas is an outage that no spare capacity helps; it is left out.
     """
+    from meshlab.model.scheduling.redundancy import DOMAINS, group_by_domain
+
     pods = Counter(list_ready_machines(topology, workload))
     total = pods.total() or workload.replicas
     worst = (total, "", "") if pods else (max(total - 1, 0), "", "")
-    for (domain, name), machines in group_by_domain(topology, domains).items():
+    for (domain, name), machines in group_by_domain(topology, domains or DOMAINS).items():
         remaining = total - sum(pods[machine] for machine in machines)
         if remaining < worst[0] and (remaining or domain == "node"):
             worst = remaining, domain, name

@@ -94,6 +94,9 @@ class Measurement:
     """The trend of the mean pod, if the number of pods changed."""
     shows_bursts: bool = False
     """Whether the percentiles come from samples of five minutes or less."""
+    trough: float = 0.0
+    measured_pods: int = 0
+    """The last week's low of CPU use, and the number of pods that it is the total of; 0 with under a day of history."""
 
 
 @dataclass(frozen=True)

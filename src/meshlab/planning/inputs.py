@@ -71,14 +71,19 @@ def with_inputs(
             table = _load_table(source, kind)
             tables.get_validated_rows(table, kind)
             inputs = replace(inputs, tables=(*inputs.tables, (kind, table)))
+    stated_tables = inputs.tables[len(topology.inputs.tables) :]
     if _is_provided(usage) or prometheus:
         from meshlab.planning.usage.measure import measure
+        from meshlab.planning.usage.rates import read_rates
         from meshlab.planning.usage.series import Usage
 
         end = datetime.combine(day or date.max, datetime.max.time(), UTC).timestamp()
         loaded_usage = _read_usage(usage, prometheus, selector, min(end, time.time()), history, progress)
-        measurements, unused_series_notes = measure(topology, loaded_usage.series, progress)
-        notes = (*loaded_usage.notes, *unused_series_notes)
+        series, rates, rate_notes = read_rates(topology, loaded_usage.series)
+        measurements, unused_series_notes = measure(topology, series, progress)
+        notes = (*loaded_usage.notes, *unused_series_notes, *rate_notes)
+        if rates:  # Only a table of the same call overrides them.
+            inputs = replace(inputs, tables=(*topology.inputs.tables, ("growth", rates), *stated_tables))
         is_auto_discovered = (
             isinstance(usage, Usage) and not prometheus
         )  # a cluster may have no metrics at all
@@ -86,7 +91,7 @@ def with_inputs(
             notes = (
                 f"{SAMPLE_USAGE_FILE} matches nothing in the spec and is not used; supply your own usage",
             )
-        elif not measurements and not is_auto_discovered:
+        elif not (measurements or rates or is_auto_discovered):
             raise InputError.single("usage", "\n".join(["no series could be used", *notes[:10]]))
         measurements_by_key = {
             (measurement.subject, measurement.resource, measurement.part, measurement.claim): measurement

@@ -114,7 +114,7 @@ def requests(latencies: Iterable[Latency]) -> Sheet:
             "p95": _format_milliseconds(latency.p95.value),
             "p99": _format_milliseconds(latency.p99.value),
             "mostly": latency.dominant,
-            "saturates at": f"{latency.most:,.0f} requests/s",
+            "saturates at": "unknown" if math.isnan(latency.most) else f"{latency.most:,.0f} requests/s",
         }
         for latency in latencies
     ]

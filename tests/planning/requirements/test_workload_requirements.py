@@ -43,11 +43,11 @@ def test_request_below_minimum_does_not_fit() -> None:
     assert fit.used < fit.available
 
 
-def test_rpc_node_needs_twice_validator_memory() -> None:
+def test_rpc_node_needs_twice_validator_memory_only_for_indexes() -> None:
     cluster = reference()
     rpc = cluster.with_component(replace(cluster.workload("solana"), mode="rpc", memory=0.0))
     assert find_fit(cluster, "worker-1", "memory").fits
-    assert find_fit(rpc, "worker-1", "memory").used == pytest.approx(512e9 + SYSTEM_MEMORY)
+    assert find_fit(rpc, "worker-1", "memory").used == pytest.approx(256e9 + SYSTEM_MEMORY)
 
 
 def test_minimums_apply_without_requests() -> None:

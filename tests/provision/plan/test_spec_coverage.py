@@ -54,7 +54,8 @@ DESCRIPTIVE_FIELDS = {
     "raft-group": "engine backup_every database_size",
     "service": "role members needs",
     "workload": "group unscheduled max_replicas needs min_ready startup software leader part_of"
-    " optional_needs inferred_from not_ready not_started object containers request_rules requests_per_second max_requests_per_second planned_restarts",
+    " optional_needs inferred_from not_ready not_started object containers request_rules"
+    " requests_per_second max_requests_per_second planned_restarts",
     "group": "technology machines autoscaler max_nodes max_cores max_memory",
     "versions": "etcd omni",  # Talos bundles etcd, and meshlab does not install Omni
 }

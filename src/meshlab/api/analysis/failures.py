@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
@@ -10,6 +11,7 @@ from meshlab.api import arguments
 from meshlab.api.arguments import Names
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, State, Topology
+from meshlab.model.chain_load import build_chain_load, describe_unknown_loads
 from meshlab.model.dependencies.edges import (
     describe_unknown_dependencies,
     has_inferred_needs,
@@ -121,6 +123,9 @@ class SteadyState(Result):
             label: [name for name in names if name not in self.uncertain] for label, names in outages.items()
         }
         outages["may be down"] = list(self.uncertain)
+        outages["overloaded at the peak"] = [
+            workload.name for workload in self._workloads if workload.is_overloaded
+        ]
         phrases = [f"{format_name_list(names)} {label}" for label, names in outages.items() if names]
         outcome = "; ".join(filter(None, (self.worker_outage, *phrases)))
         if self.coverage.missing:
@@ -147,12 +152,29 @@ class SteadyState(Result):
             *(failover_assumptions(self._topology) if self.states else (NO_SERVICES,)),
             *list_omissions(self._topology, "fail"),
         )
-        return tuple(dict.fromkeys(notes))
+        return tuple(dict.fromkeys((*self._describe_loads(), *notes, *self._describe_unknown_loads())))
+
+    def _describe_loads(self) -> list[str]:
+        return [
+            f"The peak load of {state.name} is {state.load:.0%} of what its serving replicas can take."
+            for state in self._workloads
+            if state.load is not None and state.state is State.DEGRADED
+        ]
+
+    def _describe_unknown_loads(self) -> list[str]:
+        workloads = (
+            self._topology.workload(state.name) for state in self._workloads if state.state is State.DEGRADED
+        )
+        unknown = describe_unknown_loads(
+            [build_chain_load(self._topology, w) for w in workloads if w.is_blockchain]
+        )
+        return [f"{unknown}."] if unknown else []
 
     def workloads(self) -> pd.DataFrame:
         """Return each workload's ready and rescheduled pods, and why the others are not replaced.
 
-        ``interrupted`` means that it serves again only after the eviction delay.
+        ``interrupted`` means that it serves again only after the eviction delay. If the load of a chain is known, the
+        column ``load`` has that of its ready replicas at the peak, where 1.0 is full.
 
         Examples
         --------
@@ -174,9 +196,14 @@ class SteadyState(Result):
             for workload in self._workloads
         )
         counts = dict.fromkeys(("replicas", "ready", "rescheduled"), int)
-        return build_frame(
+        frame = build_frame(
             rows, {"workload": str, "state": str, **counts, "interrupted": bool, "cause": str, "detail": str}
         )
+        if any(workload.load is not None for workload in self._workloads):
+            frame["load"] = [
+                math.nan if workload.load is None else workload.load for workload in self._workloads
+            ]
+        return frame
 
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame()
@@ -210,11 +237,13 @@ class SteadyState(Result):
 
     def to_dict(self) -> dict[str, Any]:
         """Return the document of ``meshlab fail --json``."""
+        from meshlab.planning.latency.hops import replace_infinities
+
         return {
             "answer": self.title,
             "down": list(self.down),
             "services": self.to_frame().reset_index().to_dict("records"),
-            "workloads": self.workloads().reset_index().to_dict("records"),
+            "workloads": replace_infinities(self.workloads().reset_index().to_dict("records")),
             "notes": list(self.notes),
             **self.coverage.json_entry(),
         }

@@ -83,8 +83,9 @@ class LatencyMethods(AnalysedDesign):
             The two ends of a round trip: machines, workloads, Raft groups or the Kubernetes API. If `a` reaches `b`
             through `needs`, the request follows that chain.
         request
-            A workload, whose `needs` are followed, or one built-in kind instead of all: ``api-read``, ``api-write``,
-            ``etcd-put``, ``vault-read``, ``vault-write``, ``kubectl-omni``, ``kubelet-api`` or ``chain-rpc``.
+            A chain, a workload whose `needs` are followed, or one built-in kind instead of all: ``api-read``,
+            ``api-write``, ``etcd-put``, ``vault-read``, ``vault-write``, ``kubectl-omni``, ``kubelet-api`` or
+            ``chain-rpc``.
         load
             Requests per second, of one kind at a time.
         payload

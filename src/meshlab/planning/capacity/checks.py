@@ -9,6 +9,7 @@ from functools import cache, cached_property, partial
 from typing import NamedTuple
 
 from meshlab.model import Topology, Workload
+from meshlab.model.chain_load import ChainLoad, list_ready_machines
 from meshlab.model.scheduling import Loss, Placement, iter_losses
 from meshlab.model.scheduling.compiled import CompiledCluster
 from meshlab.model.scheduling.excepted_pods import ExceptionRules
@@ -26,6 +27,7 @@ from meshlab.planning.capacity.demand import (
 )
 from meshlab.planning.capacity.node_autoscalers import find_autoscalers
 from meshlab.planning.capacity.node_use import NodeUse, NodeUseModel
+from meshlab.planning.capacity.overloads import iter_chain_loads
 from meshlab.planning.capacity.shortfalls import FailureDomains, PodCheck, Shortfall, UseCheck
 from meshlab.planning.capacity.trials import WorkloadSizes
 from meshlab.planning.progress import Progress, StepCounter
@@ -135,10 +137,24 @@ class ClusterDemand:
             for loss in iter_losses(check.get_sizes(REQUESTS, MEDIAN, 0).apply(self.topology), domains):
                 steps.begin(f"N+1 today, {loss.domain} {loss.name}")
                 losses.append(loss)
-            self._losses[key] = (
-                self._mark_overloaded(losses, check) if self.has_measurements else tuple(losses)
-            )
+            losses = list(self._mark_overloaded(losses, check)) if self.has_measurements else losses
+            self._losses[key] = tuple(map(self._mark_overloaded_chains, losses))
         return self._losses[key]
+
+    @cached_property
+    def chain_loads(self) -> tuple[ChainLoad, ...]:
+        """The requests to each chain that has machines, at median growth."""
+        return tuple(iter_chain_loads(self.design, self.day, MEDIAN, self.growth_factor))
+
+    def _mark_overloaded_chains(self, loss: Loss) -> Loss:
+        """Add the chains whose remaining replicas are too few today, as in `find_worst_loss`."""
+        for load in (load for load in self.chain_loads if load.needs_spare):
+            serving = sum(
+                name not in loss.machines for name in list_ready_machines(self.design, load.workload)
+            )
+            if (serving or loss.domain == "node") and load.is_overloaded(serving):
+                loss = replace(loss, overloaded=(*loss.overloaded, f"replicas of {load.workload.name}"))
+        return loss
 
     @cached_property
     def has_measurements(self) -> bool:

@@ -425,7 +425,7 @@ def _sample_pod_limits(
             minimum = calculator.for_workload(workload, resource)
             level = calculator.get_used_share(workload, resource) * minimum.least
             level = measurement.trend.level / pods if measurement else level
-            if not 0 < level <= limit:  # `fits` reports a limit that is too low already.
+            if not 0 < level <= limit or (minimum.is_advice and not measurement):  # `fits` reports these.
                 continue
             selector, quantity = build_row_selector(workload, topology), f"{resource}-growth"
             usage = _UsageSamples(

@@ -116,7 +116,9 @@ class DatedDemand:
             if scales_by_replicas(workload):
                 replicas = math.ceil(round(scale * (workload.replicas + sizes.added_replicas[index]), 6))
                 sizes.added_replicas[index] = min(replicas, MAX_PODS) - workload.replicas
-            else:
+            elif (
+                not workload.is_blockchain
+            ):  # Following a chain needs no more; see `overloads` for its requests.
                 sizes.cores[index] *= scale
                 sizes.memory[index] *= scale
         return sizes

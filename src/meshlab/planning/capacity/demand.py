@@ -11,6 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from meshlab.model import Topology, Workload
+from meshlab.model.chain_load import build_chain_load
 from meshlab.model.scheduling import place
 from meshlab.model.tables import loading as tables
 from meshlab.model.tables.clients import build_row_selector
@@ -68,7 +69,14 @@ class DemandSources:
                 rows = [
                     row for _, row in selector.select_rows(tables_by_resource[resource], f"{resource}-growth")
                 ]
-                if rows and (any(row.origin for row in rows) or not self._has_history(workload, resource)):
+                # The bundled growth is that of the vendor's minimum, so it does not apply where that is only advice.
+                if rows and (
+                    any(row.origin for row in rows)
+                    or not (
+                        self._has_history(workload, resource)
+                        or calculator.for_workload(workload, resource).is_advice
+                    )
+                ):
                     level = (
                         workload.replicas
                         if resource == "replicas"
@@ -113,7 +121,10 @@ class DemandSources:
                     if name == workload.name or (name, resource) not in self._measurements
                 ]
                 running = sum(map(place(self._topology).running, names))
-                uses.append(use := estimate_pod_use(workload, measurement, running, self._day, score))
+                use = estimate_pod_use(workload, measurement, running, self._day, score)
+                if resource == "cores" and workload.is_blockchain:
+                    use = self._without_request_growth(workload, use, quantile)
+                uses.append(use)
                 for name in names:
                     if measurement.trend.fitted:
                         basis = "synthetic" if measurement.is_synthetic else "measured"
@@ -122,6 +133,13 @@ class DemandSources:
                         yield self._grow_by_rows(name, resource, use.level, quantile)
             if uses and scales_by_replicas(workload) and (workload.replicas or workload.max_replicas):
                 yield from self._iter_measured_replicas(workload, uses, quantile)
+
+    def _without_request_growth(self, chain: Workload, use: PodUse, quantile: float) -> PodUse:
+        """Keep only the growth of what following the chain needs, because more requests may go to more replicas."""
+        load = build_chain_load(self._topology, chain, self._day, quantile)
+        if load.is_planned and load.serving_cores.level:
+            return use._replace(daily_growth=load.following_cores.daily_growth)
+        return use
 
     def _iter_measured_replicas(
         self, workload: Workload, uses: list[PodUse], quantile: float

@@ -10,12 +10,14 @@ from datetime import date, timedelta
 import numpy as np
 
 from meshlab.model import Topology
+from meshlab.model.chain_load import describe_unknown_loads
 from meshlab.model.components import is_specified
 from meshlab.model.disks import find_volume_disk
 from meshlab.model.loads import format_in_unit
 from meshlab.model.scheduling.redundancy import first_few
 from meshlab.model.shortages import get_chain_shortages
 from meshlab.model.tables.loading import load_growth_table
+from meshlab.model.tables.metrics import MIN_FREE_FRACTION
 from meshlab.planning.capacity.chain_machines import list_unplaced_chains
 from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
 from meshlab.planning.capacity.consumption import ResourceConsumption, sample_consumption
@@ -45,7 +47,7 @@ def find_first_limit(demand: ClusterDemand, horizon: float, progress: Progress |
     headroom = replace(
         headroom,
         exhaustions=exhaustions,
-        omissions=tuple(_iter_omissions(demand.design, exhaustions)),
+        omissions=(*_iter_request_omissions(demand), *_iter_omissions(demand.design, exhaustions)),
         pools=tuple(sorted(pools, key=lambda pool: pool.date or date.max)),
     )
     return headroom.with_first_limit(_find_earlier_limit(headroom, demand)) if exhaustions else headroom
@@ -149,6 +151,11 @@ def _is_generic(consumption: ResourceConsumption) -> bool:
     return consumption.resource in ("database quota", "volume") and all("[E]" in text for text in sources)
 
 
+def _holds_data(consumption: ResourceConsumption) -> bool:
+    """Return whether it is a disk, volume or database, which must grow while it still has free space."""
+    return consumption.unit == "B" and not consumption.resource.startswith(("endurance", "memory"))
+
+
 def _find_exhaustion(
     consumption: ResourceConsumption, minimum: float, day: date, start: int, last_day: int
 ) -> Exhaustion | None:
@@ -156,9 +163,13 @@ def _find_exhaustion(
     if max(used_at_end.max(), minimum) < consumption.limit:
         return None
     days_left = np.zeros(1) if minimum > consumption.limit else compute_days_left(consumption)
+    *interval_days, needed_days = pick_quantiles(days_left, (*_INTERVAL, 1 - CONFIDENCE))
+    if 0 < needed_days <= last_day and _holds_data(consumption):
+        usable = replace(consumption, limit=(1 - MIN_FREE_FRACTION) * consumption.limit)
+        [needed_days] = pick_quantiles(compute_days_left(usable), [1 - CONFIDENCE])
     earliest, median, latest, needed_by = (
         day + timedelta(max(math.floor(days), start)) if days <= last_day else None
-        for days in pick_quantiles(days_left, (*_INTERVAL, 1 - CONFIDENCE))
+        for days in (*interval_days, needed_days)
     )
     if earliest is None:
         return None
@@ -191,19 +202,29 @@ def _merge(first: Exhaustion, second: Exhaustion) -> Exhaustion:
     )
 
 
+def _iter_request_omissions(demand: ClusterDemand) -> Iterator[str]:
+    """Name the chains whose request capacity is unknown, or rests on their CPU use."""
+    if unknown := describe_unknown_loads(demand.chain_loads):
+        yield unknown
+    if names := [
+        load.workload.name for load in demand.chain_loads if load.serving_cores.level and load.is_planned
+    ]:
+        yield f"The CPU use of {first_few(names)} above its daily low is assumed to serve requests"
+
+
 def _iter_omissions(design: Topology, exhaustions: Sequence[Exhaustion]) -> Iterator[str]:
     """Name the workloads that a demand step leaves alone, and the limits whose use or size is not known."""
     chains = [workload for workload in design.workloads if workload.is_blockchain]
     for step in design.demand:
         subject = f"The demand step of {step.at} does not apply to"
-        unscaled = [w.name for w in (*chains, *design.all_workloads) if not scales_by_replicas(w)]
+        unscaled = [w.name for w in design.all_workloads if not (scales_by_replicas(w) or w.is_blockchain)]
         if unscaled and not step.workloads:
             yield (
-                f"{subject} {first_few(list(dict.fromkeys(unscaled)), 6)}, which cannot add replicas; "
+                f"{subject} {first_few(unscaled, 6)}, which cannot add replicas; "
                 "list a workload in the step's `workloads` to scale its CPU and memory"
             )
         if names := [workload.name for workload in chains if workload.name in step.workloads]:
-            yield f"{subject} the data and the traffic of {first_few(names)}, which follow the chain"
+            yield f"{subject} the memory, the data and the peer traffic of {first_few(names)}, which follow the chain"
     if names := [item.name for item in exhaustions if item.used != item.used_at_end and not item.is_measured]:
         yield f"Forecast from the growth table, not from measurements: {first_few(names)}"
     unknown: dict[str, list[str]] = {}

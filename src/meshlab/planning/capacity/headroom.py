@@ -10,6 +10,7 @@ from typing import Any
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.scope import Scope
 from meshlab.planning.capacity.autoscaling import AutoscalerMaxima
+from meshlab.planning.capacity.overloads import Overload
 
 GROWTH = "growth"
 """The `limited_by` of a disk, volume, link or quota."""
@@ -41,8 +42,8 @@ class Exhaustion:
 
     That is ``B`` or ``bps``, or ``IOPS`` or ``B/s`` for a disk that is too slow.
     `earliest`, `date` and `latest` are as in `Headroom`. With growth at its 90th percentile, it lasts until
-    `needed_by`, and `needed` would last until the horizon. `used` and `used_at_end` have the 5th, 50th and 95th
-    percentile of today's use and of that at the horizon.
+    `needed_by`, when storage still has 5 % free, and `needed` would last until the horizon. `used` and `used_at_end`
+    have the 5th, 50th and 95th percentile of today's use and of that at the horizon.
     """
 
     subject: str
@@ -114,7 +115,8 @@ class Headroom:
     pool, pools
         The name of the pool that `date` belongs to, and the result of every pool, earliest first.
     resource, limited_by
-        The resource that is lacking on `date`, and whether for the ``requests`` or at ``measured use``.
+        The resource that is lacking on `date`, and whether for the ``requests``, at ``measured use``, or for a chain's
+        ``request load``.
     domain, pending
         The loss that fails first (empty if capacity is lacking without any loss), and the workloads left Pending.
     exceptions
@@ -142,6 +144,8 @@ class Headroom:
         The nodes that lack a usage series although other workers have one. With any, `date` is an upper bound.
     exhaustions
         The disks, volumes, links and quotas that may run out, earliest first.
+    overloads
+        The chains whose remaining replicas may be too few for their requests, earliest first.
     omissions
         Sentences about demand that cannot apply and limits that cannot be checked.
     """
@@ -176,6 +180,7 @@ class Headroom:
     unmeasured_nodes: tuple[str, ...] = ()
     exhaustions: tuple[Exhaustion, ...] = ()
     omissions: tuple[str, ...] = ()
+    overloads: tuple[Overload, ...] = ()
     _first_limit: Headroom | None = field(default=None, repr=False, kw_only=True)
 
     @property
@@ -225,12 +230,13 @@ class Headroom:
             "pools": [pool.to_dict() for pool in self.pools],
             "exceptions": [asdict(pods) for pods in self.exceptions],
             "exhaustions": [_convert_fields(item) for item in self.exhaustions],
+            "overloads": [_convert_fields(item) for item in self.overloads],
             "unexplained": dict(self.unexplained),
             "maxima": self.maxima and self.maxima.to_dict(),
         }
 
 
-def _convert_fields(result: Headroom | PoolHeadroom | Exhaustion) -> dict[str, Any]:
+def _convert_fields(result: Headroom | PoolHeadroom | Exhaustion | Overload) -> dict[str, Any]:
     data = {key: value for key, value in vars(result).items() if not key.startswith("_")}
     for key, value in data.items():
         if isinstance(value, Date):

@@ -28,6 +28,7 @@ from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
 from meshlab.planning.capacity.demand import MEASURED_USE, REQUESTS, RESOURCES, DemandSources, SizeProjection
 from meshlab.planning.capacity.end_dates import EndDateSearch, EndDays, describe_shortfall
 from meshlab.planning.capacity.headroom import ExceptedPods, Headroom, PoolHeadroom
+from meshlab.planning.capacity.overloads import REQUEST_LOAD, list_overloads
 from meshlab.planning.progress import Progress, StepCounter
 from meshlab.planning.reference_date import today
 
@@ -123,7 +124,9 @@ class _HeadroomBuilder:
         self._growing_workloads = {
             entry.workload for entry in (*growth.requests, *growth.pod_use) if entry.basis
         } | {name for node in self._fitted_nodes for name in demand.placement.pods_on(node)}
-        self._growing_workloads |= demand.dated.workloads
+        self._growing_chains = {load.workload.name for load in demand.chain_loads if load.grows}
+        self._growing_workloads |= demand.dated.workloads | self._growing_chains
+        self._overloads = list_overloads(demand.design, demand.day, last_day, demand.growth_factor, domains)
         self._unknown_reason = self._explain_unknown() or self._explain_unknown_limit(domains, last_day)
 
     def _list_unmeasured_nodes(self) -> tuple[str, ...]:
@@ -177,7 +180,8 @@ class _HeadroomBuilder:
         ]
         pools = [
             replace(
-                self._describe_pool(pool, ends[pool]), autoscaler=str(demand.autoscalers.get(pool.name, ""))
+                self._add_overloads(self._describe_pool(pool, ends[pool])),
+                autoscaler=str(demand.autoscalers.get(pool.name, "")),
             )
             for pool in listed_pools
         ]
@@ -190,6 +194,7 @@ class _HeadroomBuilder:
         basis = {entry.basis for entry in (*self._growth.requests, *self._growth.pod_use)}
         basis.add(MEASURED_ON_NODES if self._fitted_nodes else "")
         basis.add("dated demand" if demand.dated.workloads else "")
+        basis.add(REQUEST_LOAD if self._growing_chains else "")
         worker_sites = list_worker_sites(self._topology)
         headroom = replace(
             headroom,
@@ -200,6 +205,7 @@ class _HeadroomBuilder:
             unmeasured_nodes=self._unmeasured_nodes,
             answer=headroom.summary,
             pools=tuple(pools),
+            overloads=self._overloads,
             exceptions=tuple(self._iter_exceptions()),
             coverage=self._scope,
             maxima=maxima,
@@ -273,6 +279,31 @@ class _HeadroomBuilder:
         )
         result = self._describe_no_end(has_growth, self._to_date(end.earliest))
         return PoolHeadroom(pool.name, pool.machines, result.status, result.summary, earliest=result.earliest)
+
+    def _add_overloads(self, pool: PoolHeadroom) -> PoolHeadroom:
+        """End a pool on the day on which a chain that runs in it is overloaded, unless it ends earlier."""
+        design = self._demand.design
+        overloads = [
+            o for o in self._overloads if set(design.workload(o.workload).machines) & set(pool.machines)
+        ]
+        if not overloads:
+            return pool
+        earliest = min(pool.earliest or Date.max, *(overload.earliest for overload in overloads))
+        latest = min(filter(None, (pool.latest, *(overload.latest for overload in overloads))), default=None)
+        pool = replace(pool, earliest=earliest, latest=latest)
+        first = overloads[0]
+        if first.date is None or pool.limited_by == NETWORK or (pool.date and pool.date < first.date):
+            return pool
+        return replace(
+            pool,
+            status="lost" if first.date == self._demand.day else "ends",
+            summary=first.summary,
+            date=first.date,
+            domain=first.domain,
+            pending=(),
+            resource=f"replicas of {first.workload}",
+            limited_by=REQUEST_LOAD,
+        )
 
     def _describe_end(self, pool: NodePool, end: EndDays) -> PoolHeadroom:
         assert end.shortfall is not None
@@ -377,4 +408,8 @@ class _HeadroomBuilder:
             yield f"Lost pods of {first_few(names)} would stay Pending, because no node accepts them any more"
         if headroom.autoscaling:
             yield headroom.autoscaling
+        if names := [
+            load.workload.name for load in self._demand.chain_loads if load.steps and not load.is_known
+        ]:
+            yield f"Whether the replicas of {first_few(names)} can serve more demand is unknown"
         yield from (note.removesuffix(".") for note in self._scope.not_ready_notes())

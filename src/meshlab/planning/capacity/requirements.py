@@ -7,6 +7,7 @@ from datetime import date
 
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.chain_replicas import get_pod_limit
+from meshlab.model.scheduling import place
 from meshlab.model.scheduling.nodes import get_reserved_amount, system_pods
 from meshlab.model.tables.clients import RowSelector, build_row_selector
 from meshlab.model.tables.loading import UNIT_SCALE, load_growth_table, load_requirements_table
@@ -25,7 +26,7 @@ class ResourceRequirement:
     """One workload's requirement for one resource, in cores, bytes, IOPS or a data rate.
 
     ``asked`` is the request in the spec, ``least`` the minimum and ``advised`` the recommended amount. Each is
-    0 if unspecified.
+    0 if unspecified. A minimum that `is_advice` does not replace the request.
     """
 
     name: str
@@ -33,10 +34,11 @@ class ResourceRequirement:
     least: float
     advised: float
     sources: tuple[str, ...] = ()
+    is_advice: bool = False
 
     @property
     def effective(self) -> float:
-        return max(self.asked, self.least)
+        return self.asked if self.is_advice else max(self.asked, self.least)
 
     @property
     def known(self) -> bool:
@@ -56,6 +58,7 @@ class RequirementCalculator:
 
     def __init__(self, topology: Topology, day: date | None = None) -> None:
         self.day = day or today()
+        self._topology = topology
         self._requirements_table = load_requirements_table(topology)
         self._growth_table = load_growth_table(topology)
         names_with_rows = {
@@ -83,15 +86,31 @@ class RequirementCalculator:
         key = workload.name, resource, requested, count
         if key not in self._requirements:
             minimum, recommended, sources = self._get_table_needs(self._selectors[workload.name], resource)
+            # With fewer cores than its vendor states, a chain is slower, but it runs.
+            is_below = workload.is_blockchain and resource == "cores" and 0 < requested < minimum
+            is_advice = is_below and not self._has_spare_cores(workload, minimum - requested)
             self._requirements[key] = ResourceRequirement(
-                workload.name, requested * count, minimum * count, recommended * count, sources
+                workload.name, requested * count, minimum * count, recommended * count, sources, is_advice
             )
         return self._requirements[key]
+
+    def _has_spare_cores(self, workload: Workload, cores: float) -> bool:
+        """Return whether each of its machines has that much more, once the pods that can move have left."""
+        placement = place(self._topology)
+        for name in workload.machines:
+            pods = ((self._topology.workload(pod), count) for pod, count in placement.pods_on(name).items())
+            movable = sum(
+                pod.cores * count for pod, count in pods if pod.mobility != "none" and not pod.is_managed
+            )
+            if placement.allocatable(name)["cores"] - placement.requested(name)["cores"] + movable < cores:
+                return False
+        return True
 
     def get_need(self, workload: Workload, resource: str) -> float:
         """Return the ``cores`` or ``memory`` from which a pod's demand grows. A chain's limit is not its use."""
         requirement = self.for_workload(workload, resource)
-        return (requirement.least if get_pod_limit(workload, resource) else 0.0) or requirement.effective
+        has_own_need = get_pod_limit(workload, resource) and not requirement.is_advice
+        return (requirement.least if has_own_need else 0.0) or requirement.effective
 
     def get_used_share(self, workload: Workload, resource: str) -> float:
         """Return the share of its minimum that a chain uses. With too few cores, it is slow instead of using more."""

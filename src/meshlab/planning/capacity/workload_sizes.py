@@ -32,7 +32,9 @@ class WorkloadSize:
             "workload": self.workload,
             "runs": self.runs,
             **{
-                name: {k: v for k, v in asdict(getattr(self, name)).items() if k not in ("name", "sources")}
+                name: {
+                    k: v for k, v in asdict(getattr(self, name)).items() if k in ("asked", "least", "advised")
+                }
                 for name in ("cores", "memory", "storage")
             },
             "sources": list(self.sources),

@@ -83,7 +83,9 @@ def count_pods(topology: Topology) -> int:
 def _describe_fix(topology: Topology, fixes: Sequence[WorkerChange]) -> Choices:
     """Return dimensions of which one combination is the best fix."""
     # The workers of a cluster without applications are resized by the `worker-memory` dimension.
-    if not fixes or not (fixes[0].added or fixes[0].has_larger_parts or topology.applications):
+    if not fixes or not (
+        fixes[0].added or fixes[0].replicas or fixes[0].has_larger_parts or topology.applications
+    ):
         return {}
     fixed_topology = fixes[0].apply_to_machines(topology)
     current = {"worker-size": "1x", "workers": str(len(topology.workers))}

@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from functools import cached_property
 from typing import NamedTuple
 
@@ -182,7 +183,20 @@ class FixSearch:
                 break
         if not changes and (size := program.describe_needed_size()):
             self.needed_sizes[shortfall.pool] = size
+        changes = [self._shrink(change, goal) for change in changes]
         return rank_changes(self.topology, price_changes(self.topology, changes, self._sampler))
+
+    def _shrink(self, change: WorkerChange, goal: Goal) -> WorkerChange:
+        """Lower the CPU and the memory of each resize separately. The program knows only a few coarse factors."""
+        for index, (size, names) in enumerate(change.resizes):
+            if any(self.topology.machine(name).instance_type for name in names):
+                continue
+            for smaller in workers.list_smaller_factors(size):
+                first, *others = (*change.resizes[:index], (smaller, names), *change.resizes[index + 1 :])
+                trial = replace(change, size=first[0], resized=first[1], other_sizes=tuple(others))
+                if self.find_failure(trial, goal) is None:
+                    return self._shrink(trial, goal)
+        return change
 
     def _list_tied_nodes(self, shortfall: Shortfall, goal: Goal) -> list[str]:
         """Return the nodes with pods or use that cannot move, starting with those of the shortfall."""

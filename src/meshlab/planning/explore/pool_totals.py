@@ -21,11 +21,14 @@ from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
 from meshlab.planning.capacity.dated_demand import count_days_until
 from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.headroom import GROWTH, PoolHeadroom
+from meshlab.planning.capacity.overloads import REQUEST_LOAD
 from meshlab.planning.explore.sizing import Sizing, WorkerChange
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
+_OTHER_LIMITS = (GROWTH, REQUEST_LOAD)
+"""The limits that a pool's totals do not show."""
 _QUANTILES = (0.05, MEDIAN, 0.95)
 _POINTS = 49
 
@@ -61,9 +64,12 @@ def compute_pool_totals(sizing: Sizing, orders: Sequence[WorkerChange] = ()) -> 
         return None
     pool = min(
         sizing.pools,
-        key=lambda p: (not p.headroom.date or p.headroom.limited_by == GROWTH, not p.fix or p.is_optional),
+        key=lambda p: (
+            not p.headroom.date or p.headroom.limited_by in _OTHER_LIMITS,
+            not p.fix or p.is_optional,
+        ),
     )
-    if pool.headroom.limited_by == GROWTH:
+    if pool.headroom.limited_by in _OTHER_LIMITS:
         pool = replace(pool, headroom=replace(pool.headroom, date=None))
     demand = sizing.demand
     if sizing.stages and pool.headroom.name in (
@@ -165,7 +171,11 @@ def _sum_changed_capacity(
     demand: ClusterDemand, change: WorkerChange, members: set[str], loss: Loss | None, resource: str
 ) -> float:
     change = replace(
-        change, added=tuple(m for m in change.added if m.name in members), dedicated=(), upgrades=()
+        change,
+        added=tuple(m for m in change.added if m.name in members),
+        dedicated=(),
+        upgrades=(),
+        replicas=(),
     )
     machines = change.apply_to_machines(demand.topology).machines
     added_names = {machine.name for machine in machines if machine.name not in demand.topology}

@@ -21,9 +21,11 @@ from meshlab.planning.capacity.dated_demand import count_days_until, without_wor
 from meshlab.planning.capacity.end_dates import describe_shortfall
 from meshlab.planning.capacity.exhaustion import find_first_limit, list_exhaustions
 from meshlab.planning.capacity.headroom import GROWTH, Headroom, PoolHeadroom
+from meshlab.planning.capacity.overloads import REQUEST_LOAD, find_planned_loss, iter_chain_loads
 from meshlab.planning.capacity.projection import NETWORK, SINGLE_NODE, count_horizon_days
 from meshlab.planning.capacity.shortfalls import Shortfall
 from meshlab.planning.cost.price_sampling import PriceSampler
+from meshlab.planning.explore.chain_replicas import MAX_REPLICAS, DatedChanges, ReplicaSearch
 from meshlab.planning.explore.fix_search import FixSearch, Goal, find_future_shortfall
 from meshlab.planning.explore.limits import ConstraintViolation
 from meshlab.planning.explore.pod_limits import plan_limits
@@ -93,6 +95,8 @@ class Sizing:
     demand: ClusterDemand = field(kw_only=True, repr=False, compare=False)
     stages: tuple[tuple[Goal, WorkerChange], ...] = field(default=(), kw_only=True, repr=False)
     """The parts of the fix, other than dedicated workers and upgrades, each with the goal that it meets."""
+    request_changes: DatedChanges = field(default=(), kw_only=True, repr=False)
+    """The parts of the fix with which the chains serve their requests."""
 
     @property
     def losses(self) -> tuple[Loss, ...]:
@@ -110,6 +114,14 @@ class Sizing:
         return self.fix is not None and is_left_to_autoscalers(self.demand, self.fix)
 
     @property
+    def _unserved_chains(self) -> list[str]:
+        """The chains that are overloaded within the horizon, and that no order helps."""
+        served = {name for _, change in self.request_changes for name in _list_chains(change)}
+        return [
+            item.workload for item in self.headroom.overloads if item.date and item.workload not in served
+        ]
+
+    @property
     def goal(self) -> str:
         """A description of the requirement that the options meet."""
         loss = f"N+1 capacity for the loss of any one {' or '.join(self.domains)}"
@@ -119,6 +131,8 @@ class Sizing:
             loss += f" outside pool {first_few(names)}"
         if self.headroom.coverage and self.headroom.coverage.missing:
             loss += ", for the imported workloads only,"
+        if self._unserved_chains:
+            loss += f", except for the requests to {first_few(self._unserved_chains)},"
         if self.fix and self.fix.has_larger_parts:
             room = f"enough storage and bandwidth through {self.end}"
             if not self.domains or self.headroom.missing_input:
@@ -159,10 +173,16 @@ class Sizing:
                 lines.append(
                     "Workers do not protect etcd: it also needs three voters in separate failure domains"
                 )
-        is_unfixed = not (self.stages or (fix and fix.dedicated)) and not (self.uncovered and self.domains)
+        has_fix = self.stages or self.request_changes or (fix and fix.dedicated)
+        is_unfixed = not has_fix and not (self.uncovered and self.domains)
         first = next((pool for pool in self.pools if pool.headroom.limited_by != GROWTH), None)
         if is_unfixed and first and first.headroom.date and first.advice:
             lines.append(f"Fix: {first.advice}")
+        if names := self._unserved_chains:
+            lines.append(
+                f"No order of up to {MAX_REPLICAS} replicas covers the requests to {first_few(names)}; "
+                "check the demand and the limit"
+            )
         if self.uncovered and self.domains:
             kinds = " or ".join(self.uncovered)
             lines.append(
@@ -198,6 +218,13 @@ class Sizing:
             for name in pools_by_domains[domains] if len(pools_by_domains) > 1 else [""]:
                 if shortfall := find_future_shortfall(self.demand, check, (self.end - self.day).days, name):
                     return (self._build_violation(shortfall, topology),)
+        for load in iter_chain_loads(topology, self.day, CONFIDENCE, self.demand.growth_factor):
+            serving, last_day = find_planned_loss(topology, load)[0], (self.end - self.day).days
+            if load.is_planned and load.is_overloaded(serving, last_day):
+                reason = f"by {self.end}, a single loss overloads {load.workload.name}"
+                return (
+                    ConstraintViolation("n+1", 1, 0, reason, 1 - 1 / (load.get_load(serving, last_day) or 1)),
+                )
         return ()
 
     def _build_violation(self, shortfall: Shortfall, topology: Topology) -> ConstraintViolation:
@@ -224,7 +251,8 @@ class Sizing:
 def is_left_to_autoscalers(demand: ClusterDemand, change: WorkerChange) -> bool:
     """Return whether a change only adds nodes to autoscaled pools, within their limits."""
     counts = Counter(demand.pool_by_machine[template.name] for template in change.added)
-    return not (change.resizes or change.uncordoned or change.dedicated or change.upgrades) and all(
+    is_manual = change.resizes or change.uncordoned or change.dedicated or change.upgrades or change.replicas
+    return not is_manual and all(
         pool in demand.autoscalers and count <= len(demand.autoscalers[pool].standby)
         for pool, count in counts.items()
     )
@@ -303,18 +331,51 @@ def size_pools(
         pool.domains for pool in pools.values() if not pool.is_optional and (pool.domains or not options)
     )
     domains = min(covered, key=len, default=all_domains)
-    ordered_pools = tuple(pools[pool.name] for pool in headroom.pools)
     uncovered = all_domains[len(domains) :]
+    options = _add_upgrades(options, demand, headroom, domains, last_day, sampler)
+    request_changes: DatedChanges = ()
+    if headroom.overloads or dedicated:
+        replica_search = ReplicaSearch(demand, domains, last_day, sampler)
+        extended = [replica_search.extend(option) for option in options or (WorkerChange(),)]
+        if request_changes := extended[0][1]:
+            options = tuple(price_changes(demand.design, [option for option, _ in extended], sampler))
+    ordered_pools = tuple(
+        _advise_on_requests(pools[pool.name], demand.design, request_changes, sampler)
+        for pool in headroom.pools
+    )
     return Sizing(
         headroom,
         demand.day,
         end,
         domains,
-        _add_upgrades(options, demand, headroom, domains, last_day, sampler),
+        options,
         uncovered,
         ordered_pools,
         demand=demand,
         stages=tuple(stages),
+        request_changes=request_changes,
+    )
+
+
+def _list_chains(change: WorkerChange) -> set[str]:
+    """Return the chains that get replicas or a higher limit."""
+    return {replica.workload for replica in change.replicas} | {
+        upgrade.subject for upgrade in change.upgrades
+    }
+
+
+def _advise_on_requests(
+    pool: PoolSizing, design: Topology, changes: DatedChanges, sampler: PriceSampler
+) -> PoolSizing:
+    """Put the changes for a pool's overloaded chains before its other advice."""
+    machines = set(pool.headroom.machines)
+    chains = {workload.name for workload in design.workloads if machines.intersection(workload.machines)}
+    parts = [change for _, change in changes if chains & _list_chains(change)]
+    if not parts:
+        return pool
+    [change] = price_changes(design, [WorkerChange().followed_by(*parts)], sampler)
+    return replace(
+        pool, advice="; ".join(filter(None, (f"{change.description} ({change.price})", pool.advice)))
     )
 
 
@@ -389,7 +450,7 @@ def _advise(
 ) -> str:
     if options:
         return f"{options[0].description} ({options[0].price})"
-    if not pool.date or (pool.limited_by == GROWTH and not uncovered):
+    if not pool.date or (pool.limited_by in (GROWTH, REQUEST_LOAD) and not uncovered):
         return ""
     if pool.limited_by == NETWORK:
         return "connect the workers to the control plane; `meshlab review` shows what blocks them"

@@ -6,9 +6,11 @@ import math
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from meshlab.model import Machine, MachineGroup, Topology, Workload
+from meshlab.model.disks import find_volume_disk
+from meshlab.model.recovery import estimate_recovery
 from meshlab.model.scheduling.redundancy import first_few, list_worker_sites
 from meshlab.planning.capacity.node_autoscalers import describe_limits
 from meshlab.planning.cost.bill import sample_monthly_total
@@ -25,6 +27,14 @@ _ACCESSORY_ITEMS = ("EBS ",)
 """The beginnings of bill items without which a machine's price is still a useful lower bound."""
 _SITE_ITEMS = ("uplink ", "IP transit ", "top-of-rack ")
 """Those of items that get an estimated price with the first colocated server."""
+
+
+class NewReplica(NamedTuple):
+    """A further replica of a chain: on a copy of `machine` if that `is_bought`, and otherwise on the machine itself."""
+
+    workload: str
+    machine: Machine
+    is_bought: bool
 
 
 @dataclass(frozen=True)
@@ -54,6 +64,7 @@ class WorkerChange:
     upgrades: tuple[Upgrade, ...] = ()
     purchase: float = 0.0
     """The estimated USD to pay once for hardware. `monthly` includes its depreciation."""
+    replicas: tuple[NewReplica, ...] = ()
 
     @property
     def resizes(self) -> tuple[tuple[str, tuple[str, ...]], ...]:
@@ -77,6 +88,11 @@ class WorkerChange:
             )
             topology = topology.with_component(replace(workload, machines=tuple(new_names)))
         topology = apply_upgrades(topology, self.upgrades)
+        for name, machine, is_bought in self.replicas:
+            topology, node = workers.add_worker(topology, machine) if is_bought else (topology, machine.name)
+            chain = topology.workload(name)
+            nodes = (*filter(None, chain.bound), node)
+            topology = topology.with_component(replace(chain, machines=nodes, replicas=len(chain.bound) + 1))
         return workers.remove_workers(topology, self.removed) if self.removed else topology
 
     def followed_by(self, *others: WorkerChange) -> WorkerChange:
@@ -94,6 +110,7 @@ class WorkerChange:
             removed=tuple(name for change in changes for name in change.removed),
             dedicated=tuple(pair for change in changes for pair in change.dedicated),
             upgrades=tuple(upgrade for change in changes for upgrade in change.upgrades),
+            replicas=tuple(replica for change in changes for replica in change.replicas),
         )
 
     @property
@@ -103,8 +120,9 @@ class WorkerChange:
 
     @property
     def new_workers(self) -> tuple[Machine, ...]:
-        """The templates of the `added` and the `dedicated` workers."""
-        return (*self.added, *(machine for _, machine in self.dedicated))
+        """The templates of the `added` and the `dedicated` workers, and of those for new `replicas`."""
+        bought = (replica.machine for replica in self.replicas if replica.is_bought)
+        return (*self.added, *(machine for _, machine in self.dedicated), *bought)
 
     @property
     def price(self) -> str:
@@ -140,6 +158,7 @@ class WorkerChange:
                 }
                 for machine in self.new_workers
             ],
+            "added_replicas": dict(Counter(replica.workload for replica in self.replicas)),
             "uncordoned": list(self.uncordoned),
             "removed": list(self.removed),
             "upgrades": [vars(upgrade) | {"needed_by": str(upgrade.needed_by)} for upgrade in self.upgrades],
@@ -277,12 +296,29 @@ def rank_changes(topology: Topology, changes: Sequence[WorkerChange]) -> tuple[W
     return tuple(ranked_options)
 
 
-def _describe_change(change: WorkerChange, before: Topology, after: Topology) -> str:
-    def format_size(machine: Machine) -> str:
-        if is_burstable(machine.instance_type):
-            return f"burstable {machine.instance_type}"
-        return machine.instance_type or f"{machine.cores} cores and {machine.memory / 2**30:.4g} GiB"
+def _format_size(machine: Machine) -> str:
+    if is_burstable(machine.instance_type):
+        return f"burstable {machine.instance_type}"
+    return machine.instance_type or f"{machine.cores} cores and {machine.memory / 2**30:.4g} GiB"
 
+
+def _describe_replicas(change: WorkerChange, chain: Workload, after: Topology) -> str:
+    replicas = [replica for replica in change.replicas if replica.workload == chain.name]
+    nodes = [replica.machine.name for replica in replicas if not replica.is_bought]
+    sizes: Counter[str] = Counter()
+    for machine in (replica.machine for replica in replicas if replica.is_bought):
+        disk = find_volume_disk(after, machine, chain)
+        storage = f" and a disk of {disk.size / 1e12:.3g} TB" if disk and disk.size else ""
+        sizes[f"in {machine.place} with {_format_size(machine)}{storage}"] += 1
+    nodes += [
+        f"{f'{count} new workers' if count > 1 else 'a new worker'} {size}" for size, count in sizes.items()
+    ]
+    noun = f"{len(replicas)} replicas" if len(replicas) > 1 else "a replica"
+    sync = estimate_recovery(after, chain).describe_resync()
+    return f"add {noun} of {chain.name} on {' and '.join(nodes)}, with a first sync of {sync}"
+
+
+def _describe_change(change: WorkerChange, before: Topology, after: Topology) -> str:
     resized_machines = [after.machine(name) for _, names in change.resizes for name in names]
     phrases = [f"uncordon {first_few(change.uncordoned)}"] if change.uncordoned else []
     phrases += [f"remove {first_few(change.removed)}"] if change.removed else []
@@ -292,7 +328,7 @@ def _describe_change(change: WorkerChange, before: Topology, after: Topology) ->
         if describe_limits(group) != describe_limits(cast("MachineGroup", before[group.name]))
     ]
     phrases += [
-        f"resize {first_few([machine.name for machine in pool])} to {format_size(pool[0])}"
+        f"resize {first_few([machine.name for machine in pool])} to {_format_size(pool[0])}"
         for pool in workers.group_by_size(resized_machines)
     ]
     new_machines = [machine for machine in after.machines if machine.name not in before][: len(change.added)]
@@ -310,14 +346,16 @@ def _describe_change(change: WorkerChange, before: Topology, after: Topology) ->
         noun = f"{len(pool)} worker{'s' if len(pool) > 1 else ''}"
         phrases.append(
             ", ".join(
-                [f"add {noun} like {template_names[pool[0].name]} with {format_size(pool[0])}", *locations]
+                [f"add {noun} like {template_names[pool[0].name]} with {_format_size(pool[0])}", *locations]
             )
         )
     phrases += [
-        f"add {count} worker{'s' if count > 1 else ''} for {workload.name} with {format_size(machine)}, "
+        f"add {count} worker{'s' if count > 1 else ''} for {workload.name} with {_format_size(machine)}, "
         f"and {machine.disks[-1].size / 1e12:.3g} TB for its data"
         for (workload, machine), count in Counter(change.dedicated).items()
     ]
+    chains = dict.fromkeys(replica.workload for replica in change.replicas)
+    phrases += [_describe_replicas(change, after.workload(name), after) for name in chains]
     if hosts := [host.name for host in after.hosts if host.name not in before]:
         phrases.append(f"add the host{'s' if len(hosts) > 1 else ''} {first_few(hosts)}")
     phrases += [

@@ -25,6 +25,7 @@ from meshlab.planning.cost.price_sampling import PriceSampler
 
 MAX_WORKERS = 1_000
 _FACTOR_PATTERN = re.compile(r"(?P<factor>\d{1,2}(\.\d{1,3})?)x(-(?P<only>cpu|memory))?")
+_FACTORS = (1, 1.5, 2, 3, 4)
 _KARPENTER_TYPE_PREFIX = "karpenter.k8s.aws/instance-"
 _DEFAULT_MAX_PODS = 110
 _MAX_FIXED_OVERHEAD_BYTES = 512 * 2**20
@@ -254,12 +255,15 @@ def with_worker_count(topology: Topology, value: str, like: Sequence[Machine] = 
 
 
 def is_valid_size(value: str) -> bool:
-    """Return whether the text is a factor such as ``1.5x``, ``2x-memory`` or ``2x-cpu``, or a known instance type."""
+    """Return whether the text is a factor such as ``1.5x``, ``2x-cpu`` or ``2x-cpu+3x-memory``, or an instance type."""
     return min(_parse_factors(value)) > 0 or instance_type(value) is not None
 
 
 def _parse_factors(value: str) -> tuple[float, float]:
     """Return the factors for CPU and memory; zeros if the text is not a factor."""
+    first, _, second = value.partition("+")
+    if first.endswith("-cpu") and second.endswith("-memory") and "+" not in second:
+        return _parse_factors(first)[0], _parse_factors(second)[1]
     match = _FACTOR_PATTERN.fullmatch(value)
     if not match:
         return 0.0, 0.0
@@ -400,6 +404,29 @@ def _find_scaled_type(
         ),
         None,
     )
+
+
+def _format_factors(cpu: float, memory: float) -> str:
+    if cpu == memory:
+        return f"{cpu:g}x"
+    return "+".join(
+        f"{factor:g}x-{part}" for factor, part in ((cpu, "cpu"), (memory, "memory")) if factor != 1
+    )
+
+
+def list_smaller_factors(size: str) -> list[str]:
+    """Return the factors with one step less CPU or one step less memory; none for an instance type."""
+    cpu, memory = _parse_factors(size)
+    pairs = [(lower, memory) for lower in _FACTORS if lower < cpu][-1:]
+    pairs += [(cpu, lower) for lower in _FACTORS if lower < memory][-1:]
+    return [_format_factors(*pair) for pair in pairs if pair != (1, 1)]
+
+
+def list_cpu_sizes(machines: Sequence[Machine]) -> Sequence[str]:
+    """Return the sizes with more CPU for these machines, smallest first."""
+    if all(machine.instance_type for machine in machines):
+        return list_larger_sizes(machines)
+    return [_format_factors(factor, 1) for factor in _FACTORS[1:]]
 
 
 def list_larger_sizes(machines: Sequence[Machine]) -> tuple[str, ...]:

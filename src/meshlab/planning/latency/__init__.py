@@ -65,7 +65,7 @@ def latency(
     Parameters
     ----------
     request
-        One of :data:`REQUESTS`, or a workload that has `needs`.
+        One of :data:`REQUESTS`, a chain, or a workload that has `needs`.
     load
         Requests of this kind per second, with Poisson arrivals; 0 for an idle cluster.
     without

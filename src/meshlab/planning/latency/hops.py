@@ -59,7 +59,8 @@ class Latency:
     saturated
         The stage that cannot keep up with the load, or an empty string.
     most
-        The requests per second at which the first stage saturates; 0 if no request can succeed.
+        The requests per second at which the first stage saturates; 0 if no request can succeed, and NaN if the limit
+        of a chain is unknown.
     notes
         What the estimate assumes or leaves out for this request.
     """

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from meshlab.model import MeshlabError, RaftGroup, Service, Topology
+from meshlab.model import MeshlabError, RaftGroup, Service, Topology, Workload
+from meshlab.model.chain_load import build_chain_load, describe_unknown_loads
 from meshlab.model.serving import kubernetes_api
 from meshlab.planning.latency.notes import describe_unknown_cores
 from meshlab.planning.latency.state import Replica, SettledState
-from meshlab.planning.latency.trace import RequestOptions, RequestTrace
+from meshlab.planning.latency.trace import ReplicaStage, RequestOptions, RequestTrace
 
 if TYPE_CHECKING:
     from meshlab.model import Machine
@@ -99,10 +100,10 @@ def trace_vault_write(trace: RequestTrace) -> None:
         trace.commit(group, active_pods, trace.get_distribution("vault-fsyncs"))
 
 
-def trace_chain_rpc(trace: RequestTrace) -> None:
-    """A pod on a worker queries a blockchain node. The requests are spread over the nodes of all chains."""
+def trace_chain_rpc(trace: RequestTrace, only: str = "") -> None:
+    """A pod on a worker queries a blockchain node. The requests are spread over the nodes of one or all chains."""
     topology = trace.topology
-    chains = [workload for workload in topology.workloads if not workload.group and workload.machines]
+    chains = [w for w in topology.workloads if not w.group and w.machines and only in ("", w.name)]
     if not chains:
         raise NoSuchRequest("the topology has no chain nodes")
     nodes: list[Replica] = []
@@ -114,8 +115,24 @@ def trace_chain_rpc(trace: RequestTrace) -> None:
         nodes += [replica if is_available else replica._replace(current="") for replica in replicas]
     with trace.limit_client_time("client-timeout"):
         clients = trace.select_clients([machine.name for machine in topology.workers or topology.machines])
-        trace.call("to the node and back", clients, nodes, between_pods=True)
-        trace.process("chain node", "chain-work", max(1, min(int(chain.cores) for chain in chains) // 2))
+        servers = trace.call("to the node and back", clients, nodes, between_pods=True)
+        trace.process_on_replicas(servers, _list_chain_stages(trace, chains, nodes))
+
+
+def _list_chain_stages(
+    trace: RequestTrace, chains: Sequence[Workload], nodes: Sequence[Replica]
+) -> dict[str, ReplicaStage]:
+    """Return a serving replica of each chain. It also takes a part of the requests of those that do not serve."""
+    stages = {}
+    loads = [build_chain_load(trace.topology, chain) for chain in chains]
+    for load in loads:
+        replicas = [node for node in nodes if node.service == load.workload.name]
+        if serving := sum(bool(replica.current) for replica in replicas):
+            share = len(replicas) / len(nodes) / serving
+            stages[load.workload.name] = ReplicaStage(share, load.replica_limit, max(round(load.cores), 1))
+    if unknown := describe_unknown_loads(loads, only_limits=True):
+        trace.notes.append(f"{unknown}. Until then, no request waits for a replica.")
+    return stages
 
 
 REQUESTS: dict[str, Callable[[RequestTrace], None]] = {

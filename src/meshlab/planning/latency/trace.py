@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import math
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model import Distribution, RaftGroup
 from meshlab.model.tables.loading import load_latency_table
@@ -65,10 +65,19 @@ class RequestOptions:
     actual_paths: bool = False
 
 
+class ReplicaStage(NamedTuple):
+    """One replica of a chain: its `share` of all requests, and its `limit` per second, which is None if unknown."""
+
+    share: float
+    limit: float | None
+    cores: int
+
+
 class RequestTrace:
     """The hops of one kind of request so far, for all samples.
 
-    ``most`` is the load at which the first stage saturates, and ``saturated`` names a stage that is saturated.
+    ``most`` is the load at which the first stage saturates, or NaN if a limit is unknown. ``saturated`` names a stage
+    that is saturated.
     """
 
     def __init__(self, request: str, state: ClusterState, options: RequestOptions) -> None:
@@ -295,6 +304,32 @@ class RequestTrace:
                 f"{name}, waiting", "queue", queue.sample(self.options.load, self.options.samples, rng)
             )
         self.add_hop(name, "processor", self.sample_quantity(quantity), work.source)
+
+    def process_on_replicas(self, servers: Selection, stages: Mapping[str, ReplicaStage]) -> None:
+        """Add the wait and the work on the replica that each sample has reached. `stages` are by service."""
+        import numpy as np
+
+        work = self.get_distribution("chain-work")
+        draws = self._begin_stage()
+        waits, seconds = np.zeros(self.options.samples), self.sample_quantity("chain-work")
+        for name, stage in stages.items():
+            if not stage.limit:
+                continue
+            is_served = np.array(
+                [bool(pick.machine) and pick.considered[0].service == name for pick in servers.picks]
+            )
+            samples = is_served[servers.index]
+            # The limit gives the mean of the work, and the table its shape.
+            queue = Queue(stage.cores, stage.cores / stage.limit, _compute_triangular_variation(work))
+            seconds = np.where(samples, seconds * queue.service_s / work.mean, seconds)
+            self._limit_rate(f"chain node {name}", stage.limit / stage.share, samples)
+            rng = draws.create_generator(f"queue/{name}")
+            waits = np.where(samples, queue.sample(self.options.load * stage.share, len(waits), rng), waits)
+        if not (self.saturated or all(stage.limit for stage in stages.values())):
+            self.most = math.nan
+        if self.options.load:
+            self.add_hop("chain node, waiting", "queue", waits)
+        self.add_hop("chain node", "processor", seconds, work.source)
 
     def commit(
         self, group: RaftGroup, leaders: Selection, writes_per_entry: Distribution | None = None

@@ -10,7 +10,7 @@ from meshlab.model import Component, Machine, RaftGroup, Service, Topology, Work
 from meshlab.model.dependencies.edges import list_dependency_notes
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.serving import kubernetes_api
-from meshlab.planning.latency.requests import NoSuchRequest, read_from_api, read_from_vault
+from meshlab.planning.latency.requests import NoSuchRequest, read_from_api, read_from_vault, trace_chain_rpc
 from meshlab.planning.latency.trace import RequestOptions, RequestTrace
 
 if TYPE_CHECKING:
@@ -64,6 +64,10 @@ def trace_workload_request(name: str, state: ClusterState, options: RequestOptio
     """Follow a request from its arrival at a workload's pod, through one call along each of the `needs` edges."""
     workload = state.topology.workload(name)
     calls = list_calls(state.topology, workload)
+    if workload.is_blockchain and not calls:
+        trace = RequestTrace(name, state, options)
+        trace_chain_rpc(trace, name)
+        return trace
     if not calls:
         raise NoSuchRequest(
             f"{name} has no `needs`, so its requests have no known hops; "

@@ -14,6 +14,7 @@ from datetime import date
 from typing import Any
 
 from meshlab.model import Topology, Workload
+from meshlab.model.chain_load import build_chain_load, find_worst_loss
 from meshlab.model.constraints import Container, RequestRule
 from meshlab.model.inputs import ContainerUse, Measurement
 from meshlab.model.scheduling.placement import place_on_ready_nodes
@@ -95,7 +96,11 @@ def iter_recommendations(topology: Topology, day: date) -> Iterator[RequestAdvic
         elif reason := _explain_kept(workload, workload.name in split_names):
             advice.append(RequestAdvice(workload, workload, measurements, (reason,), (reason,)))
         else:
-            advice.append(_Proposal(workload, measurements, requirements).check(quotas))
+            advice.append(
+                _Proposal(
+                    workload, measurements, requirements, _get_peak_cores(topology, workload, day)
+                ).check(quotas)
+            )
     unschedulable = _find_unschedulable(topology, advice)
     for item in advice:
         if item.current.name in unschedulable:
@@ -108,6 +113,14 @@ def iter_recommendations(topology: Topology, day: date) -> Iterator[RequestAdvic
                 (*item.withheld, reason),
             )
         yield item
+
+
+def _get_peak_cores(topology: Topology, workload: Workload, day: date) -> float:
+    """Return the cores that a chain's replica needs after a loss. A stated limit holds only for today's."""
+    load = build_chain_load(topology, workload, day)
+    if load.limit:
+        return workload.cores
+    return load.get_needed_cores(max(find_worst_loss(topology, workload)[0], 1)) if load.needs_spare else 0.0
 
 
 def _explain_kept(workload: Workload, has_variants: bool) -> str:
@@ -126,7 +139,11 @@ class _Proposal:
     """The new requests of one workload's containers."""
 
     def __init__(
-        self, workload: Workload, measurements: dict[str, Measurement], requirements: RequirementCalculator
+        self,
+        workload: Workload,
+        measurements: dict[str, Measurement],
+        requirements: RequirementCalculator,
+        min_cores: float,
     ) -> None:
         self._current = workload
         self._measurements = measurements
@@ -141,8 +158,10 @@ class _Proposal:
         self._left_alone: list[str] = []
         self._withheld: list[str] = []
         self._caveats: list[str] = []
+        minimums = {resource: requirements.for_workload(workload, resource).least for resource in RESOURCES}
+        minimums["cores"] = max(minimums["cores"], min_cores)
         self._requests = {
-            r: self._size_containers(r, requirements.for_workload(workload, r).least) for r in RESOURCES
+            resource: self._size_containers(resource, minimums[resource]) for resource in RESOURCES
         }
 
     def check(self, quotas: Quotas) -> RequestAdvice:

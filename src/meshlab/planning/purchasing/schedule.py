@@ -1,4 +1,4 @@
-"""Split the fix into orders, each placed as late as its lead time allows."""
+"""Split the fix into orders, each placed as late as its delivery and the first sync of its replicas allow."""
 
 from __future__ import annotations
 
@@ -12,11 +12,13 @@ from typing import Any
 import numpy as np
 
 from meshlab.model import Machine, Topology
+from meshlab.model.recovery import estimate_recovery
 from meshlab.model.scheduling.redundancy import first_few
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.dated_demand import count_days_until, without_planned
 from meshlab.planning.capacity.end_dates import EndDateSearch
 from meshlab.planning.cost.bill import compute_monthly_total
+from meshlab.planning.cost.hardware import is_bare_metal
 from meshlab.planning.cost.line import HOURS_PER_MONTH, get_billing_category
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore.fix_search import Goal, check_change
@@ -206,6 +208,7 @@ def build_schedule(
         added_so_far = tuple(m for m in ordered.added if sizing.demand.pool_by_machine[m.name] in pools)
         is_automatic = is_left_to_autoscalers(sizing.demand, replace(change, added=added_so_far))
         lead_days = 0 if is_automatic else _get_lead_days(change, before, topology, sampler)
+        lead_days += _get_sync_days(change, topology)
         is_priced = is_priced and change.monthly is not None
         bill = compute_monthly_total(without_planned(topology, needed_by), sampler)
         order_by = needed_by - timedelta(min(lead_days, days))
@@ -290,7 +293,8 @@ def _iter_dated_changes(sizing: Sizing, steps: StepCounter) -> Iterator[tuple[in
     demand = get_shared_demand(sizing.demand)
     last_day = (sizing.end - sizing.day).days
     parts = [part for stage in sizing.stages for part in _date_parts(demand, *stage, last_day, steps)]
-    limits = [upgrade for upgrade in sizing.fix.upgrades if upgrade.kind == "limit"]
+    dated = {upgrade for _, change in sizing.request_changes for upgrade in change.upgrades}
+    limits = [upgrade for upgrade in sizing.fix.upgrades if upgrade.kind == "limit" and upgrade not in dated]
     yield from schedule_limits(sizing.demand, limits, parts)
     for (workload, machine), count in Counter(sizing.fix.dedicated).items():
         yield (
@@ -307,6 +311,24 @@ def _iter_dated_changes(sizing: Sizing, steps: StepCounter) -> Iterator[tuple[in
         batches[-1].append(upgrade)
     for batch in batches:
         yield (batch[0].needed_by - sizing.day).days, WorkerChange(upgrades=tuple(batch))
+    yield from _join_replicas(sizing.request_changes)
+
+
+def _join_replicas(changes: Sequence[tuple[int, WorkerChange]]) -> list[tuple[int, WorkerChange]]:
+    """Order the replicas of one chain together if they are needed at about the same time."""
+    orders: list[tuple[int, WorkerChange]] = []
+    for days, change in changes:
+        if orders and days - orders[-1][0] < _MIN_DAYS_BETWEEN_ORDERS:
+            earlier_days, earlier = orders[-1]
+            if (
+                earlier.replicas
+                and change.replicas
+                and earlier.replicas[0].workload == change.replicas[0].workload
+            ):
+                orders[-1] = (earlier_days, earlier.followed_by(change))
+                continue
+        orders.append((days, change))
+    return orders
 
 
 def _date_parts(
@@ -352,6 +374,18 @@ def _interleave_locations(machines: Sequence[Machine]) -> list[Machine]:
         ranked.append(((counts[location] + 0.5) / totals[location], machine))
         counts[location] += 1
     return [machine for _, machine in sorted(ranked, key=lambda pair: pair[0])]
+
+
+def _get_sync_days(change: WorkerChange, after: Topology) -> int:
+    """Return how long a change's replicas sync before they serve: new ones unattended, and those on a new disk."""
+    new_chains = {replica.workload for replica in change.replicas} | {w.name for w, _ in change.dedicated}
+    chains = (workload for workload in map(after.workload, new_chains) if workload.is_blockchain)
+    syncs = [estimate_recovery(after, chain).unattended for chain in chains]
+    for machine in (after.machine(upgrade.subject) for upgrade in change.upgrades if upgrade.kind == "disk"):
+        if is_bare_metal(machine, after):
+            chains = (w for w in after.workloads if w.is_blockchain and machine.name in w.machines)
+            syncs += [estimate_recovery(after, chain, machine.name).resync for chain in chains]
+    return max((math.ceil(sync.quantile(CONFIDENCE) / 86_400) for sync in syncs), default=0)
 
 
 def _get_lead_days(change: WorkerChange, before: Topology, after: Topology, sampler: PriceSampler) -> int:

@@ -143,15 +143,10 @@ class SeriesMatcher:
             and "used" not in metric.split("_")
         ):
             raise UnusableSeriesError("this metric is not a measure of CPU, memory or storage use")
-        label_values = [
-            value
-            for name, value in labels.items()
-            if name not in _CONTEXT_LABELS and not is_cluster_label(name)
-        ]
-        legend = _slugify(" ".join([metric, *label_values]))
+        legend = _build_legend(series)
         stem = _slugify(Path(series.file).stem)
         claim = labels.get("persistentvolumeclaim", "")
-        component = self._find_component(series, legend, stem)
+        component = self.find_component(series)
         name = component.name if component else "/".join(filter(None, (labels.get("namespace"), claim)))
         # Remove object names, so that a pod called `memory-cache` does not suggest a resource.
         words = f"-{legend}-"
@@ -172,15 +167,21 @@ class SeriesMatcher:
             raise UnusableSeriesError("only the database size of etcd is forecast")
         if not isinstance(component, Workload):
             return SeriesMatch(MeasurementTarget(name, resource, labels.get("mountpoint", "")), role)
-        pod = labels.get("pod") or _find_pod_name(legend, _slugify(name))
+        pod = self.find_pod(series, name)
         if resource != "storage":
             return SeriesMatch(MeasurementTarget(name, resource), role, pod)
         volumes = {_slugify(volume.name): volume.name for volume in component.claims}
         part = volumes.get(_find_longest_phrase(legend, volumes), next(iter(volumes.values()), "data"))
         return SeriesMatch(MeasurementTarget(name, resource, part, claim or pod), role)
 
-    def _find_component(self, series: Series, legend: str, stem: str) -> Component | None:
+    @staticmethod
+    def find_pod(series: Series, workload: str) -> str:
+        """Return the one pod of a workload that a series measures, or an empty string."""
+        return series.labels.get("pod") or _find_pod_name(_build_legend(series), _slugify(workload))
+
+    def find_component(self, series: Series) -> Component | None:
         """Return the measured component; None for a volume that belongs to no workload of the spec."""
+        legend, stem = _build_legend(series), _slugify(Path(series.file).stem)
         labels = series.labels
         if self._etcd and series.name.lower().startswith(("etcd_", "apiserver_storage_")):
             return self._etcd
@@ -247,6 +248,13 @@ class SeriesMatcher:
                 if workload and (not namespace or workload.namespace in (namespace, "default")):
                     return workload
         return None
+
+
+def _build_legend(series: Series) -> str:
+    """Return a slug of the name and of the labels that may name a component or a resource."""
+    labels = series.labels.items()
+    values = [value for name, value in labels if name not in _CONTEXT_LABELS and not is_cluster_label(name)]
+    return _slugify(" ".join([series.name, *values]))
 
 
 def _infer_resource_and_role(

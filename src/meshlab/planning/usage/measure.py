@@ -20,6 +20,9 @@ from meshlab.prometheus.services import ServiceAddress
 
 PLOTTED_POINTS = 400
 _WEEK_S = 604_800.0
+_MIN_CYCLE_S = 23 * 3_600.0
+"""A day of hourly samples."""
+_TROUGH_QUANTILE = 0.05
 _MAX_BURST_STEP_S = 300.0
 _MAX_PLAUSIBLE_SHARE = 2.0
 """A running pod cannot have used this multiple of the largest machine."""
@@ -35,7 +38,7 @@ def measure(
     matcher = SeriesMatcher(topology)
     groups: dict[MeasurementTarget, list[tuple[SeriesMatch, Series]]] = {}
     unused_series: dict[tuple[str, str], list[Series]] = {}
-    for time_series in _join_time_ranges(series):
+    for time_series in join_time_ranges(series):
         if time_series.labels.get("fstype") in _VIRTUAL_FILE_SYSTEMS or time_series.labels.get("mode") in (
             "idle",
             "iowait",
@@ -65,7 +68,7 @@ def measure(
             unused_series.setdefault((first_series.file, str(reason)), []).append(first_series)
     steps.end()
     return tuple(measurements), tuple(
-        _format_unused_note(reason, skipped) for (_, reason), skipped in unused_series.items()
+        format_unused_note(reason, skipped) for (_, reason), skipped in unused_series.items()
     )
 
 
@@ -75,14 +78,14 @@ def _prefer_history(group: list[tuple[SeriesMatch, Series]]) -> list[tuple[Serie
     return history if any(match.role != "limit" for match, _ in history) else group
 
 
-def _format_unused_note(reason: str, series: Sequence[Series]) -> str:
+def format_unused_note(reason: str, series: Sequence[Series]) -> str:
     first_series = series[0]
     suffix = f" and {len(series) - 1} more" if len(series) > 1 else ""
     line_suffix = f":{first_series.line}" if first_series.line else ""
     return f"{first_series.file}{line_suffix}: unused series {first_series}{suffix}: {reason}"
 
 
-def _join_time_ranges(series: Iterable[Series]) -> Iterator[Series]:
+def join_time_ranges(series: Iterable[Series]) -> Iterator[Series]:
     """Join the parts of series that were queried in several time ranges."""
     segments_by_series: dict[object, list[Series]] = {}
     for segment in series:
@@ -90,11 +93,11 @@ def _join_time_ranges(series: Iterable[Series]) -> Iterator[Series]:
             (segment.file, segment.name, segment.unit, *sorted(segment.labels.items())), []
         ).append(segment)
     for segments in segments_by_series.values():
-        times, values = _reduce_by_time([(segment.times, segment.values) for segment in segments], np.maximum)
+        times, values = reduce_by_time([(segment.times, segment.values) for segment in segments], np.maximum)
         yield replace(segments[0], times=times, values=values)
 
 
-def _reduce_by_time(sample_sets: Sequence[Samples], reducer: np.ufunc, step: float = 0.0) -> Samples:
+def reduce_by_time(sample_sets: Sequence[Samples], reducer: np.ufunc, step: float = 0.0) -> Samples:
     """Reduce the samples that have the same time, after rounding times down to a multiple of `step`."""
     times, values = (np.concatenate(column) for column in zip(*sample_sets, strict=True))
     times = times // step * step if step else times
@@ -116,7 +119,7 @@ def _build_measurement(
     limits = [(series.times, series.values) for match, series in group if match.role == "limit"]
     spec_limit = get_spec_limit(topology, *target[:3])
     # (times, values), so `capacity[1][-1]` is the latest capacity.
-    capacity = _reduce_by_time(limits, np.minimum) if limits else (np.zeros(1), np.array([spec_limit]))
+    capacity = reduce_by_time(limits, np.minimum) if limits else (np.zeros(1), np.array([spec_limit]))
     usage_pairs = [pair for pair in group if pair[0].role in ("used", "counter")]
     usage_pairs = usage_pairs or [pair for pair in group if pair[0].role == "free"]
     # cAdvisor reports each pod's total in addition to its containers.
@@ -129,7 +132,7 @@ def _build_measurement(
         raise UnusableSeriesError(
             "the volume belongs to no workload of the spec, and its capacity was not measured"
         )
-    step = _find_common_step([series for _, series in usage_pairs])
+    step = find_common_step([series for _, series in usage_pairs])
     # Pod -> (container, CPU, mode) -> duplicate series. The pod "" holds series that name no pod.
     pods: dict[str, dict[tuple[str | None, ...], list[Samples]]] = {}
     for match, series in usage_pairs:
@@ -144,10 +147,10 @@ def _build_measurement(
     if len(pods) > 1:
         pods.pop("", None)
     summands = [
-        {key: _reduce_by_time(duplicates, np.maximum, step) for key, duplicates in pod.items()}
+        {key: reduce_by_time(duplicates, np.maximum, step) for key, duplicates in pod.items()}
         for pod in pods.values()
     ]
-    pod_totals = [_reduce_by_time(list(pod.values()), np.add) for pod in summands]
+    pod_totals = [reduce_by_time(list(pod.values()), np.add) for pod in summands]
     if not any(len(pod_times) for pod_times, _ in pod_totals):
         raise UnusableSeriesError("a counter needs at least two samples")
     times, values, counts = _sum_pods(pod_totals)
@@ -185,6 +188,13 @@ def _build_measurement(
         is_pod_mean=pod_count > 1,
         is_synthetic=is_synthetic,
     )
+    if target.resource == "cores" and times[-1] - times[0] >= _MIN_CYCLE_S:
+        is_recent = times >= times[-1] - _WEEK_S
+        running = int(counts[is_recent].max())
+        trough = running * float(
+            np.sort((values / counts)[is_recent])[int(_TROUGH_QUANTILE * is_recent.sum())]
+        )
+        measurement = replace(measurement, trough=trough, measured_pods=running * pod_count)
     if not isinstance(component, Workload) or target.resource == "storage":
         return measurement
     if "" not in pods:
@@ -231,7 +241,7 @@ def _measure_containers(
     for pod in pods:
         for name in {key[0] for key, (times, _) in pod.items() if key[0] and len(times)}:
             per_cpu = [samples for key, samples in pod.items() if key[0] == name]
-            by_name.setdefault(name, []).append(_reduce_by_time(per_cpu, np.add))
+            by_name.setdefault(name, []).append(reduce_by_time(per_cpu, np.add))
     for name, samples in sorted(by_name.items()):
         samples += [(one.times, one.values) for one in bursts if one.labels.get("container") == name]
         yield ContainerUse(
@@ -242,7 +252,7 @@ def _measure_containers(
         )
 
 
-def _find_common_step(series: Sequence[Series]) -> float:
+def find_common_step(series: Sequence[Series]) -> float:
     """Return the seconds between samples, to which several series are aligned; 0 if there is nothing to align."""
     if len(series) < 2:
         return 0.0
@@ -254,8 +264,8 @@ def _sum_pods(pods: Sequence[Samples]) -> tuple[Values, Values, Values]:
     """Return times, totals and pod counts, without counting both the old and the new pods during a rollout."""
     if len(pods) == 1:
         return *pods[0], np.ones(len(pods[0][0]))
-    times, total = _reduce_by_time(pods, np.add)
-    _, count = _reduce_by_time([(pod_times, np.ones(len(pod_times))) for pod_times, _ in pods], np.add)
+    times, total = reduce_by_time(pods, np.add)
+    _, count = reduce_by_time([(pod_times, np.ones(len(pod_times))) for pod_times, _ in pods], np.add)
     # Scale the total down where the pod count exceeds its median over five samples.
     lasting_count = np.minimum(smooth_by_median(count), count)
     return times, total * (lasting_count / count), lasting_count

@@ -1,4 +1,4 @@
-"""Query a Prometheus server for the usage of volumes, nodes, pods and etcd."""
+"""Query a Prometheus server for the usage of volumes, nodes, pods and etcd, and for writes, traffic and requests."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from meshlab.model.profiles import CHAINS
 from meshlab.model.tables.metrics import load_metrics
 from meshlab.planning.progress import Progress, StepCounter
 from meshlab.planning.usage.matching import CPU_BURSTS
+from meshlab.planning.usage.rates import PHYSICAL_INTERFACES
 from meshlab.planning.usage.selection import require_one_cluster
 from meshlab.planning.usage.series import Series, Usage, from_result
 from meshlab.prometheus.client import TIMEOUT_S, Prometheus, QueryResult
@@ -71,6 +72,11 @@ QUERIES = {
     "client cpu cores": f"max by ({_CONTAINER_LABELS}) (rate({_select_client_series('process-cpu-time')}[STEP]))",
     _DATABASE_SIZE: f"max_over_time(sum by (namespace, pod, {BY_CLUSTER}) "
     f"(max by (__name__, {_CONTAINER_LABELS}) ({_select_client_series('database-size')}))[STEP:RESOLUTION])",
+    "node disk written bytes/s": f"max by ({_NODE_LABELS}, device) (rate(node_disk_written_bytes_total{{}}[STEP]))",
+    "node network transmitted bytes/s": f"max by ({_NODE_LABELS}, device) "
+    f'(rate(node_network_transmit_bytes_total{{device=~"{PHYSICAL_INTERFACES}"}}[STEP]))',
+    "client requests/s": f"max by (namespace, pod, {BY_CLUSTER}) "
+    "(max_over_time(rate(rpc_requests{}[5m])[STEP:RESOLUTION]))",
     # The most expensive query comes last, so that a time limit drops it first.
     CPU_BURSTS: f"max by ({_CONTAINER_LABELS}) (quantile_over_time(0.95, "
     f"irate(container_cpu_usage_seconds_total{_CONTAINER_SELECTOR}[5m])[STEP:RESOLUTION]))",

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from meshlab.model.chain_load import build_chain_load
 from meshlab.model.reachability import cannot_join_cluster
 from meshlab.model.shortages import get_chain_shortages
 from meshlab.model.states import State
@@ -101,17 +102,19 @@ def _simulate_chain(
     horizon: float,
     events: list[Event] | None,
 ) -> list[Interval]:
-    """Combine the replicas' states. A workload is degraded if some are down but `min_ready` are serving."""
+    """Combine the replicas' states. A workload is degraded if it is overloaded, or lacks some but has `min_ready`."""
     replica_builders = [
         simulate_chain_replica(
             workload, machine, topology, parameters, faults, control_plane, streams, horizon, events
         )
         for machine in workload.machines[: workload.replicas]
     ]
-    if len(replica_builders) == 1:
+    load = build_chain_load(topology, workload)
+    if len(replica_builders) == 1 and not load.is_overloaded(1):
         return replica_builders[0].build(horizon)
     histories = [builder.build(horizon) for builder in replica_builders]
     workload_builder: IntervalBuilder | None = None
+    was_overloaded = False
     for now in sorted({i.start for history in histories for i in history}):
         replica_intervals = [next(i for i in history if i.start <= now < i.end) for history in histories]
         serving_intervals = [i for i in replica_intervals if i.state.serving]
@@ -123,10 +126,19 @@ def _simulate_chain(
         )
         if serving_intervals and len(serving_intervals) < len(replica_intervals):
             state = State.DEGRADED if len(serving_intervals) >= workload.min_ready else worst_interval.state
+        cause = worst_interval.cause
+        is_overloaded = state.serving and load.is_overloaded(len(serving_intervals))
+        if is_overloaded:
+            overload = f"{workload.name} is overloaded at its peak: {load.describe(len(serving_intervals))}"
+            cause = overload if state is State.UP else f"{cause}; {overload}"
+            state = State.DEGRADED
+            if events is not None and not was_overloaded:
+                events.append(Event(now, workload.name, overload, "overloaded"))
+        was_overloaded = is_overloaded
         if workload_builder is None:
-            workload_builder = IntervalBuilder(workload.name, state, worst_interval.cause)
+            workload_builder = IntervalBuilder(workload.name, state, cause)
         else:
-            workload_builder.set_state(now, state, worst_interval.cause)
+            workload_builder.set_state(now, state, cause)
     return workload_builder.build(horizon) if workload_builder else []
 
 

@@ -59,6 +59,8 @@ class Prediction:
             notes.append(
                 f"Pods of {join_truncated(rejected)} were rejected: {next(iter(rejected.values()))}."
             )
+        overloads = {event.component: event.text for event in events if event.kind == "overloaded"}
+        notes += [f"In at least one run, {text}." for text in overloads.values()]
         restores = {event.component: event.text for event in events if event.kind == "snapshot-restore"}
         notes += [
             f"In at least one run, {text}. The operator is assumed to start at once."

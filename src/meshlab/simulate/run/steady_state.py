@@ -12,6 +12,7 @@ from functools import cached_property
 from itertools import combinations
 from typing import TYPE_CHECKING
 
+from meshlab.model.chain_load import FULL, build_chain_load
 from meshlab.model.components import Component, LoadBalancer, RaftGroup, Workload
 from meshlab.model.dependencies.paths import Instance
 from meshlab.model.failover import Failover, list_unready_members
@@ -53,8 +54,8 @@ class WorkloadState:
     `nodes` has the machine of each ready pod, and `moved` counts the rescheduled pods. `interrupted` means that the
     workload serves again only after the eviction delay or the promotion of a replica. `cause` is a key of
     `model.platform.pod_replacement.REASONS`, ``pending``, ``dependency``, ``storage``, ``no-leader``, ``other-pods``,
-    ``not-ready``, ``no-internet``, ``too-slow``, ``failed`` or empty; `detail` describes it.
-    The state is that of the workload's `ServingGroup`.
+    ``not-ready``, ``no-internet``, ``too-slow``, ``overloaded``, ``failed`` or empty; `detail` describes it.
+    The state is that of the workload's `ServingGroup`. `load` is the peak load of a chain's ready replicas, if known.
     """
 
     name: str
@@ -65,6 +66,12 @@ class WorkloadState:
     interrupted: bool
     cause: str
     detail: str
+    load: float | None = None
+
+    @property
+    def is_overloaded(self) -> bool:
+        """Whether the ready replicas cannot serve the peak."""
+        return self.load is not None and self.load > FULL
 
     @property
     def harm(self) -> tuple[bool, bool, int, int]:
@@ -214,7 +221,8 @@ def _evaluate_workloads(failures: PermanentFailures) -> tuple[WorkloadState, ...
                     service in interrupted or not before_failover.is_connected(service)
                     for service in (name, *dependencies)
                 ),
-                *_explain_workload(failures, workload, available),
+                *_explain_with_load(failures, workload, available),
+                failures.get_load(workload) if available[name] else None,
             )
         )
     return tuple(states)
@@ -269,6 +277,16 @@ def find_unknown_services(
 def _list_service_workloads(topology: Topology) -> list[Workload]:
     components = (topology[name] for name in topology.service_names)
     return [component for component in components if isinstance(component, Workload)]
+
+
+def _explain_with_load(
+    failures: PermanentFailures, workload: Workload, available: dict[str, bool]
+) -> tuple[str, str]:
+    cause, detail = _explain_workload(failures, workload, available)
+    if not (available[workload.name] and failures.is_overloaded(workload)):
+        return cause, detail
+    overload = build_chain_load(failures.topology, workload).describe(failures.count_serving(workload))
+    return cause or "overloaded", "; ".join(filter(None, (detail, f"overloaded: {overload}")))
 
 
 def _explain_workload(
@@ -476,7 +494,22 @@ class PermanentFailures(BooleanConditions):
         return not self.network_is_intact and self.pod_paths.has_cut_off_replicas(workload.name)
 
     def is_degraded(self, workload: Workload) -> bool:
-        return self.lacks_pods(workload) or self.has_cut_off_replicas(workload)
+        return (
+            self.lacks_pods(workload) or self.has_cut_off_replicas(workload) or self.is_overloaded(workload)
+        )
+
+    def count_serving(self, workload: Workload) -> int:
+        stopped = self.unready_pods.get(workload.name, ())
+        return sum(bool(node) and node not in stopped for node in self.get_ready_nodes(workload))
+
+    def get_load(self, workload: Workload) -> float | None:
+        """Return the peak load of a chain's serving replicas; None if it is unknown, or if none serves."""
+        load = build_chain_load(self.topology, workload)
+        serving = self.count_serving(workload) if load.is_known else 0
+        return load.get_load(serving) if serving else None
+
+    def is_overloaded(self, workload: Workload) -> bool:
+        return workload.is_blockchain and (self.get_load(workload) or 0.0) > FULL
 
     def get_ready_nodes(self, workload: Workload) -> list[str]:
         """Return the machine of each pod, or an empty string if the pod is not ready."""

@@ -1,0 +1,212 @@
+"""Give each chain the replicas, or the CPU, with which it serves its requests after any single loss.
+
+A stated limit holds for replicas of today's size, so only more replicas raise it. Where CPU was measured, larger pods
+and servers help too, and the cheaper change is chosen.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import timedelta
+
+from meshlab.model import InputError, Machine, Topology, Workload
+from meshlab.model.chain_load import ChainLoad, list_ready_machines
+from meshlab.model.chain_replicas import get_pod_limit
+from meshlab.model.scheduling import place
+from meshlab.model.scheduling.redundancy import DOMAINS
+from meshlab.planning.capacity.checks import ClusterDemand
+from meshlab.planning.capacity.exhaustion import list_exhaustions
+from meshlab.planning.capacity.overloads import find_planned_loss, iter_chain_loads
+from meshlab.planning.cost.price_sampling import PriceSampler
+from meshlab.planning.explore import workers
+from meshlab.planning.explore.fix_search import find_future_shortfall
+from meshlab.planning.explore.upgrades import Upgrade, plan_upgrades
+from meshlab.planning.explore.worker_change import NewReplica, WorkerChange, price_changes
+from meshlab.planning.sampling import CONFIDENCE
+
+MAX_REPLICAS = 100
+"""A chain that needs more gets no order."""
+DatedChanges = tuple[tuple[int, WorkerChange], ...]
+"""Changes, each with the days until it is needed."""
+
+
+class ReplicaSearch:
+    """Extends a fix of the pools, so that no chain is overloaded for `last_day` days of fast growth."""
+
+    def __init__(
+        self, demand: ClusterDemand, domains: Sequence[str], last_day: int, sampler: PriceSampler
+    ) -> None:
+        self._demand = demand
+        self._domains = domains
+        self._last_day = last_day
+        self._sampler = sampler
+
+    def extend(self, fix: WorkerChange) -> tuple[WorkerChange, DatedChanges]:
+        """Return the extended fix, without a price, and the parts that were added to it."""
+        demand = self._demand
+        if not any(workload.is_blockchain for workload in demand.design.workloads):
+            return fix, ()
+        # Today's limits apply until the fix raises them.
+        start = WorkerChange(dedicated=fix.dedicated).apply_to_machines(demand.design)
+        parts: DatedChanges = ()
+        for load in iter_chain_loads(start, demand.day, CONFIDENCE, demand.growth_factor):
+            if load.is_planned and (new_parts := self._plan_chain(load, start, fix)):
+                fix = _without_lower_limits(fix, new_parts).followed_by(*(part for _, part in new_parts))
+                parts += new_parts
+        if replica_days := [days for days, part in parts if part.replicas]:
+            fix = self._with_links(fix, min(replica_days))
+        return fix, parts
+
+    def _plan_chain(self, load: ChainLoad, start: Topology, fix: WorkerChange) -> DatedChanges:
+        """Return the cheapest of: more replicas, more CPU and perhaps more replicas, and larger servers."""
+        serving = find_planned_loss(start, load)[0]
+        first_day = load.find_overload_day(serving, self._last_day)
+        if first_day is None:
+            return ()
+        design = fix.apply_to_machines(self._demand.design)
+        plans = []
+        for change in (WorkerChange(), *self._list_larger_pods(load, start, fix, serving, first_day)):
+            cores = max((upgrade.size for upgrade in change.upgrades), default=load.cores)
+            replicas = self._add_replicas(replace(load, cores=cores), change.apply_to_machines(design))
+            if replicas is not None:
+                plans.append((((first_day, change),) if change != WorkerChange() else ()) + replicas)
+        if len(plans) < 2:
+            return next(iter(plans), ())
+        changes = (WorkerChange().followed_by(*(part for _, part in plan)) for plan in plans)
+        priced = price_changes(design, changes, self._sampler)
+        ranks = [(math.inf if c.monthly is None else round(c.monthly), c.cores) for c in priced]
+        return plans[ranks.index(min(ranks))]
+
+    def _list_larger_pods(
+        self, load: ChainLoad, start: Topology, fix: WorkerChange, serving: int, first_day: int
+    ) -> list[WorkerChange]:
+        """Return the higher CPU limit that today's servers allow, and the smallest servers that need no replica."""
+        workload = load.workload
+        if not (load.serving_cores.level and serving):
+            return []
+        needed = float(math.ceil(load.get_needed_cores(serving, self._last_day)))
+        if needed <= load.cores:
+            return []
+        names = tuple(dict.fromkeys(workload.machines))
+        resizes = [WorkerChange()]
+        if _get_spare_cores(start, workload) < needed:
+            for size in workers.list_cpu_sizes([start.machine(name) for name in names]):
+                try:
+                    resized = workers.with_worker_size(start, size, names)
+                except InputError:  # the size does not exist, or a host is too small
+                    continue
+                if _get_spare_cores(resized, workload) >= needed:
+                    resizes.append(WorkerChange(size, names))
+                    break
+        needed_by = self._demand.day + timedelta(first_day)
+        planned = max(
+            (upgrade.size for upgrade in fix.upgrades if _is_cpu_limit(upgrade, workload.name)), default=0
+        )
+        changes = []
+        for resize in resizes:
+            cores = min(max(needed, planned), _get_spare_cores(resize.apply_to_machines(start), workload))
+            limit = Upgrade("limit", workload.name, "cores", cores, needed_by, resources=("cores",))
+            change = replace(resize, upgrades=(limit,))
+            is_higher = cores > load.cores or not get_pod_limit(workload, "cores")
+            if is_higher and self._keeps_n_plus_one(fix.followed_by(change), names):
+                changes.append(change)
+        return changes
+
+    def _keeps_n_plus_one(self, change: WorkerChange, machines: Sequence[str]) -> bool:
+        """Return whether the other pods still fit after a loss. A larger pod takes the room that they move to."""
+        demand = self._demand
+        variant = replace(change, replicas=()).apply_to_machines(demand.design)
+        check = demand.check_variant(variant, self._domains or DOMAINS[:1])
+        pools = {demand.pool_by_machine[name] for name in machines if name in demand.pool_by_machine}
+        return not any(find_future_shortfall(demand, check, self._last_day, pool) for pool in pools)
+
+    def _add_replicas(self, load: ChainLoad, design: Topology) -> DatedChanges | None:
+        """Add replicas one by one, each on the day on which the others no longer suffice. None if none do."""
+        if load.is_overloaded(MAX_REPLICAS, self._last_day):
+            return None
+        parts: list[tuple[int, WorkerChange]] = []
+        name = load.workload.name
+        bought = set(design.workload(name).machines)
+        while (
+            days := load.find_overload_day(find_planned_loss(design, load)[0], self._last_day)
+        ) is not None:
+            if len(parts) == MAX_REPLICAS:
+                return None
+            change = WorkerChange(replicas=(self._choose_machine(design, design.workload(name), bought),))
+            design = change.apply_to_machines(design)
+            parts.append((days, change))
+        return tuple(parts)
+
+    def _choose_machine(self, design: Topology, workload: Workload, templates: set[str]) -> NewReplica:
+        """Return an idle worker, or a copy of a replica's machine, in the zone and on the host with fewest replicas."""
+        machines = [
+            design.machine(name) for name in list_ready_machines(design, workload) or workload.machines
+        ]
+        counts = Counter(name for machine in machines for name in (machine.place, machine.host) if name)
+        template = min(
+            (machine for machine in machines if machine.name in templates),
+            key=lambda m: (counts[m.place], counts[m.host], m.role != "worker", m.cores, m.memory),
+        )
+        if not any(
+            application.mobility != "none" for application in design.applications
+        ):  # or it is their spare
+            # It must be large enough today, and the fix must not have resized it.
+            for worker in self._demand.design.workers:
+                if worker == design[worker.name] and _can_replace(design, worker, template):
+                    return NewReplica(workload.name, worker, is_bought=False)
+        return NewReplica(workload.name, template, is_bought=True)
+
+    def _with_links(self, fix: WorkerChange, first_day: int) -> WorkerChange:
+        """Add the uplinks that the new replicas outgrow. Their machines are copies of those that the fix has sized."""
+        demand = self._demand
+        design = fix.apply_to_machines(demand.design)
+        exhaustions = list_exhaustions(design, demand.day, self._last_day, demand.growth_factor)
+        uplinks = [item for item in exhaustions if item.resource.endswith("uplink")]
+        earliest = demand.day + timedelta(first_day)
+        upgrades = list(fix.upgrades)
+        for new in plan_upgrades(design, uplinks, demand.day):
+            old = [u for u in upgrades if (u.kind, u.subject) == (new.kind, new.subject)]
+            needed_by = min((max(new.needed_by, earliest), *(upgrade.needed_by for upgrade in old)))
+            upgrades = [*(u for u in upgrades if u not in old), replace(new, needed_by=needed_by)]
+        return replace(fix, upgrades=tuple(upgrades))
+
+
+def _is_cpu_limit(upgrade: Upgrade, workload: str) -> bool:
+    return (upgrade.kind, upgrade.subject, upgrade.part) == ("limit", workload, "cores")
+
+
+def _without_lower_limits(fix: WorkerChange, parts: DatedChanges) -> WorkerChange:
+    """Drop the CPU limits that the new parts exceed, so that no later order lowers one again."""
+    limits = [upgrade for _, part in parts for upgrade in part.upgrades]
+    upgrades = (
+        upgrade
+        for upgrade in fix.upgrades
+        if not any(_is_cpu_limit(upgrade, limit.subject) and upgrade.size <= limit.size for limit in limits)
+    )
+    return replace(fix, upgrades=tuple(upgrades))
+
+
+def _get_spare_cores(design: Topology, workload: Workload) -> float:
+    """Return the whole cores that each pod of a workload can request beside the other pods on its machine."""
+    placement = place(design)
+    spare = min(
+        (placement.allocatable(name)["cores"] - placement.requested(name)["cores"]) / count
+        for name, count in Counter(workload.machines).items()
+    )
+    return float(math.floor(workload.cores + spare)) if math.isfinite(spare) else 0.0
+
+
+def _can_replace(design: Topology, worker: Machine, template: Machine) -> bool:
+    """Return whether a worker is idle, and has the location, the rules and at least the size of another."""
+    pods = map(design.workload, place(design).pods_on(worker.name))
+    return (
+        all(pod.controller in ("daemonset", "static") for pod in pods)
+        and not (worker.not_ready or worker.unschedulable)
+        and all(
+            getattr(worker, key) == getattr(template, key) for key in ("place", "host", "taints", "disks")
+        )
+        and all(getattr(worker, key) >= getattr(template, key) for key in ("cores", "memory", "network_rate"))
+    )

@@ -1,0 +1,220 @@
+"""Turn measured request rates, disk writes and network traffic into rows of the growth table.
+
+Capacity, cost and recovery then read them like any other row, in place of the bundled estimates.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+import numpy as np
+
+from meshlab.model import Machine, Topology, Workload
+from meshlab.model.disks import find_volume_disk
+from meshlab.model.internet import get_internet_routes
+from meshlab.model.parsing.table import CsvTable, table_from_rows
+from meshlab.model.scheduling import place
+from meshlab.model.tables.validation import COLUMNS, UNIT_SCALE, get_conversion_factor
+from meshlab.planning.usage.matching import SeriesMatcher, UnusableSeriesError
+from meshlab.planning.usage.measure import (
+    Samples,
+    find_common_step,
+    format_unused_note,
+    join_time_ranges,
+    reduce_by_time,
+)
+from meshlab.planning.usage.sampling import get_last_sample_date
+from meshlab.planning.usage.series import Series
+from meshlab.planning.usage.trend import fit_load_trend
+
+PHYSICAL_INTERFACES = "(e|bond).*"
+COUNTERS = {
+    "node_disk_written_bytes_total": "writes",
+    "node_network_transmit_bytes_total": "traffic",
+    "rpc_requests": "requests",
+}
+"""The quantity of each counter, of node_exporter and of geth 1.17."""
+_RATE_PATTERNS = {
+    "requests": r"\b(rps|qps)\b|\b(requests?|req|calls)\b.*(/ ?s|per sec)",
+    "writes": r"\b(writes?|written)\b",
+    "traffic": r"\b(traffic|transmit(ted)?|egress|sent)\b",
+}
+_UNIT_PATTERN = re.compile(r"(?i)\b([kmgt]?i?b(?:ytes)?(?: ?/ ?| per )\w+|[kmg]?bps|[kmg]?bit/s)")
+_DAY_S = 86_400
+_WEEK_S = 7 * _DAY_S
+
+
+def _find_quantity(series: Series) -> str:
+    """Return ``requests``, ``writes`` or ``traffic``; empty for any other series."""
+    if series.name in COUNTERS:
+        return COUNTERS[series.name]
+    text = f"{series.name} {series.unit}".lower().replace("_", " ")
+    quantity = next(
+        (quantity for quantity, pattern in _RATE_PATTERNS.items() if re.search(pattern, text)), ""
+    )
+    if quantity == "requests":
+        return "" if re.search(r"\b(errors?|failed|failures?|limit|max)\b", text) else quantity
+    return quantity if _UNIT_PATTERN.search(text) else ""
+
+
+def _convert_to_rate(series: Series, quantity: str) -> Samples:
+    """Return requests or bytes per second."""
+    if series.name in COUNTERS:
+        rates = np.diff(series.values) / np.diff(series.times)
+        if not (rates >= 0).any():
+            raise UnusableSeriesError("a counter needs at least two samples")
+        return series.times[1:][rates >= 0], rates[rates >= 0]  # A negative rate is a counter reset.
+    if quantity == "requests":
+        return series.times, series.values
+    unit = _UNIT_PATTERN.findall(f"{series.unit} {series.name.replace('_', ' ')}")[0]
+    if factor := get_conversion_factor(unit, "Mbps"):
+        return series.times, series.values * factor * UNIT_SCALE["Mbps"] / 8
+    if factor := get_conversion_factor(unit, "GB/day"):
+        return series.times, series.values * factor * UNIT_SCALE["GB/day"] / _DAY_S
+    raise UnusableSeriesError(f"unknown unit {unit!r}; use one such as MB/s, TB/day or Mbps")
+
+
+def read_rates(
+    topology: Topology, all_series: Iterable[Series]
+) -> tuple[list[Series], CsvTable | None, list[str]]:
+    """Return the series that are no rates, the growth rows for the others, and notes on those that are unused."""
+    others: list[Series] = []
+    rates: list[Series] = []
+    for series in all_series:
+        (rates if _find_quantity(series) else others).append(series)
+    if not rates:
+        return others, None, []
+    reader = _RateReader(topology)
+    unused: dict[str, list[Series]] = {}
+    for series in join_time_ranges(rates):
+        try:
+            reader.add(series)
+        except UnusableSeriesError as reason:
+            unused.setdefault(str(reason), []).append(series)
+    file = rates[0].file if "://" in rates[0].file else Path(rates[0].file).name
+    rows = [row | {"source": f"{file} [M]"} for row in reader.iter_rows()]
+    table = table_from_rows("measured rates", enumerate(rows, 1), COLUMNS["growth"]) if rows else None
+    notes = [format_unused_note(reason, series) for reason, series in unused.items()]
+    return others, table, [*notes, *reader.notes]
+
+
+class _RateReader:
+    """Collects the rates by component, and attributes those of a machine to its workloads."""
+
+    def __init__(self, topology: Topology) -> None:
+        self.notes: list[str] = []
+        self._topology = topology
+        self._matcher = SeriesMatcher(topology)
+        self._rates: dict[tuple[str, str], list[tuple[Series, Samples]]] = {}
+
+    def add(self, series: Series) -> None:
+        """Record a series, or raise `UnusableSeriesError`."""
+        quantity = _find_quantity(series)
+        component = self._matcher.find_component(series)
+        if quantity == "requests" and not (isinstance(component, Workload) and component.is_blockchain):
+            raise UnusableSeriesError("only the requests to a chain are forecast")
+        if not isinstance(component, Machine | Workload):
+            raise UnusableSeriesError("it names no machine or workload of the spec")
+        if quantity != "traffic" or re.fullmatch(PHYSICAL_INTERFACES, series.labels.get("device", "eth")):
+            self._rates.setdefault((component.name, quantity), []).append(
+                (series, _convert_to_rate(series, quantity))
+            )
+
+    def iter_rows(self) -> Iterator[dict[str, str]]:
+        """Yield the peak request rates with their growth, and the mean writes and traffic of one pod."""
+        traffic = {}
+        for workload in self._topology.all_workloads:
+            if (workload.name, "requests") in self._rates:
+                yield from self._iter_request_rows(workload)
+            if writes := self._list_pod_rates(workload, "writes"):
+                yield _build_row(workload, "writes", max(writes) * _DAY_S / UNIT_SCALE["GB/day"], "GB/day")
+            if sent := self._list_pod_rates(workload, "traffic"):
+                traffic[workload] = 8 * float(np.mean(sent))
+        for workload, rate in traffic.items():
+            if self._exceeds_uplink(workload, traffic):
+                self.notes.append(
+                    f"the measured traffic of {workload.name} is not used: it exceeds the uplink, "
+                    "so an unknown part of it stays inside the site"
+                )
+            else:
+                yield _build_row(workload, "traffic", rate / UNIT_SCALE["Mbps"], "Mbps")
+
+    def _exceeds_uplink(self, workload: Workload, traffic: dict[Workload, float]) -> bool:
+        topology = self._topology
+        totals: dict[str, float] = {}
+        for other, rate in traffic.items():
+            for site in (topology.machine(name).site for name in other.machines):
+                totals[site] = totals.get(site, 0.0) + rate
+        sites = {topology.machine(name).site for name in workload.machines}
+        return any(0 < get_internet_routes(topology).compute_bandwidth(site) < totals[site] for site in sites)
+
+    def _sum_series(self, name: str, quantity: str) -> tuple[Samples, int]:
+        """Return the total of a workload's series, and the number of pods that they name."""
+        pairs = self._rates[name, quantity]
+        step = find_common_step([series for series, _ in pairs])
+        by_pod: dict[str, list[Samples]] = {}
+        for series, samples in pairs:
+            pod = self._matcher.find_pod(series, name) or series.labels.get("instance", "")
+            by_pod.setdefault(pod, []).append(samples)
+        if len(by_pod) > 1:
+            by_pod.pop("", None)  # the total of the others
+        pods = [reduce_by_time(duplicates, np.maximum, step) for duplicates in by_pod.values()]
+        return reduce_by_time(pods, np.add), len(by_pod.keys() - {""})
+
+    def _iter_request_rows(self, workload: Workload) -> Iterator[dict[str, str]]:
+        trend = fit_load_trend(*self._sum_series(workload.name, "requests")[0])
+        if not trend.level:
+            return
+        day = str(get_last_sample_date(trend))
+        yield _build_row(workload, "requests", trend.level, "requests/s") | {"date": day}
+        if trend.fitted:
+            slopes = (max(trend.slope + side * trend.slope_margin, 0.0) for side in (-1, 0, 1))
+            low, mid, high = (slope / trend.level / UNIT_SCALE["/y"] for slope in slopes)
+            yield _build_row(workload, "requests-growth", mid, "/y") | {
+                "low": f"{low:f}",
+                "high": f"{high:f}",
+            }
+
+    def _list_pod_rates(self, workload: Workload, quantity: str) -> list[float]:
+        """Return the mean bytes per second of a workload's pods: from its own series, or from their machines'."""
+        if (workload.name, quantity) in self._rates:
+            total, pod_count = self._sum_series(workload.name, quantity)
+            return [_compute_recent_mean(total) / max(pod_count or workload.replicas, 1)]
+        rates = []
+        for machine in (name for name in dict.fromkeys(workload.machines) if (name, quantity) in self._rates):
+            users = self._list_users(machine, quantity)
+            pairs: Sequence[tuple[Series, Samples]] = self._rates[machine, quantity]
+            if quantity == "writes":
+                pairs = self._select_disk(self._topology.machine(machine), workload, pairs)
+            if workload.name in users and pairs:
+                # A bond or a RAID device repeats the bytes of its members.
+                rates.append(max(_compute_recent_mean(samples) for _, samples in pairs) / len(users))
+        return rates
+
+    def _list_users(self, machine: str, quantity: str) -> list[str]:
+        """Return the workload of each pod that has a share: the chains, or else those that write to local volumes."""
+        counts = place(self._topology).pods_on(machine)
+        pods = [self._topology.workload(name) for name, count in counts.items() for _ in range(count)]
+        writers = [pod.name for pod in pods if quantity == "writes" and pod.local_storage() and not pod.group]
+        return [pod.name for pod in pods if pod.is_blockchain] or writers
+
+    def _select_disk(
+        self, machine: Machine, workload: Workload, pairs: Sequence[tuple[Series, Samples]]
+    ) -> Sequence[tuple[Series, Samples]]:
+        """Return the series of the data volume's disk, or else all that name no other disk of the spec."""
+        disk = find_volume_disk(self._topology, machine, workload)
+        other_disks = {other.name for other in machine.disks if other is not disk}
+        pairs = [pair for pair in pairs if pair[0].labels.get("device") not in other_disks]
+        return [pair for pair in pairs if disk and pair[0].labels.get("device") == disk.name] or pairs
+
+
+def _compute_recent_mean(samples: Samples) -> float:
+    """Return the mean of the last week, which leaves out an earlier sync."""
+    times, values = samples
+    return float(values[times > times[-1] - _WEEK_S].mean())
+
+
+def _build_row(workload: Workload, quantity: str, value: float, unit: str) -> dict[str, str]:
+    return {"workload": workload.name, "quantity": quantity, "mid": f"{value:f}", "unit": unit}

@@ -1,0 +1,316 @@
+"""Requests move to the remaining replicas of a chain, and more of them buy replicas. Checked against arithmetic."""
+
+from __future__ import annotations
+
+import json
+import math
+import random
+from datetime import timedelta
+
+import numpy as np
+import pandas as pd
+import pytest
+
+import meshlab
+from fakes.fake_operations import make_fast_target
+from meshlab.model import InputError, State
+from meshlab.model.chain_load import build_chain_load, compute_load_after_loss
+from meshlab.model.clock import today
+from meshlab.model.recovery import estimate_recovery
+from meshlab.planning.capacity.exhaustion import list_exhaustions
+from meshlab.planning.explore.sizing import size_workers
+from meshlab.planning.purchasing.schedule import build_schedule
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.export.files import export_files
+from meshlab.review import review
+
+DAY = today()
+YEAR_S = 365 * 86_400.0
+HOURS = pd.date_range(end=pd.Timestamp(DAY), periods=24 * 21, freq="h")
+MACHINES = ("worker-2", "worker-5")
+
+
+@pytest.fixture(scope="module")
+def pair():
+    """Two Ethereum replicas of 8 cores, on servers of 16."""
+    others = ("solana", "tron", "worker-1", "worker-3", "worker-4", "worker-6")
+    return meshlab.load("hardened").remove(*others)
+
+
+def with_requests(cluster, rate, limit=4000):
+    return cluster.update("ethereum", requests_per_second=rate, max_requests_per_second=limit)
+
+
+def with_columns(cluster, columns):
+    return cluster.with_inputs(usage=pd.DataFrame({"time": HOURS, **columns}))
+
+
+def by_day(day, night):
+    return np.where((HOURS.hour >= 8) & (HOURS.hour < 20), day, night)
+
+
+def get_load(cluster, **options):
+    return compute_load_after_loss(cluster, cluster.workload("ethereum"), **options)
+
+
+def test_without_a_limit_the_capacity_is_unknown_and_nothing_is_ordered_for_it(pair):
+    cluster = pair.update("ethereum", requests_per_second=3000)
+    doubled = cluster.add_demand(at="6mo", scale=2, workloads=["ethereum"])
+    assert get_load(cluster) is None
+    assert doubled.size_workers().schedule().equals(cluster.size_workers().schedule())
+    latency = cluster.latency(request="chain-rpc", load=1000, samples=200)
+    assert math.isnan(latency.to_frame()["max_per_s"].iloc[0])
+    for result in (latency, cluster.fail("worker-2"), doubled.capacity(samples=100)):
+        assert any("`max-requests-per-second`" in note and "docs/chains.md#" in note for note in result.notes)
+
+
+@pytest.mark.parametrize("value", [-1, math.inf, math.nan, "many", True])
+def test_a_rate_must_be_a_number(pair, value):
+    with pytest.raises(InputError, match="requests-per-second"):
+        pair.update("ethereum", requests_per_second=value)
+
+
+def test_only_a_chain_has_a_rate(pair):
+    with pytest.raises(InputError, match="max-requests-per-second"):
+        pair.update("vault-server", max_requests_per_second=10)
+
+
+def test_the_keys_change_no_plan_and_no_manifest(pair, tmp_path):
+    target = make_fast_target(tmp_path)
+    overloaded = with_requests(pair, 9000)
+    before, after = (plan_bringup(cluster, target, compare_live=False) for cluster in (pair, overloaded))
+    assert before.steps == after.steps
+    assert export_files(pair, target) == export_files(overloaded, target)
+    assert meshlab.load(overloaded.to_dict()).workloads == overloaded.workloads
+
+
+@pytest.mark.parametrize(
+    ("rate", "lost", "state", "load"),
+    [(6000, (), "up", 0.75), (6000, ("worker-2",), "degraded", 1.5), (9000, (), "degraded", 1.125)],
+)
+def test_fail_moves_the_load_to_the_serving_replicas(pair, rate, lost, state, load):
+    result = with_requests(pair, rate).fail(*lost)
+    assert result.workloads().loc["ethereum", ["state", "load"]].tolist() == [state, load]
+    assert ("overloaded" in result.title) == (load > 1)
+    json.dumps(result.to_dict(), allow_nan=False)
+
+
+def test_a_stale_replica_takes_no_requests(pair):
+    slow = pair.update("worker-2", disks=[{"name": "sda", "size": "8TB", "medium": "hdd", "system": True}])
+    assert with_requests(slow, 6000).fail().workloads().loc["ethereum", "load"] == 1.5
+
+
+@pytest.mark.parametrize(("rate", "count"), [(3000, 0), (6000, 2)])
+def test_a_rolling_upgrade_overloads_the_other_replica(pair, rate, count):
+    timeline = with_requests(pair, rate).simulate("rolling-upgrade", replicates=1).prediction.timelines[0]
+    assert sum(event.kind == "overloaded" for event in timeline.events) == count
+
+
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_a_chain_that_is_always_overloaded_is_degraded_in_simulation(pair, replicas):
+    cluster = with_requests(pair, 9000).update("ethereum", replicas=replicas, machines=MACHINES[:replicas])
+    timeline = cluster.simulate("omni-down", replicates=1).prediction.timelines[0]
+    assert {interval.state for interval in timeline.get_intervals("ethereum")} == {State.DEGRADED}
+
+
+def test_latency_saturates_at_the_limit_of_the_serving_replicas(pair):
+    def ask(load, *lost):
+        result = with_requests(pair, 1).latency(request="ethereum", load=load, fail=lost, samples=2000)
+        return result.to_frame().iloc[0]
+
+    both, one = ask(3800), ask(3800, "worker-2")
+    assert (both["max_per_s"], one["max_per_s"]) == (8000, 4000)
+    assert one["p99_ms"] > 2 * both["p99_ms"]
+    assert (ask(4100)["failed_fraction"], ask(4100, "worker-2")["failed_fraction"]) == (0, 1)
+
+
+def test_the_loss_of_a_site_takes_all_its_replicas(pair):
+    cluster = pair.add_machine("cloud-1", like="master-1", role="worker")
+    cluster = cluster.update("ethereum", replicas=3, machines=[*MACHINES, "cloud-1"])
+    assert get_load(with_requests(cluster, 6000)) == 1.5
+
+
+def test_an_overload_after_a_loss_fails_n_plus_one_and_check(pair):
+    capacity = with_requests(pair, 4001).capacity(samples=100)
+    assert (capacity.headroom.status, capacity.headroom.limited_by) == ("lost", "request load")
+    survives = capacity.n_plus_one()["survives"]
+    assert [name for (_, name), ok in survives.items() if not ok] == list(MACHINES)
+    assert not with_requests(pair, 4001).check(against=with_requests(pair, 4000)).passed
+
+
+def test_twice_the_demand_buys_one_replica_in_time(pair):
+    needed_by = DAY + timedelta(365)
+    sizing = size_workers(with_requests(pair, 3000).add_demand(at=needed_by, scale=2), horizon=2 * YEAR_S)
+    [order] = (order for order in build_schedule(sizing).orders if order.change.replicas)
+    sync_days = math.ceil(
+        estimate_recovery(pair, pair.workload("ethereum")).unattended.quantile(0.9) / 86_400
+    )
+    assert (sizing.headroom.date, order.needed_by) == (needed_by, needed_by)
+    assert order.order_by == needed_by - timedelta(42 + sync_days)
+    assert order.change.purchase > 0
+    fixed = sizing.fix.apply(pair)
+    assert fixed.workload("ethereum").replicas == 3
+    assert [worker.cores for worker in fixed.workers] == [16] * 3
+
+
+def test_an_idle_worker_is_used_before_one_is_bought(pair):
+    cluster = with_requests(pair.add_machine("spare", like="worker-2"), 5000)
+    fixed = cluster.size_workers("6mo").fixed
+    assert (fixed.workload("ethereum").machines, fixed.workers) == ((*MACHINES, "spare"), cluster.workers)
+
+
+def test_an_absurd_demand_gets_no_order(pair):
+    sizing = size_workers(with_requests(pair, 1e9), horizon=YEAR_S / 12)
+    assert sizing.headroom.status == "lost" and not sizing.request_changes
+    assert "ethereum" in sizing.goal and "ethereum" in sizing.fix_lines[-1]
+
+
+@pytest.mark.parametrize("source", ["workload", "nodes"])
+def test_measured_cpu_above_the_daily_low_moves_to_the_survivor(pair, source):
+    use = by_day(6, 2)
+    columns = {f"{name} cpu (cores)": use for name in MACHINES}
+    cluster = with_columns(pair, columns if source == "nodes" else {"ethereum cpu (cores)": 2 * use})
+    assert get_load(cluster) == pytest.approx((4 + 4) / (8 - 2))
+    fixed = cluster.size_workers("3mo").fixed
+    assert (fixed.workload("ethereum").cores, fixed.workers) == (2 + 4 + 4, pair.workers)
+
+
+def test_constant_cpu_use_shows_no_limit(pair):
+    assert get_load(with_columns(pair, {"ethereum cpu (cores)": by_day(12, 11.5)})) is None
+
+
+@pytest.mark.parametrize(
+    ("dear", "replicas", "cores"), [("server-16-cores", 2, 32), ("server-32-cores", 3, 16)]
+)
+def test_the_cheaper_of_larger_servers_and_another_replica_is_ordered(pair, dear, replicas, cores):
+    cluster = pair.update("ethereum", cores=15)
+    cluster = with_columns(cluster, {"ethereum cpu (cores)": 2 * by_day(14, 2)})
+    cluster = cluster.with_inputs(prices=[{"item": dear, "price": "200000 USD"}])
+    fixed = cluster.size_workers("3mo").fixed
+    assert (fixed.workload("ethereum").replicas, fixed.machine("worker-2").cores) == (replicas, cores)
+    assert get_load(fixed) <= 1
+
+
+def test_rightsizing_keeps_the_cpu_for_the_requests_of_a_lost_replica(pair):
+    cluster = with_columns(pair.update("ethereum", cores=15), {"ethereum cpu (cores)": 2 * by_day(8, 2)})
+    assert get_load(cluster.rightsize().fixed) <= 1 + 1e-6
+
+
+def test_a_resize_adds_only_what_is_lacking(pair):
+    growth = [{"workload": "ethereum", "quantity": "memory-growth", "value": "300 GiB/year"}]
+    fixed = pair.with_inputs(growth=growth).size_workers("12mo").fixed
+    assert {(worker.cores, worker.memory / 2**30) for worker in fixed.workers} == {(16, 3 * 128)}
+
+
+@pytest.mark.parametrize(
+    ("chain", "machine", "pod"),
+    [
+        ("ethereum", {"cores": 8}, {"cores": 7}),
+        ("tron", {"cores": 8}, {"cores": 6}),
+        ("solana", {"memory": "384GiB"}, {"memory": "350GiB"}),
+    ],
+)
+def test_less_than_a_vendor_recommends_is_only_a_warning(chain, machine, pod):
+    cluster = meshlab.load("hardened").update(chain, **pod)
+    for name in cluster.workload(chain).machines:
+        cluster = cluster.update(name, **machine)
+    answer = cluster.capacity(horizon="12mo", samples=100).to_dict()
+    assert (answer["headroom"]["status"], answer["shortages"]) == ("holds", [])
+    assert not (answer["fix"] or {}).get("resized")
+    assert any(f"{chain} requests" in text for text in answer["below_recommendation"])
+
+
+def test_a_disk_is_needed_while_it_has_free_space(pair):
+    used_tb = 5.58 + 0.01 * (HOURS - HOURS[-1]) / pd.Timedelta(days=1)
+    cluster = with_columns(pair, {"worker-2 disk /var/mnt/ethereum (TB)": used_tb})
+    [disk] = (item for item in list_exhaustions(cluster, DAY, 365, 1.0) if item.is_measured)
+    assert (disk.date - DAY).days == pytest.approx(210, abs=1)
+    assert (disk.needed_by - DAY).days == pytest.approx((0.95 * 7.68 - 5.58) / 0.01, abs=2)
+
+
+def write_counters(path, *counters):
+    """Write a Prometheus result with a counter for each triple of name, labels and rate per second."""
+    times = (HOURS - pd.Timestamp(0)).total_seconds()
+    result = [
+        {
+            "metric": {"__name__": name, **labels},
+            "values": list(zip(times, np.cumsum(3600 * rate * np.ones(len(times))), strict=True)),
+        }
+        for name, labels, rate in counters
+    ]
+    path.write_text(json.dumps({"data": {"result": result}}))
+    return path
+
+
+def test_writes_traffic_and_requests_are_read_from_counters(pair, tmp_path):
+    node = {"instance": "10.42.0.12:9100"}
+    usage = write_counters(
+        tmp_path / "rates.json",
+        ("node_disk_written_bytes_total", node | {"device": "nvme0n1"}, 25e12 / 86_400),
+        ("node_disk_written_bytes_total", node | {"device": "sda"}, 1e9),
+        ("node_network_transmit_bytes_total", node | {"device": "eno1"}, 50e6),
+        ("node_network_transmit_bytes_total", node | {"device": "lo"}, 1e9),
+        *(
+            ("rpc_requests", {"pod": f"ethereum-{n}-0", "namespace": "chains"}, by_day(1500, 100))
+            for n in (0, 1)
+        ),
+    )
+    cluster = pair.update("ethereum", max_requests_per_second=4000).with_inputs(usage=usage)
+    frame = cluster.capacity(samples=100).to_frame()
+    assert frame.loc[("worker-2", "endurance of nvme0n1"), "runs_out_p50_days"] == pytest.approx(560)
+    assert frame.loc[("dc-1", "uplink"), "used"] == pytest.approx(2 * 400e6)
+    assert get_load(cluster) == pytest.approx(0.75)
+
+
+@pytest.mark.parametrize(
+    "name", ["ethereum requests (req/s)", "ethereum rps", "Ethereum requests per second"]
+)
+def test_the_growth_of_measured_requests_dates_the_overload(pair, name):
+    rate = 3000 + 10 * (HOURS - HOURS[-1]) / pd.Timedelta(days=1)
+    cluster = with_columns(pair.update("ethereum", max_requests_per_second=4000), {name: rate})
+    assert build_chain_load(cluster, cluster.workload("ethereum")).find_overload_day(1, 365) == pytest.approx(
+        100, abs=2
+    )
+
+
+def test_traffic_beyond_the_uplink_makes_no_replica_stale(pair):
+    cluster = with_columns(pair, {"ethereum traffic (Gbps)": 12.0, "ethereum cpu (cores)": 4.0})
+    assert cluster.fail().states["ethereum"] is State.UP
+    assert len(cluster.inputs.notes) == 1
+
+
+def list_errors(cluster):
+    return {(finding.rule, finding.components) for finding in review(cluster) if finding.severity == "error"}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(3))
+def test_the_schedule_leaves_no_chain_overloaded_and_each_order_can_be_planned(seed, tmp_path):
+    rng = random.Random(seed)
+    design = meshlab.load(("hardened", "reference")[seed % 2])
+    demands, growth = {}, []
+    for chain in rng.sample(["ethereum", "solana", "tron"], 2):
+        limit, yearly, scale = rng.choice([500, 4000]), rng.uniform(0, 1), rng.uniform(1, 2)
+        rate, step_day = limit * rng.uniform(0.4, 1.0), rng.randrange(365)
+        design = design.update(chain, requests_per_second=rate, max_requests_per_second=limit)
+        design = design.add_demand(at=DAY + timedelta(step_day), scale=scale, workloads=[chain])
+        growth.append({"workload": chain, "quantity": "requests-growth", "value": f"{100 * yearly} %/year"})
+        days = np.arange(366)
+        demands[chain] = rate * (1 + yearly * days / 365.25) * np.where(days >= step_day, scale, 1) / limit
+    design = design.with_inputs(growth=growth)
+    sizing = size_workers(design, horizon=YEAR_S)
+
+    ordered = design
+    replicas = {chain: np.full(366, design.workload(chain).replicas) for chain in demands}
+    for order in build_schedule(sizing).orders:
+        ordered = order.change.apply(ordered)
+        for chain in demands:
+            replicas[chain][(order.needed_by - DAY).days :] = len(set(ordered.workload(chain).machines))
+        loaded = meshlab.load(ordered.to_dict())
+        assert list_errors(loaded) <= list_errors(design), order
+        assert plan_bringup(loaded, make_fast_target(tmp_path), compare_live=False).steps
+    for chain, busy in demands.items():
+        assert (replicas[chain] - 1 >= busy).all()
+        assert replicas[chain][-1] == math.ceil(busy[-1]) + 1
+    assert size_workers(ordered, horizon=YEAR_S).fix is None
+    assert meshlab.load(ordered.to_dict()).check(against=meshlab.load(design.to_dict())).passed
