@@ -13,54 +13,80 @@
 # %% [markdown]
 # # Capacity planning
 #
-# What must you order, and when, so that no disk, link or quota fills and this cluster keeps surviving the loss of a
-# node, zone or site (*N+1 capacity*)? And where does it overspend?
+# How many servers does this cluster need, when must you order them, and what can you promise its users?
 # Set `SPEC` and `USAGE` to your own files and run all cells. No live system is contacted.
 
 # %% tags=["parameters"]
-SPEC = None  # your spec, or "reference" for blockchain nodes; None: the starter, with sample usage
+SPEC = None  # your spec; None: "hardened", which has two replicas each of Solana, Ethereum and Tron
 USAGE = None  # Prometheus JSON or CSV files, or a DataFrame; None: use the spec's growth rates
 PRICES = None  # a CSV file of your prices
+TRAFFIC = 2  # the factor by which demand rises in 12 months; 1: only the growth rates apply
+OBJECTIVE, STRICTER_OBJECTIVE = 0.999, 0.9999  # monthly availability
 HORIZON = "24mo"  # how long the cluster has to last
 BUDGET = None  # USD per month
 SCENARIOS = "../scenarios"
 OUT = "../out"
 
+# %% [markdown]
+# A chain's load follows from its peak request rate and the limit of one replica, which depends on your hardware and
+# your requests. The rates below are examples, not measurements. State your own in your spec.
+
 # %%
 import meshlab
 
-cluster = meshlab.load(SPEC) if SPEC else meshlab.starter()
-cluster = cluster.with_inputs(usage=USAGE, prices=PRICES)
-sizing = cluster.size_workers(HORIZON, budget=BUDGET)
+cluster = meshlab.load(SPEC or "hardened").with_inputs(usage=USAGE, prices=PRICES)
+if SPEC in (None, "hardened"):
+    for name, peak, limit in [("solana", 1200, 2000), ("ethereum", 3000, 4000), ("tron", 400, 1000)]:
+        rates = {"requests_per_second": peak, "max_requests_per_second": limit}
+        cluster = cluster.update(name, **rates, planned_restarts="12/y")
+cluster.chains()
+
+# %% [markdown]
+# ## My traffic doubles in a year. What do I buy, and when?
+#
+# With these orders, nothing runs out, and the cluster survives the loss of any one node or zone (*N+1 capacity*).
+# The date of an order allows for delivery and the first sync. `sizing.fixed.save("fixed.yaml")` writes the spec with
+# all of them.
+
+# %%
+future = cluster.add_demand(at="12mo", scale=TRAFFIC) if TRAFFIC != 1 else cluster
+sizing = future.size_workers(HORIZON, budget=BUDGET)
 sizing
 
 # %% [markdown]
-# ## Where can you save?
+# ## Can I promise 99.9 % a month?
 #
-# The recommended requests follow the usage. `savings.export(folder)` writes them as Kubernetes patches, and
-# `savings.fixed` is the cluster with them and without the workers that it then no longer needs.
+# One long outage breaks a month's promise, even if the yearly average is good. The chance of that is computed from
+# the failure rates, repair times and planned restarts in the spec.
 
 # %%
-savings = cluster.rightsize()
-savings
+promise = cluster.availability(objective=OBJECTIVE)
+promise
 
 # %% [markdown]
-# ## What if demand jumps?
+# ## What would 99.99 % cost?
 #
-# Here it doubles in a year. To plan for a new workload, use `add_workload("sol", role="solana", starts="12mo")`.
+# One design gives each chain another replica. The other moves one replica of each to a second site, which has the same
+# failure rates and uplinks as the first; its price leaves out any fixed rent. Add your own designs to `designs`.
 
 # %%
-cluster.add_demand(at="12mo", scale=2).size_workers(HORIZON, budget=BUDGET)
-
-# %% [markdown]
-# ## What does the fix change?
-#
-# `sizing.fixed` is the cluster with the fix applied, or None if there is none. `sizing.fixed.save("fixed.yaml")`
-# writes its spec.
+chains = [workload for workload in cluster.workloads if workload.is_blockchain and workload.machines]
+designs = {"today": cluster}
+more = cluster
+for chain in chains:
+    more = more.add_machine(f"{chain.name}-extra", like=chain.machines[0])
+    more = designs["one more replica"] = more.update(chain, machines=[*chain.machines, f"{chain.name}-extra"])
 
 # %%
-designs = {"today": cluster, "fixed": sizing.fixed} if sizing.fixed else {"today": cluster}
-meshlab.compare(designs, horizon=HORIZON)
+first = cluster[chains[0].machines[0]] if chains else None
+if first and not first.zone and not first.host:
+    spread = cluster if all(chain.replicas > 1 for chain in chains) else more
+    spread = spread.add_site("second-site", like=first.site)
+    for chain in chains:
+        spread = spread.update(spread[chain.name].machines[-1], site="second-site")
+    designs["second site"] = spread
+comparison = meshlab.compare(designs, horizon=HORIZON, objective=STRICTER_OBJECTIVE)
+comparison
 
 # %% [markdown]
 # ## Try failures and changes
@@ -71,14 +97,6 @@ meshlab.compare(designs, horizon=HORIZON)
 # %%
 editor = cluster.widget(OUT)
 editor
-
-# %% [markdown]
-# ## How available is each service?
-#
-# Computed exactly from the failure and repair rates in the spec.
-
-# %%
-cluster.availability()
 
 # %% [markdown]
 # ## How long does recovery take?
@@ -108,10 +126,12 @@ cut
 # %% [markdown]
 # ## Share the plan
 #
-# The first page is for whoever signs the order. Each number links to its method and sources in the appendix.
+# The first page has the chains, the orders above and the main risks, for whoever signs the order. Each number links to
+# its method and sources in the appendix.
 
 # %%
-cluster.report(f"{OUT}/decision.html", f"{OUT}/decision.md", horizon=HORIZON, budget=BUDGET)
+report = future.report(f"{OUT}/decision.html", f"{OUT}/decision.md", horizon=HORIZON, budget=BUDGET)
+report.links
 
 # %% [markdown]
 # ## Go further
@@ -124,6 +144,8 @@ cluster.report(f"{OUT}/decision.html", f"{OUT}/decision.md", horizon=HORIZON, bu
 # | How long does each resource last? | `cluster.capacity()` |
 # | How fast are requests? | `cluster.latency()` |
 # | What does it cost? | `cluster.cost()`, `cluster.cost(by="namespace")` |
+# | Where can I save, given my measured usage? | `cluster.rightsize()` |
+# | What if I add a chain next year? | `cluster.add_workload("sol", role="solana", starts="12mo").size_workers()` |
 # | How many more replicas fit? | `cluster.headroom()` |
 # | What should I do while a node is down? | `cluster.advise(node)` |
 # | Which of many variants is best? | `cluster.explore(masters=[3, 5])` |

@@ -28,6 +28,7 @@ pytestmark = [
 ]
 CELLS = (
     "import meshlab\nmeshlab.starter().widget(file='fixed.yaml')",
+    "meshlab.load('hardened').widget()",
     "meshlab.new_cluster('large', workers=97).fail().widget()",
     "meshlab.starter().simulate(fail='us-east-1a', duration='20m', replicates=2).widget()",
     "c = meshlab.starter().add_site('colo').add_link('cloud', 'colo', latency='4ms')\n"
@@ -95,6 +96,18 @@ def test_zone_is_failed_and_the_design_fixed_and_saved(lab: JupyterLabServer, ta
     for theme in ("Dark", "Light"):
         choose_theme(tab, theme)
         assert find_axe_violations(tab, OUTPUT) == []
+
+
+def test_the_effect_of_a_click_is_beside_the_diagram_and_in_view(tab: Any) -> None:
+    panel = tab.locator(EDITOR).nth(1)
+    chains, verdicts = panel.locator("table.meshlab-chains"), panel.locator("table.meshlab-verdicts")
+    chains.evaluate("table => table.scrollIntoView()")
+    find_component(panel, "worker-2").click()
+    expect(verdicts.get_by_role("row", name=re.compile("^ethereum"))).to_contain_text("degraded")
+    for table in (chains, verdicts):
+        expect(table).to_be_in_viewport(ratio=0.95)
+    box = verdicts.bounding_box()
+    assert box["x"] + box["width"] <= panel.locator(".meshlab-stage").bounding_box()["x"]
 
 
 def test_pool_is_operated_by_keyboard(tab: Any) -> None:

@@ -62,7 +62,7 @@ def test_undersized_disk_reports_shortfall() -> None:
     assert tron.days_left.high == 0
     assert tron.within_horizon == 1
     assert tron.reason.startswith("tron needs 3.")
-    assert "worker-3 has 1.819 TiB" in tron.reason
+    assert "TB) of disk space, worker-3 has 2 TB" in tron.reason
 
 
 def test_chains_on_shared_disk_add_up() -> None:

@@ -154,7 +154,7 @@ def test_every_view_gives_the_same_date_and_orders(small_disks):
     capacity = cluster.capacity(samples=100)
     comparison = meshlab.compare({"today": cluster}, samples=100)
     report = cluster.report(samples=100)
-    editor = render_purchases(cluster, HORIZON_S, 1.0)
+    editor = re.sub("<[^>]+>", "", render_purchases(cluster, HORIZON_S, 1.0))
     compared_date = comparison.to_frame()["n_plus_one_date"].iloc[0].date()
     assert sizing.date == capacity.headroom.first_limit.date == compared_date
     assert report.sizing.headroom.first_limit.date == compared_date
@@ -176,7 +176,8 @@ def test_the_first_page_is_short_and_has_the_total_one_plot_and_three_risks(smal
     assert len(re.sub("<[^>]+>", " ", re.sub("</?a[^>]*>", "", page)).split()) < 400
     assert (page.count("<img"), page.count("<li>")) == (1, 3)
     assert f"{answers.schedule.usd_total:,.0f}" in page
-    assert all(str(order.needed_by) in (appendix if workers else page) for order in answers.schedule.orders)
+    assert all(str(order.needed_by) in page + appendix for order in answers.schedule.orders)
+    assert str(answers.schedule.orders[0].needed_by) in page
 
 
 def test_a_pinned_node_is_plotted_against_its_own_machine():

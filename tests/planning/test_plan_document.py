@@ -28,7 +28,7 @@ from meshlab.planning.report import (
     html,
     markdown,
 )
-from meshlab.planning.report.chapters.actions import MAX_ACTIONS
+from meshlab.planning.report.chapters.actions import MAX_ACTIONS, PLACE_ORDERS
 from meshlab.planning.report.chapters.risks import rank_risks
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import to_plain_text
@@ -66,7 +66,7 @@ def test_header_has_date_author_and_version(plan: Report, analysis: Answers) -> 
 def test_summary_leads_with_fix_gain_and_cost(
     plan: Report, exploration: Exploration, analysis: Answers
 ) -> None:
-    answer, fix = plan.sections[0].blocks[:2]
+    _chains, answer, fix = plan.sections[0].blocks[:3]
     assert isinstance(fix, Sentence) and fix.lead
     assert to_plain_text(answer.line) == f"{analysis.sizing.headroom.answer}."
     assert analysis.schedule.next_order in to_plain_text(fix.line)
@@ -81,7 +81,7 @@ def test_changes_list_fix_then_design_then_risks(plan: Report, analysis: Answers
     [table] = [block for block in section.blocks if isinstance(block, Table)]
     rows = [[to_plain_text(cell) for cell in row] for row in table.rows]
     assert [row[0] for row in rows] == [str(n) for n in range(1, MAX_ACTIONS + 1)]
-    assert rows[0][1].lower() == analysis.sizing.fix.description.lower()
+    assert rows[0][1] == PLACE_ORDERS
     assert "spare-workers=1" in rows[1][1]
     assert analysis.findings[0].message in rows[2][2] and rows[2][3] == "not priced"
     risks = rank_risks(analysis, Sources(analysis.topology, "reference.yaml"))

@@ -1,4 +1,4 @@
-"""Compare designs side by side by N+1 date, downtime, latency and cost (`meshlab.compare`)."""
+"""Compare designs side by side by their chains, N+1 date, downtime, latency and cost (`meshlab.compare`)."""
 
 from __future__ import annotations
 
@@ -6,12 +6,14 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
 from meshlab.api.analysis.availability import list_leading_services
 from meshlab.api.analysis.promise import (
     describe_causes,
+    format_chance,
     format_miss,
     format_objective,
     get_miss_probability,
@@ -23,18 +25,21 @@ from meshlab.api.result import Result, build_frame, format_name_list
 from meshlab.model import InputError, Topology
 from meshlab.model.scope import compute_scope
 from meshlab.planning.capacity.headroom import GROWTH
+from meshlab.planning.chains import HEADINGS, ChainSummary, summarize_chains
 from meshlab.planning.explore.measures import COMPARED_REQUEST_TYPES, list_summed_services
+from meshlab.planning.reference_date import today
 from meshlab.planning.report.chapters.redundancy import describe_status
-from meshlab.planning.report.formatting import span
+from meshlab.planning.report.formatting import counted, span
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 from meshlab.planning.whatif import Change, WhatIfEvaluator, WhatIfResult
-from meshlab.reporting.html import Cell, html_table
+from meshlab.reporting.html import Cell, html_table, keep_dates_whole
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     import pandas as pd
 
 _USAGE = "pass a dict such as {'today': cluster, 'bigger': bigger}"
+_MISS_HEADING = "months missed"
 _SAME_CHANCE_RATIO = 1.01
 """Designs whose chances of missing an objective differ by less than this are equally good."""
 
@@ -295,25 +300,46 @@ class DesignComparison(Result):
     def _display_frame(self) -> pd.DataFrame:
         import pandas as pd
 
+        if any(self._chains):
+            return self._build_chain_frame()
         labels = pd.Index([design.label for design in self._designs], name="design")
         return pd.DataFrame(self._format_quantities(), index=labels)
+
+    @cached_property
+    def _chains(self) -> list[tuple[ChainSummary, ...]]:
+        day = self._day or today()
+        return [
+            summarize_chains(design.topology, day, design.result.change.growth, design.result.services)
+            for design in self._designs
+        ]
+
+    def _build_chain_frame(self) -> pd.DataFrame:
+        """Return a row for each chain of each design, followed by the design's size, N+1 status and cost."""
+        rows = []
+        for design, chains in zip(self._designs, self._chains, strict=True):
+            labels = iter([design.label])  # only its first row names a design
+            for chain in chains:
+                miss = format_miss(chain.availability) if chain.availability else "unknown"
+                rows.append((next(labels, ""), chain.workload.name, *chain.format_cells(), miss))
+            size = counted(len(design.topology.machines), "machine")
+            status = f"N+1: {_format_status(design)}"
+            rows.append((next(labels, ""), "cluster", size, "", status, "", _format_cost(design), ""))
+        frame = build_frame(rows, dict.fromkeys(("design", "chain", *HEADINGS, _MISS_HEADING), str))
+        return frame if self.objective else frame.drop(columns=_MISS_HEADING)
 
     def _format_quantities(self) -> dict[str, list[str]]:
         """Return each quantity's heading and its formatted value for each design."""
         designs = self._designs
-        return {
+        quantities = {
             "machines": [f"{len(design.topology.machines):,}" for design in designs],
-            "N+1 capacity": [
-                describe_status(design.result.headroom.first_limit) if design.result.headroom else "unknown"
-                for design in designs
-            ],
-            "downtime (min/year)": [_format_number(design.downtime_min_per_year) for design in designs],
-            **{
-                f"{request} p99 (ms)": [_format_latency(design.get_p99_ms(request)) for design in designs]
-                for request in self._requests
-            },
+            "N+1 capacity": [_format_status(design) for design in designs],
+            "most downtime (min/year)": [_format_worst_downtime(design) for design in designs],
             "cost (USD/month)": [_format_cost(design) for design in designs],
         }
+        if self.objective:
+            chances = (design.monthly_miss_probability for design in designs)
+            quantities[_MISS_HEADING] = ["unknown" if math.isnan(p) else format_chance(p) for p in chances]
+        return quantities
 
     def render_columns(self) -> str:
         """Return a narrow HTML table with one column per design. Values that differ from the first are bold."""
@@ -325,7 +351,7 @@ class DesignComparison(Result):
             for heading, values in self._format_quantities().items()
         ]
         headings = [span(self._designs[0].result.horizon), *(design.label for design in self._designs)]
-        return html_table("meshlab-comparison", "", headings, rows)
+        return keep_dates_whole(html_table("meshlab-comparison", "", headings, rows))
 
 
 def _compute_extra_cost(design: EvaluatedDesign, first: EvaluatedDesign) -> float | None:
@@ -371,8 +397,8 @@ def _list_notes(design: EvaluatedDesign) -> list[str]:
     if headroom := design.result.headroom:
         notes += [headroom.answer] if headroom.first_limit.limited_by == GROWTH else []
         notes += headroom.omissions
-    if design.services:
-        notes.append(f"Downtime is the sum over {format_name_list(design.services, 12)}")
+    if failing := [name for name in COMPARED_REQUEST_TYPES if design.get_p99_ms(name) == math.inf]:
+        notes.append(f"Requests fail or saturate: {format_name_list(failing)}")
     return notes + [f"The cost excludes {text}" for text in design.result.total.missing]
 
 
@@ -382,10 +408,21 @@ def _format_number(value: float | None) -> str:
     return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
 
 
-def _format_latency(p99_ms: float | None) -> str:
-    if p99_ms is None:
-        return "not applicable"
-    return "✖ fails or saturates" if p99_ms == float("inf") else _format_number(p99_ms)
+def _format_status(design: EvaluatedDesign) -> str:
+    return describe_status(design.result.headroom.first_limit) if design.result.headroom else "unknown"
+
+
+def _format_worst_downtime(design: EvaluatedDesign) -> str:
+    """Name the least available chain, or else application, or else service, with its downtime."""
+    applications = {workload.name for workload in design.topology.applications}
+    candidates = [
+        name for name in design.promised_services if name in applications
+    ] or design.promised_services
+    services = (design.result.services[name] for name in candidates)
+    worst = max(services, key=lambda service: service.unavailability, default=None)
+    if worst is None or worst.unknown:
+        return "unknown"
+    return f"{worst.service}: {'at least ' if worst.unrated else ''}{_format_number(worst.downtime_minutes_per_year)}"
 
 
 def _format_cost(design: EvaluatedDesign) -> str:

@@ -135,13 +135,16 @@ class Design(Topology):
         return self._with_topology(edits.add_machine(self.topology, name, template, fields))
 
     @accepts_spec_keys(schema.SiteSpec)
-    def add_site(self, name: str, **fields: Any) -> Self:
+    def add_site(self, name: str, *, like: str | Component | None = None, **fields: Any) -> Self:
         """Return the cluster with one more site. Link it to the other sites before adding machines to it.
 
         Parameters
         ----------
         name
             Name of the new site.
+        like
+            A site without zones to copy: its failure rates, uplinks and links, but not its machines, network or
+            firewall rules. The link between the two is a copy of its first link to another site.
         **fields
             Spec keys: ``place`` (``"datacentre"``, ``"aws-region"`` or ``"cloud"``), ``region``, ``network``
             (CIDR), ``zones`` (names or dicts), ``fails="0.3/y"``, ``repair="2h"``.
@@ -157,6 +160,8 @@ class Design(Topology):
         >>> len(meshlab.reference().add_site("dc-2", network="10.41.0.0/24").sites)
         3
         """
+        if like:
+            return self._with_topology(edits.copy_site(self.topology, name, arguments.get_name(like), fields))
         return self._with_topology(
             edits.add(self.topology, "sites", {"name": name, **fields}, None, f"add_site({name!r})")
         )

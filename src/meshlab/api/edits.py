@@ -151,6 +151,32 @@ def add(topology: Topology, section: str, fields: Entry, template_name: str | No
     return validate_spec(spec, context, topology.origin)
 
 
+def copy_site(topology: Topology, name: str, like: str, fields: Entry) -> Topology:
+    """Add a site with the failure rates, uplinks and links of another, but without its machines and addresses."""
+    context = f"add_site({name!r})"
+    template = topology[like]
+    if template.kind != "site" or any(zone.site == like for zone in topology.zones):
+        raise InputError.single(
+            context, f"{like} is not a site without zones", "omit `like`, and use add_link()"
+        )
+    spec = to_spec(topology)
+    entry = copy.deepcopy(_find_entry(spec, like))
+    for key in ("network", "vpc-id"):
+        entry.pop(key, None)
+    for uplink in entry.get("uplinks", ()):
+        uplink["name"] = f"{name}-{uplink['name']}"
+    set_fields(entry, to_yaml_value(fields) | {"name": name})
+    spec["sites"].append(entry)
+    links = [link for link in spec.get("links", ()) if like in link["between"]]
+    copies = [link | {"between": [name if end == like else end for end in link["between"]]} for link in links]
+    # The link between the two sites is like the first that leaves the original.
+    copies += [link | {"between": [like, name]} for link in links if set(link["between"]) != {like}][:1]
+    for link in copies:
+        link.pop("name", None)
+        spec["links"].append(link)
+    return validate_spec(spec, context, topology.origin)
+
+
 def add_profiles(topology: Topology, profiles: str | Path | Iterable[Mapping[str, Any]]) -> Topology:
     """Add platform profiles from a file or a list, ahead of those that the topology has."""
     context = "with_profiles()"

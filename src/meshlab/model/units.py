@@ -210,10 +210,14 @@ def humanize_bytes(size_bytes: float) -> str:
     return f"{value:.4g} PiB"
 
 
+def is_decimal_size(size_bytes: float) -> bool:
+    """Return whether a size was typed in GB, TB or PB, as the makers of disks state it."""
+    return size_bytes >= 1e9 and round(size_bytes, 0) % 1e6 == 0
+
+
 def humanize_size(size_bytes: float, like: float = 0.0) -> str:
     """Format a size as it was typed, ``7.68 TB`` or ``3 TiB``, or in the same kind of unit as the size `like`."""
-    reference = round(like or size_bytes)
-    if reference < 1e9 or reference % 1_000_000:
+    if not is_decimal_size(like or size_bytes):
         return humanize_bytes(size_bytes)
     unit = next((name for name in ("PB", "TB", "GB") if size_bytes >= _SIZE_UNITS[name]), "MB")
     return f"{size_bytes / _SIZE_UNITS[unit]:.4g} {unit}"

@@ -123,6 +123,7 @@ def _get_environment() -> Environment:
     environment.globals.update(asset=read_asset, Cell=Cell)
     environment.filters.update(
         plain=to_plain_text,
+        cell=Cell,
         message=render_message,
         literal=render_literal,
         pieces=get_fragments,

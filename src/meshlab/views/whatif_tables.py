@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from meshlab.availability.exact.services import MINUTES_PER_YEAR
 from meshlab.model.sanitize import join_truncated
 from meshlab.planning.capacity import Resource, summarise_capacity
+from meshlab.planning.chains import HEADINGS, ChainSummary
 from meshlab.planning.explore.formatting import format_failure_share
 from meshlab.planning.latency import Latency
 from meshlab.planning.report.chapters.redundancy import describe_status
@@ -25,7 +26,7 @@ from meshlab.planning.report.formatting import (
 )
 from meshlab.planning.whatif import WhatIfResult
 from meshlab.planning.whatif.evaluator import COMPARISON_SAMPLES
-from meshlab.reporting.html import Cell, html_table, render_message
+from meshlab.reporting.html import Cell, html_table, keep_dates_whole, render_message
 from meshlab.views.interval_bar import render_interval_bar
 from meshlab.views.shortlist import MAX_WORKLOADS
 
@@ -149,6 +150,20 @@ def render_sections(
         "downtime": _render_availability(result, baseline, show_bars),
         "cost": _render_cost(result, baseline),
     }
+
+
+def render_chains(chains: Sequence[ChainSummary], baseline: Sequence[ChainSummary]) -> str:
+    """Render one row for each chain. A value that differs from the baseline is bold, and follows the old one."""
+    old_cells = {chain.workload.name: chain.format_cells() for chain in baseline}
+    rows = []
+    for chain in chains:
+        cells = chain.format_cells()
+        pairs = zip(old_cells.get(chain.workload.name, cells), cells, strict=True)
+        changes = (
+            new if new == old else Cell(f"{old} → {new}", style="font-weight:700") for old, new in pairs
+        )
+        rows.append((chain.workload.name, *changes))
+    return keep_dates_whole(html_table("meshlab-chains", "", ["chain", *HEADINGS], rows)) if rows else ""
 
 
 def _render_pools(result: WhatIfResult) -> str:

@@ -15,10 +15,11 @@ from typing import TYPE_CHECKING, Any, cast
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration
 from meshlab.api.orders import build_order_frame
-from meshlab.api.result import Result, Table, build_frame, finish_plot
+from meshlab.api.result import Result, Table, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, Topology, UnknownComponent
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.exhaustion import find_first_limit
+from meshlab.planning.chains import list_chains
 from meshlab.planning.explore import Exploration, explore, formatting, parse_limits, voter_table
 from meshlab.planning.explore.measures import DAYS_PER_MONTH
 from meshlab.planning.explore.pool_totals import PoolTotals, compute_pool_totals
@@ -276,12 +277,33 @@ class WorkerSizing(Table):
     def _totals(self) -> PoolTotals | None:
         return compute_pool_totals(self._sizing, [order.change for order in self._schedule.orders])
 
+    @property
+    def _heading(self) -> str:
+        """The title, with the numbers of the first orders instead of a description that the table repeats."""
+        schedule = self._schedule
+        dates = {
+            number: order.order_by
+            for number, order in enumerate(schedule.orders, 1)
+            if not order.is_automatic
+        }
+        if not dates:
+            return self.title
+        first_day = min(dates.values())
+        numbers = [str(number) for number, day in dates.items() if day == first_day]
+        orders = f"order{'s' if len(numbers) > 1 else ''} {format_name_list(numbers)}"
+        return self.title.replace(schedule.next_order, f"{schedule.next_order.partition(': ')[0]}: {orders}")
+
     def _display_frame(self) -> pd.DataFrame:
         frame = self.schedule().astype({"order_by": str, "needed_by": str})
-        return frame if frame["purchase_usd"].any() else frame.drop(columns="purchase_usd")
+        frame = frame if frame["purchase_usd"].any() else frame.drop(columns="purchase_usd")
+        return frame.rename(
+            columns={"usd_per_month": "bill afterwards (USD/month)", "purchase_usd": "hardware (USD)"}
+        )
 
     def _repr_html_(self) -> str:
-        has_forecast = self._totals or self._sizing.headroom.exhaustions
+        has_forecast = (
+            self._totals or self._sizing.headroom.exhaustions or list_chains(self._sizing.demand.design)
+        )
         plot: str = cast("Any", self.plot())._repr_mimebundle_()["text/html"] if has_forecast else ""
         return super()._repr_html_() + plot
 

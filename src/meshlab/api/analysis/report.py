@@ -16,10 +16,10 @@ from meshlab.api.result import Result, Table, build_frame, fits_repr, shorten
 from meshlab.model import InputError, Topology
 from meshlab.planning.explore import Exploration
 from meshlab.planning.progress import Progress
-from meshlab.planning.report import Signature, capacity_plan, compute_answers, document
+from meshlab.planning.report import Signature, capacity_plan, compute_answers, document, formatting
 from meshlab.planning.report.chapters import actions
 from meshlab.planning.report.text import format_summary
-from meshlab.reporting.html import render
+from meshlab.reporting.html import keep_dates_whole, render
 from meshlab.views.links import Links
 from meshlab.views.plots.plan_files import WrittenPlan, check_output, write_plans
 from meshlab.views.progress_bar import NotebookProgressBar
@@ -136,6 +136,8 @@ class CapacityReport(Result):
         tables = (block for block in section.blocks if isinstance(block, document.Table))
         rows = ([document.to_plain_text(cell) for cell in row] for table in tables for row in table.rows)
         frame = build_frame(rows, {"priority": int, "action": str, "reason": str, "monthly_cost": str})
+        if fix := self.sizing and self.sizing.fix:  # this table is read without the schedule
+            frame = frame.replace({"action": {actions.PLACE_ORDERS: formatting.capitalise(fix.description)}})
         return Table(actions.TITLE if len(frame) else "No change is recommended", frame)
 
     def __repr__(self) -> str:
@@ -155,8 +157,14 @@ class CapacityReport(Result):
                 break
         return text
 
+    @property
+    def links(self) -> Links:
+        """The written files, which a notebook displays as links without the summary."""
+        return Links((path, "the full plan, with methods and sources") for path in self.files)
+
     def _repr_html_(self) -> str:
-        links = Links((path, "the full plan, with methods and sources") for path in self.files)
-        summary = render("views/plan_summary.html", summary=self._report.summary, notes=self.notes)
+        summary = keep_dates_whole(
+            render("views/plan_summary.html", summary=self._report.summary, notes=self.notes)
+        )
         comparison = self.comparison._repr_html_() if self.comparison else ""
-        return summary + comparison + (links._repr_html_() if self.files else "")
+        return summary + comparison + (self.links._repr_html_() if self.files else "")

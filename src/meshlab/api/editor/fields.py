@@ -65,11 +65,22 @@ def _list_component_fields(topology: Topology, component: Component) -> list[Fie
                 Field("mtu", "MTU", str(component.mtu)),
             ]
         case Workload():
+            rates = [
+                Field(
+                    "requests-per-second", "peak requests/s", _format_number(component.requests_per_second)
+                ),
+                Field(
+                    "max-requests-per-second",
+                    "limit per replica",
+                    _format_number(component.max_requests_per_second),
+                ),
+            ]
             return [
                 Field("replicas", "replicas", str(component.replicas)),
                 Field("cores", "cores per pod", _format_number(component.cores)),
                 Field("memory", "memory per pod", _format_size(component.memory)),
                 Field("machines", "on machines", ", ".join(component.machines)),
+                *(rates if component.is_blockchain else ()),
             ]
     return []
 

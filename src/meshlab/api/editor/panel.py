@@ -22,6 +22,8 @@ from meshlab.model.components import is_specified
 from meshlab.model.data_files import data_file
 from meshlab.model.inputs import Inputs
 from meshlab.model.sanitize import join_truncated
+from meshlab.planning.chains import list_chains, summarize_chains
+from meshlab.planning.reference_date import today
 from meshlab.planning.whatif import Change, WhatIfEvaluator, WhatIfResult, apply_change
 from meshlab.reporting.html import render_message
 from meshlab.views.links import render_link
@@ -30,9 +32,10 @@ from meshlab.views.panels.components.panel import STALE_CSS_CLASS, render_collap
 from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.panels.whatif import NO_CHANGES, WhatIfPanel, format_change
 from meshlab.views.state_badges import render_status
-from meshlab.views.whatif_tables import render_result
+from meshlab.views.whatif_tables import render_chains, render_result
 
 _SIZE_KEYS = {"cores", "memory", "instance-type"}
+_ROW_HEIGHT_PX = 25
 
 
 @dataclass(frozen=True)
@@ -112,7 +115,7 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
         self._history = [_Revision(cluster)]
         self._cluster = cluster
         self._replaceable_files: set[Path] = set()  # written by this editor, or confirmed by the user
-        self._worker: LatestRequestWorker[_Request, tuple[str, str]] = LatestRequestWorker(
+        self._worker: LatestRequestWorker[_Request, tuple[str, str, str]] = LatestRequestWorker(
             self._render_results, self._display_results, self._lock, self._display_error
         )
         self._purchase_worker: LatestRequestWorker[_Request, tuple[_Request, str]] = LatestRequestWorker(
@@ -229,21 +232,32 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
         )
 
     def _show_results(self) -> None:
-        self._comparison.add_class(STALE_CSS_CLASS)
-        self._results.add_class(STALE_CSS_CLASS)
-        self._purchases.add_class(STALE_CSS_CLASS)
+        for output in (self._chains, self._comparison, self._results, self._purchases):
+            output.add_class(STALE_CSS_CLASS)
         self._worker.submit(self._make_request())
 
-    def _render_results(self, request: _Request) -> tuple[str, str]:
+    def _render_chains(self, request: _Request) -> str:
+        design, original = request.evaluator.design(request.change.design), self._baseline.topology
+        chains = summarize_chains(design, today(), request.change.growth)
+        is_edited = bool(chains) and design != original
+        return render_chains(
+            chains, summarize_chains(original, today(), request.change.growth) if is_edited else chains
+        )
+
+    def _render_results(self, request: _Request) -> tuple[str, str, str]:
         answer = request.evaluator(request.change, request.horizon)
         comparison = self._compare(request, answer)
         notes = render_collapsed(f"Notes on the comparison ({len(comparison.notes)})", comparison.notes)
-        return comparison.render_columns() + notes, render_result(answer, self.base)
+        return (
+            self._render_chains(request),
+            comparison.render_columns() + notes,
+            render_result(answer, self.base),
+        )
 
-    def _display_results(self, results: tuple[str, str]) -> None:
-        self._comparison.value, self._results.value = results
-        self._comparison.remove_class(STALE_CSS_CLASS)
-        self._results.remove_class(STALE_CSS_CLASS)
+    def _display_results(self, results: tuple[str, str, str]) -> None:
+        for output, markup in zip((self._chains, self._comparison, self._results), results, strict=True):
+            output.value = markup
+            output.remove_class(STALE_CSS_CLASS)
         self._purchase_worker.submit(
             self._make_request()
         )  # it is slower, so it must not delay the comparison
@@ -260,28 +274,34 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
 
     def _display_error(self, error: Exception) -> None:
         message = render_message(f"✖ The designs could not be compared: {error}")
-        self._display_results((render_status(message, is_error=True), ""))
+        self._display_results(("", render_status(message, is_error=True), ""))
 
     def html(self) -> str:
-        """Return the static HTML shown in a saved notebook: the diagram and, after an edit, the comparison."""
+        """Return the static HTML shown in a saved notebook: the chains, any edits' comparison, and the diagram."""
+        chains = self._render_chains(self._make_request())
         if len(self._history) == 1:
-            return self.failures.html()
+            return chains + self.failures.html()
         changes = f"<p>Changes: {escape(self.describe_changes())}</p>"
-        return changes + self.compare().render_columns() + self.failures.html()
+        return chains + changes + self.compare().render_columns() + self.failures.html()
 
     def _build(self) -> Sequence[widgets.Widget]:
         sliders, results = super()._build()
+        chain_count = len(list_chains(self.topology))
+        # The height is reserved, so that the diagram does not move under the pointer when the table arrives.
+        self._chains = widgets.HTML(
+            "<p>Summarising the chains …</p>" if chain_count else "",
+            layout={"min_height": f"{_ROW_HEIGHT_PX * (chain_count + 1) if chain_count else 0}px"},
+        )
         self._comparison = widgets.HTML("<p>Comparing the designs …</p>").add_class("meshlab-comparison-box")
         self._purchases = widgets.HTML("<p>Planning the purchases …</p>").add_class("meshlab-purchases")
         self._message = widgets.HTML()
         self._form = ComponentForm(self._apply_fields, self._copy_machine, self._remove_component)
         self._form.set_topology(self.cluster.topology)
         view = self.failures.build_view(
-            self._purchases,
-            self._build_file_controls(),
-            self._comparison,
             self._form.widget,
             self._message,
+            self._build_file_controls(),
+            self._comparison,
             inspect_label="edit",
         )
         diagram = self.failures.diagram
@@ -301,7 +321,7 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
             names="value",
         )
         what_if_toggle.value = self._show_sliders
-        return [view, what_if_toggle, what_if]
+        return [self._chains, view, self._purchases, what_if_toggle, what_if]
 
     def _build_file_controls(self) -> widgets.HBox:
         self._undo_button = widgets.Button(
@@ -312,7 +332,7 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
             str(self.file),
             description="file",
             style={"description_width": "30px"},
-            layout={"width": "auto", "flex": "1 1 auto"},
+            layout={"width": "auto", "min_width": "0", "flex": "1 1 0px"},
         )
         self._save_button = widgets.Button(description="Save", layout={"width": "70px", "flex": "none"})
         self._save_button.on_click(lambda _: self._run_action(self._save_to_typed_file))

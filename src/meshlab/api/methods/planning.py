@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from datetime import date
 
     from meshlab.api.analysis.capacity import Capacity
+    from meshlab.api.analysis.chains import Chains
     from meshlab.api.analysis.cost import Cost
     from meshlab.api.analysis.designs import Comparison, WorkerSizing
     from meshlab.api.analysis.savings import ReplicaHeadroom, Rightsizing
@@ -73,6 +74,29 @@ class PlanningMethods(AnalysedDesign):
         return with_inputs(
             with_tables, usage=usage, prometheus=prometheus, selector=selector, history=history_s
         )
+
+    def chains(self, *, on: date | str | None = None) -> Chains:
+        """Summarise each blockchain workload: replicas, load after a loss, what runs out first, downtime and cost.
+
+        Parameters
+        ----------
+        on
+            The day whose demand counts, and from which growth is projected; by default today.
+
+        Raises
+        ------
+        InputError
+            The date or one of your tables is invalid.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.load("hardened").chains().to_frame()["replicas"].to_dict()
+        {'solana': 2, 'ethereum': 2, 'tron': 2}
+        """
+        from meshlab.api.analysis.chains import Chains
+
+        return Chains(self._prepare_design(), arguments.parse_date(on))
 
     def capacity(
         self,

@@ -18,6 +18,7 @@ from meshlab.model.scheduling.redundancy import first_few
 from meshlab.model.shortages import get_chain_shortages
 from meshlab.model.tables.loading import load_growth_table
 from meshlab.model.tables.metrics import MIN_FREE_FRACTION
+from meshlab.model.units import humanize_size
 from meshlab.planning.capacity.chain_machines import list_unplaced_chains
 from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
 from meshlab.planning.capacity.consumption import ResourceConsumption, sample_consumption
@@ -31,6 +32,7 @@ from meshlab.planning.capacity.forecast import compute_days_left, pick_quantiles
 from meshlab.planning.capacity.headroom import GROWTH, Exhaustion, Headroom, PoolHeadroom
 from meshlab.planning.capacity.present_shortages import iter_present_shortages
 from meshlab.planning.capacity.projection import count_horizon_days, find_headroom
+from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.progress import Progress
 from meshlab.planning.sampling import CONFIDENCE, DEFAULT_SAMPLE_COUNT, GrowthSampler
 
@@ -103,9 +105,7 @@ def _limit_pool(pool: PoolHeadroom, exhaustions: Sequence[Exhaustion], day: date
 
 
 def _describe(item: Exhaustion, day: date) -> str:
-    limit = format_in_unit(item.limit, item.unit)
-    if item.unit == "B" and item.limit >= 1e12 and item.limit % 1e10 == 0:  # disks are sold in decimal units
-        limit = f"{item.limit / 1e12:g} TB"
+    limit = humanize_size(item.limit) if item.unit == "B" else format_in_unit(item.limit, item.unit)
     users = "" if item.users == (item.subject,) else f" for {first_few(item.users)}"
     subject = f"The {item.name} ({limit}{users})"
     if item.date is None:
@@ -118,13 +118,16 @@ def _describe(item: Exhaustion, day: date) -> str:
     return f"{subject} runs out on {item.date}{spread}"
 
 
-def list_exhaustions(design: Topology, day: date, last_day: int, growth: float) -> tuple[Exhaustion, ...]:
-    """Return what may run out within `last_day` days, earliest first, apart from the nodes' CPU and memory.
+def list_exhaustions(
+    design: Topology, day: date, last_day: int, growth: float, *, with_compute: bool = False
+) -> tuple[Exhaustion, ...]:
+    """Return what may run out within `last_day` days, earliest first; CPU and memory only `with_compute`.
 
     The samples are always the same, so that every analysis gives the same dates. A workload counts from its start.
     """
     design = without_workloads(design, [workload.name for workload in list_unplaced_chains(design)])
     sampler = GrowthSampler(load_growth_table(design), DEFAULT_SAMPLE_COUNT, 0, day)
+    traffic_sampler = PriceSampler(DEFAULT_SAMPLE_COUNT, 0, topology=design) if with_compute else None
     starts = {0, *(count_days_until(workload.starts, day) for workload in design.all_workloads)}
     found: dict[tuple[str, str], Exhaustion] = {}
     for start in sorted(start for start in starts if start <= last_day):
@@ -133,7 +136,7 @@ def list_exhaustions(design: Topology, day: date, last_day: int, growth: float) 
             (item.subject, item.resource): item
             for item in iter_present_shortages(topology, day, day + timedelta(start))
         }
-        for consumption in sample_consumption(topology, sampler, None):
+        for consumption in sample_consumption(topology, sampler, traffic_sampler):
             key = (consumption.subject, consumption.resource)
             minimum = shortages.pop(key).needed if key in shortages else 0.0
             scaled = replace(consumption, daily=growth * consumption.daily)

@@ -24,7 +24,7 @@ from meshlab.model.scheduling.compiled import IMPORT_GAP_DESCRIPTIONS
 from meshlab.model.scheduling.placement import place_on_ready_nodes
 from meshlab.model.scheduling.redundancy import first_few
 from meshlab.model.scope import NODES, compute_scope
-from meshlab.model.units import humanize_bandwidth, humanize_bytes
+from meshlab.model.units import humanize_bandwidth, humanize_bytes, humanize_size
 from meshlab.model.volume_layout import DATA_VOLUME, list_data_volumes
 from meshlab.planning.capacity.requirements import RequirementCalculator, ResourceRequirement
 from meshlab.planning.capacity.volume_replicas import ReplicaSpace, compute_replica_space
@@ -256,19 +256,21 @@ def format_users_need(users: Sequence[str]) -> str:
     return f"{first_few(users, 6)} {'needs' if len(users) == 1 else 'need'}"
 
 
-def format_resource_value(resource: str, value: float) -> str:
-    """Format an amount without the resource name: ``48 GiB``, ``3,000``."""
-    if resource in ("memory", "ephemeral-storage") or resource.startswith(("storage", "hugepages")):
+def format_resource_value(resource: str, value: float, available: float = 0.0) -> str:
+    """Format an amount without the resource name: ``48 GiB``, ``3,000``. Storage is in the unit of `available`."""
+    if resource.startswith("storage"):
+        return humanize_size(value, available)
+    if resource in ("memory", "ephemeral-storage") or resource.startswith("hugepages"):
         return humanize_bytes(value)
     if resource in ("network", "uplink", "backup uplink"):
         return humanize_bandwidth(value)
     return f"{humanize_bytes(value)}/s" if resource.startswith("throughput") else f"{value:,g}"
 
 
-def format_resource_amount(resource: str, value: float) -> str:
+def format_resource_amount(resource: str, value: float, available: float = 0.0) -> str:
     """Format an amount with the resource name: ``48 GiB of memory``, ``18.5 cores``, ``3,000 IOPS on xvda``."""
     separator = " " if resource in ("cores", "pods") or resource.startswith("IOPS") else " of "
-    return f"{format_resource_value(resource, value)}{separator}{resource.replace(' of ', ' on ')}"
+    return f"{format_resource_value(resource, value, available)}{separator}{resource.replace(' of ', ' on ')}"
 
 
 def _check_cpu_or_memory(
@@ -348,7 +350,7 @@ def _compare_with_capacity(
     ]
     users = list(dict.fromkeys(users))
     shortfall = (
-        f"{format_users_need(users)} {format_resource_amount(resource, used)}, "
+        f"{format_users_need(users)} {format_resource_amount(resource, used, available)}, "
         f"{subject} has {format_resource_value(resource, available)}"
     )
     reason = "" if used <= available else shortfall
@@ -401,8 +403,8 @@ def _check_storage(
         minimum = calculator.for_system(machine, "disk").least
         if system_disk.size < minimum:
             reason = (
-                f"Talos needs {humanize_bytes(minimum)}, "
-                f"{machine.name}'s {system_disk.name} has {humanize_bytes(system_disk.size)}"
+                f"Talos needs {humanize_size(minimum, system_disk.size)}, "
+                f"{machine.name}'s {system_disk.name} has {humanize_size(system_disk.size)}"
             )
             resource = name_disk_resource("storage", machine, system_disk)
             yield Fit(machine.name, resource, minimum, system_disk.size, False, reason)
@@ -423,12 +425,14 @@ def _check_disk_space(
             unclaimed_bytes = count * calculator.get_unclaimed_bytes(workload, volume)
             needed[workload.name] = needed.get(workload.name, 0.0) + unclaimed_bytes
         storage = calculator.for_storage(workload, volume)
-        request = f"{workload.name} requests {humanize_bytes(storage.asked)} of storage"
+        request = f"{workload.name} requests {humanize_size(storage.asked)} of storage"
         request += "" if volume == DATA_VOLUME else f" for {volume}"
         if 0 < storage.asked < storage.least:
-            recommendations.append(f"{request} but already needs {humanize_bytes(storage.least)}")
+            recommendations.append(
+                f"{request} but already needs {humanize_size(storage.least, storage.asked)}"
+            )
         elif 0 < storage.asked < storage.advised:
-            recommendations.append(f"{request}, recommended: {humanize_bytes(storage.advised)}")
+            recommendations.append(f"{request}, recommended: {humanize_size(storage.advised, storage.asked)}")
         if workload.role and not storage.sources:
             unsized_workloads.append(workload.name)
     requirements = [ResourceRequirement(name, size, 0.0, 0.0) for name, size in needed.items()]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Estimate, Topology
 from meshlab.model.tables.loading import classify_sources, load_growth_table
-from meshlab.model.units import humanize_bytes
+from meshlab.model.units import humanize_size
 from meshlab.planning.capacity.consumption import DAY_S, ResourceConsumption, sample_consumption
 from meshlab.planning.capacity.fits import format_users_need
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT, GrowthSampler
@@ -63,7 +63,7 @@ class Resource:
 
         def format_amount(value: float) -> str:
             if self.unit == "B":
-                return humanize_bytes(value)
+                return humanize_size(value, self.limit)
             return f"{value / 1e6:.4g} Mbps" if self.unit == "bps" else f"{value:.4g}"
 
         preposition = "" if self.unit == self.resource else "of "

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from meshlab.model.scheduling.redundancy import Loss
     from meshlab.planning.advise import Advice
     from meshlab.planning.capacity import Fit, Recovery
+    from meshlab.planning.chains import ChainSummary
     from meshlab.planning.cost import CostItem
     from meshlab.planning.explore.sizing import Sizing
     from meshlab.planning.latency import CommitLatency, Latency
@@ -62,6 +63,7 @@ class Answers:
     losses: tuple[Loss, ...] = ()
     schedule: Schedule | None = None
     savings: Savings | None = None
+    chains: tuple[ChainSummary, ...] = ()
 
     @property
     def downtime_minutes(self) -> float:
@@ -163,6 +165,7 @@ def _analyse(design: Topology, settings: _Settings, steps: StepCounter, step_pre
     from meshlab.planning.advise import advise
     from meshlab.planning.capacity import fits, recoveries
     from meshlab.planning.capacity.dated_demand import without_planned
+    from meshlab.planning.chains import summarize_chains
     from meshlab.planning.cost import monthly_cost
     from meshlab.planning.explore.sizing import size_workers
     from meshlab.planning.latency import REQUESTS, NoSuchRequest, commit_latency, latency
@@ -209,4 +212,5 @@ def _analyse(design: Topology, settings: _Settings, steps: StepCounter, step_pre
         advice=advise(topology, topology.not_ready),
         sizing=sizing,
         losses=sizing.losses,
+        chains=summarize_chains(design, settings.day, settings.growth, services),
     )

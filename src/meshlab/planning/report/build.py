@@ -90,6 +90,11 @@ def _describe_settings(results: Answers, sources: Sources, note: str) -> Line:
         changes = numbered(
             f", changed: {note}", sources.basis("asked", sources.cite_setting("changes", note))
         )
+    for step in results.topology.demand:
+        text = f"demand x {step.scale:g} from {step.at}"
+        changes += numbered(
+            f", {text}", sources.basis("asked", sources.cite_spec(f"demand, {step.at}", text))
+        )
     omission = (
         " Figures are left out for a cluster of this size; in Python, each result's `plot()` draws its own."
     )

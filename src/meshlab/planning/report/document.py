@@ -122,7 +122,7 @@ class Risk:
 class Verdict:
     """One key result. `question` is its stable key, and `mark` the verdict, such as ``● yes``.
 
-    Pages label the result with `topic`. If that is empty, they show it in the summary's headline or risks instead.
+    Pages label the result with `topic`. If that is empty, they leave it out of the key results.
     """
 
     question: str
@@ -139,6 +139,8 @@ class Summary:
     details: tuple[Line, ...] = ()
     risks: tuple[Risk, ...] = ()
     verdicts: tuple[Verdict, ...] = ()
+    chains: Table | None = None
+    """One row for each blockchain workload. It comes before the answer."""
 
     def list_rows(self) -> list[list[str]]:
         """Return the question, verdict and answer of each key result."""

@@ -6,8 +6,14 @@ from meshlab.planning.report.document import Summary, to_plain_text
 
 
 def format_summary(summary: Summary, *, brief: bool = False) -> list[str]:
-    """Return the lines of the answer, the main risks and, unless `brief`, the key results."""
+    """Return the lines of the answer, the chains, the main risks and, unless `brief`, the key results."""
     lines = [to_plain_text(line) for line in summary.headline]
+    for name, *cells in summary.chains.rows if summary.chains else ():
+        replicas, load, limit, downtime, cost = map(to_plain_text, cells)
+        lines.append(
+            f"  {to_plain_text(name)}: replicas {replicas}; load after a loss {load}; runs out {limit}; "
+            f"down {downtime} min/year; {cost} USD/month"
+        )
     lines += [f"  {to_plain_text(line)}" for line in summary.details]
     if summary.risks:
         lines += ["", "Main risks"]

@@ -131,6 +131,11 @@ class FailurePanel(Panel):
         states, workloads = compute_service_and_workload_states(topology, failed, stopped)
         pods = workloads if topology.applications else ()
         self._workload_states = {workload.name: workload for workload in pods}
+        self._loads = {
+            chain.name: f"{'✖ overloaded, ' if chain.is_overloaded else ''}{100 * chain.load:,.0f} % at the peak"
+            for chain in workloads
+            if chain.load is not None
+        }
         self._worker_outage = describe_worker_outage(topology, failed)
         self._unknown_services = find_unknown_services(topology, states, pods)
         return states
@@ -148,12 +153,14 @@ class FailurePanel(Panel):
         impact = {
             name: self._workload_states[name].harm if name in self._workload_states else () for name in rows
         }
-        return [rows[name] for name in most_affected(self.topology, impact)]
+        chains = {workload.name for workload in self.topology.all_workloads if workload.is_blockchain}
+        names = sorted(most_affected(self.topology, impact), key=lambda name: name not in chains)
+        return [rows[name] for name in names]
 
     def _describe_margin(self, name: str) -> str:
         group = next((candidate for candidate in self.topology.raft_groups if candidate.name == name), None)
         if group is None:
-            return str(self._workload_states.get(name, ""))
+            return "; ".join(filter(None, (str(self._workload_states.get(name, "")), self._loads.get(name))))
         connected = count_connected(self.topology, self._get_diagram_states(), self.voters_up(group))
         margin = connected - group.quorum
         if margin < 0:
@@ -209,7 +216,8 @@ class FailurePanel(Panel):
             for name, state, margin in self._select_most_affected()
         ]
         caption = f"{self._describe_failures()}: {self._worker_outage or 'steady state after failover'}"
-        columns = ["service", "state", "quorum or pods" if self._workload_states else "quorum"]
+        detail = "quorum or pods" if self._workload_states else "quorum or load" if self._loads else "quorum"
+        columns = ["service", "state", detail]
         omitted = describe_omitted(len(self.states) - len(rows), ".verdicts()")
         return (
             html_table("meshlab-verdicts", caption, columns, rows)
@@ -254,7 +262,7 @@ class FailurePanel(Panel):
 
     @synchronized
     def build_view(self, *controls: widgets.Widget, inspect_label: str = "inspect") -> widgets.Widget:
-        """Create the table and the diagram. A panel that embeds them can put its `controls` above the table."""
+        """Create the table and the diagram. A panel that embeds them can put its `controls` below the table."""
         import ipywidgets as widgets
 
         self.diagram = Diagram(self.topology, on_toggle=self._toggle, inspect_label=inspect_label)
@@ -262,7 +270,7 @@ class FailurePanel(Panel):
         reset_button = widgets.Button(description="Clear all failures", layout={"width": "max-content"})
         reset_button.on_click(lambda _: self.reset())
         self._refresh()
-        return build_split([*controls, self._verdicts, reset_button], self.diagram)
+        return build_split([self._verdicts, reset_button, *controls], self.diagram)
 
     def _refresh(self) -> None:
         if self.diagram is not None:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, cast
 from meshlab.model.sanitize import join_truncated
 from meshlab.planning.explore.formatting import format_failure_share
 from meshlab.planning.report.answers import Answers
+from meshlab.planning.report.chapters.availability import describe_main_cause
 from meshlab.planning.report.formatting import (
     DAYS,
     MOST_YEARS,
@@ -126,11 +127,7 @@ def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | No
         mid = max(floor_minutes, result.downtime_minutes_per_year)
         ax.plot([low, high], [y, y], color=_FILL_COLOUR, lw=7, solid_capstyle="butt", zorder=2)
         ax.plot([mid], [y], "D", color=style.TEXT_COLOUR, ms=5.5, zorder=3)
-        # An eviction delay is named after its component, which is in the same cut set.
-        causes = dict.fromkeys(
-            event.split()[0] for cut_set in result.cut_sets[:1] for event in cut_set.events
-        )
-        cause = _truncate(" and ".join(causes) or "none", 26)
+        cause = _truncate(describe_main_cause(result), 26)
         _annotate_row(ax, y, f"{minutes(result.downtime_minutes_per_year)} min, cause: {cause}")
     ax.set_xscale("log")
     ax.set_xlim(floor_minutes, max(1000.0, 2 * max(result.interval[1] for result in ranked) * 525_960))

@@ -2,9 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from dataclasses import replace
+from datetime import date, timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from meshlab.planning.capacity.headroom import GROWTH, Exhaustion
+from meshlab.model.chain_load import build_chain_load
+from meshlab.model.units import is_decimal_size
+from meshlab.planning.capacity.demand import RESOURCES
+from meshlab.planning.capacity.exhaustion import list_exhaustions
+from meshlab.planning.capacity.headroom import Exhaustion
+from meshlab.planning.capacity.overloads import REQUEST_LOAD, Overload, find_planned_loss
+from meshlab.planning.chains import find_first_limits, list_chains
 from meshlab.planning.usage.sample import SAMPLE_USAGE_NOTE
 from meshlab.views import style
 
@@ -20,43 +30,122 @@ _REQUESTS_COLOUR = "#0072b2"
 _LIMIT_COLOUR = "#b3261e"
 _FIX_COLOUR = "#007a58"
 _CAPTION = "Totals. The date comes from scheduling each pod, so it can precede the crossing."
-_RATE_UNITS = {"bps": ("Gbps", 1e9), "B/s": ("MiB/s", 2**20), "IOPS": ("IOPS", 1)}
-_MAX_EXHAUSTIONS = 4
+_RATE_UNITS = {"bps": ("Gbps", 1e9), "B/s": ("MiB/s", 2**20)}
+_MAX_LIMITS = 5
 
 
 def plot_purchases(
     sizing: Sizing, schedule: Schedule, totals: PoolTotals | None, ax: Axes | None = None
 ) -> Figure:
-    """Draw a panel for each of the first limits and one for the bill; on `ax`, only the first limit."""
+    """Draw a panel for each limit, earliest first, and one for the bill; on `ax`, only the first limit."""
     from matplotlib.figure import Figure
 
-    is_sample = SAMPLE_USAGE_NOTE in sizing.demand.topology.inputs.notes
-    exhaustions = sizing.headroom.exhaustions[:_MAX_EXHAUSTIONS]
-    if ax is not None and sizing.headroom.first_limit.limited_by == GROWTH:
-        _draw_exhaustion(ax, exhaustions[0], schedule)
+    draw_pool = partial(
+        plot_pool_capacity,
+        totals,
+        is_sample=SAMPLE_USAGE_NOTE in sizing.demand.topology.inputs.notes,
+        schedule=schedule,
+    )
+    # An overloaded chain ends its pool's N+1 capacity, and has a panel of its own.
+    pool_end = totals.pool.date if totals and totals.pool.limited_by != REQUEST_LOAD else None
+    overloads = sizing.headroom.overloads
+    exhaustions, end = _choose_exhaustions(sizing, has_other_limit=bool(pool_end or overloads))
+    limits: list[tuple[date | None, Callable[[Axes], object]]] = [
+        *((item.date, partial(_draw_overload, item, sizing, schedule)) for item in overloads),
+        *((item.date, partial(_draw_exhaustion, item, replace(schedule, end=end))) for item in exhaustions),
+    ]
+    if not limits:
+        return draw_pool(ax)
+    if pool_end or (totals and not list_chains(sizing.demand.design)):
+        limits.append((pool_end, draw_pool))
+    drawings = [draw for _, draw in sorted(limits, key=lambda limit: limit[0] or date.max)][:_MAX_LIMITS]
+    if ax is not None:
+        drawings[0](ax)
         return cast("Figure", ax.figure)
-    if ax is not None or not exhaustions:
-        return plot_pool_capacity(totals, ax, is_sample=is_sample, schedule=schedule)
-    count = len(exhaustions) + bool(totals) + bool(schedule.usd_today)
+    count = len(drawings) + bool(schedule.usd_today)
     rows = (count + 1) // 2
     figure = Figure(figsize=(10, 2.4 * rows), layout="constrained")
     panels = [figure.add_subplot(rows, min(count, 2), number + 1) for number in range(count)]
-    for panel, item in zip(panels, exhaustions, strict=False):
-        _draw_exhaustion(panel, item, schedule)
-    if totals:
-        plot_pool_capacity(totals, panels[len(exhaustions)], is_sample=is_sample, schedule=schedule)
+    for draw, panel in zip(drawings, panels, strict=False):
+        draw(panel)
     if schedule.usd_today:
         _draw_bill(panels[-1], schedule)
         panels[-1].set_title("Monthly bill", loc="left", fontsize=11)
     for panel in panels:
         panel.set_xlabel("")
-        panel.legend(fontsize=8, frameon=False, loc="best", ncols=2)
+        panel.legend(fontsize=8, edgecolor="none", framealpha=0.85, loc="best", ncols=2)
     return figure
 
 
-def _draw_exhaustion(ax: Axes, item: Exhaustion, schedule: Schedule) -> None:
-    unit, scale = ("TB", 1e12) if item.limit >= 5e11 else ("GiB", 2**30)
-    unit, scale = _RATE_UNITS.get(item.unit, (unit, scale))
+def _choose_exhaustions(sizing: Sizing, *, has_other_limit: bool) -> tuple[list[Exhaustion], date]:
+    """Return the limits to draw, earliest first, and the last day of their forecast.
+
+    That is the horizon. If nothing runs out by then, it lies just after the day on which a chain first does.
+    """
+    design, day, growth = sizing.demand.design, sizing.day, sizing.demand.growth_factor
+    chains = {chain.name for chain in list_chains(design)}
+    end = sizing.end
+    items = list(sizing.headroom.exhaustions)
+    if chains:
+        forecasts = list_exhaustions(design, day, (end - day).days, growth, with_compute=True)
+        # The pool's panel covers the CPU and memory of nodes.
+        items = [item for item in forecasts if item.resource not in RESOURCES or item.subject in chains]
+    if chains and not items and not has_other_limit:
+        dates = [limit.date for limit in find_first_limits(design, day, growth).values()]
+        if dates:
+            end = max(end, min(dates) + timedelta((min(dates) - day).days // 4))
+            forecasts = list_exhaustions(design, day, (end - day).days, growth, with_compute=True)
+            items = [item for item in forecasts if item.date]
+    distinct: dict[object, Exhaustion] = {}
+    for item in items:  # replicas on equal machines share a panel
+        distinct.setdefault((item.resource, item.users, item.limit, item.date), item)
+    return list(distinct.values()), end
+
+
+def _choose_unit(item: Exhaustion) -> tuple[str, float]:
+    """Return the unit of an axis and its size. Bytes are in the kind of unit in which the limit was typed."""
+    if item.unit != "B":
+        return _RATE_UNITS.get(item.unit, (item.unit, 1))
+    if is_decimal_size(item.limit):
+        return ("TB", 1e12) if item.limit >= 1e12 else ("GB", 1e9)
+    return ("TiB", 2**40) if item.limit >= 2**40 else ("GiB", 2**30)
+
+
+def _draw_overload(item: Overload, sizing: Sizing, schedule: Schedule, ax: Axes) -> None:
+    """Draw a chain's peak against what its replicas serve after a loss; in replicas if only CPU use is known."""
+    design = sizing.demand.design
+    low, mid, high = (
+        build_chain_load(
+            design, design.workload(item.workload), schedule.day, quantile, sizing.demand.growth_factor
+        )
+        for quantile in (0.05, 0.5, 0.95)
+    )
+    scale = mid.replica_limit or 1.0
+    offsets = range((schedule.end - schedule.day).days + 1)
+    days: Any = [schedule.day + timedelta(offset) for offset in offsets]
+    curves = [[scale * (load.count_busy_replicas(n) or 0.0) for n in offsets] for load in (low, mid, high)]
+    ax.fill_between(days, curves[0], curves[2], color=_REQUESTS_COLOUR, alpha=0.18, lw=0)
+    ax.plot(days, curves[1], color=_REQUESTS_COLOUR, lw=1.8, label="peak")
+    limits = [scale * find_planned_loss(design, mid)[0]]
+    ax.axhline(limits[0], color=_LIMIT_COLOUR, lw=1.6, label="limit after a loss" if item.domain else "limit")
+    for order in schedule.orders:
+        design = order.change.apply_to_machines(design)
+        limits.append(scale * find_planned_loss(design, mid)[0])
+    _draw_orders_and_date(ax, schedule, limits, item.date)
+    ax.set_title(f"Requests to {item.workload}"[:60], loc="left", fontsize=11, parse_math=False)
+    _finish_axes(ax, "requests per second" if mid.replica_limit else "replicas")
+
+
+def _draw_orders_and_date(ax: Axes, schedule: Schedule, limits: list[float], day: date | None) -> None:
+    """Draw the limit after each order, if any raises it, and the day on which today's limit is reached."""
+    if limits[-1] != limits[0]:
+        _draw_steps(ax, schedule, limits, "limit with the orders")
+    if day:
+        ax.axvline(cast("Any", day), color=style.TEXT_COLOUR, lw=1.2, ls=":", label=f"runs out: {day}")
+
+
+def _draw_exhaustion(item: Exhaustion, schedule: Schedule, ax: Axes) -> None:
+    unit, scale = _choose_unit(item)
     days: Any = [schedule.day, schedule.end]
     low, mid, high = ([a / scale, b / scale] for a, b in zip(item.used, item.used_at_end, strict=True))
     ax.fill_between(days, low, high, color=_REQUESTS_COLOUR, alpha=0.18, lw=0)
@@ -70,16 +159,10 @@ def _draw_exhaustion(ax: Axes, item: Exhaustion, schedule: Schedule) -> None:
             if upgrade.subject == item.subject and item.resource in upgrade.resources
         )
         limits.append(next(new_limits, limits[-1]))
-    if limits[-1] != limits[0]:
-        _draw_steps(ax, schedule, limits, "limit with the orders")
-    if item.date:
-        ax.axvline(
-            cast("Any", item.date), color=style.TEXT_COLOUR, lw=1.2, ls=":", label=f"runs out: {item.date}"
-        )
+    _draw_orders_and_date(ax, schedule, limits, item.date)
     users = "" if item.users == (item.subject,) else f" ({', '.join(item.users[:3])})"
-    ax.set_title(
-        f"{item.name[0].upper()}{item.name[1:]}{users}"[:60], loc="left", fontsize=11, parse_math=False
-    )
+    name = item.name.replace("cores of", "CPU of")
+    ax.set_title(f"{name[0].upper()}{name[1:]}{users}"[:60], loc="left", fontsize=11, parse_math=False)
     _finish_axes(ax, unit)
 
 

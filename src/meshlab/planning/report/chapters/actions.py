@@ -17,6 +17,7 @@ from meshlab.planning.report.document import Line, Number, Risk, Section, Senten
 TITLE = "Recommended changes"
 MAX_ACTIONS = 8
 NOT_PRICED = "not priced"
+PLACE_ORDERS = "Place the orders of the purchase schedule"
 
 
 def build_section(
@@ -50,7 +51,8 @@ def _propose_n_plus_one_fix(results: Answers, sources: Sources) -> Iterator[Row]
         price = (
             Number(formatting.format_cost_change(fix.monthly, is_lower_bound=bool(fix.unpriced)), basis),
         )
-    yield numbered(formatting.capitalise(fix.description), basis), numbered(results.sizing.goal, basis), price
+    action = PLACE_ORDERS if results.schedule else formatting.capitalise(fix.description)
+    yield numbered(action, basis), numbered(results.sizing.goal, basis), price
 
 
 def _propose_searched_design(results: Answers, exploration: Exploration, sources: Sources) -> Iterator[Row]:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.availability import availability_notes
 from meshlab.availability.exact.services import MINUTES_PER_YEAR
+from meshlab.availability.trees.restarts import is_restart
 from meshlab.model.sanitize import join_truncated
 from meshlab.planning.explore.formatting import describe_summed_services
 from meshlab.planning.explore.measures import list_summed_services
@@ -44,7 +45,7 @@ def describe_main_cause(service: ServiceAvailability) -> str:
 
 def _describe_events(events: Iterable[str]) -> str:
     # An eviction delay is named after its component, which is in the same cut set.
-    names = list(dict.fromkeys(event.split()[0] for event in events))
+    names = list(dict.fromkeys(event if is_restart(event) else event.split()[0] for event in events))
     return (
         " and ".join(names)
         if len(names) <= _MAX_NAMED_EVENTS

@@ -146,7 +146,9 @@ def _assess_fits(fits: Sequence[Fit]) -> str:
 def _format_demand(fit: Fit) -> str:
     if not fit.available:
         return "unknown"
-    used, available = (format_resource_value(fit.resource, value) for value in (fit.used, fit.available))
+    used, available = (
+        format_resource_value(fit.resource, value, fit.available) for value in (fit.used, fit.available)
+    )
     return f"{used} of {available}, {100 * get_utilisation(fit):.0f} %"
 
 

@@ -22,7 +22,6 @@ def build_section(results: Answers, sources: Sources) -> Section | None:
     measures: dict[str, Callable[[Answers, Sources], Line]] = {
         "N+1 capacity": _format_n_plus_one,
         "USD per month (p05 to p95)": _format_cost,
-        "all services, downtime per year": availability.format_total_downtime,
         "first to run out": _format_first_runout,
         "does not fit": _format_shortfalls,
     }

@@ -7,6 +7,12 @@ from collections.abc import Container
 from meshlab.planning.report.document import Method
 
 METHODS = {
+    "chains": Method(
+        "Load and cost of a chain",
+        "The load after a loss is the peak request rate divided by what the other replicas can serve. A chain's "
+        "cost is the share of its machines that it requests, plus its volumes. Idle capacity, the control plane and "
+        "the network are only in the total.",
+    ),
     "availability": Method(
         "Exact availability",
         "Each service's dependencies are compiled into a binary decision diagram and evaluated exactly. A "

@@ -50,7 +50,7 @@ def _get_basis(recovery: Recovery, sources: Sources) -> Basis:
         boot = sources.cite_parameter(f"machine.{last_voter}.boot")
         return sources.basis("recovery", boot, *rows, *sources.cite_links())
     role = topology.workload(recovery.workload).role
-    names = [f"{role}.catch-up", f"{role}.resync", f"{role}.block-time"]
+    names = [f"{role}.catch-up", f"{role}.consensus-catch-up", f"{role}.resync", f"{role}.block-time"]
     if "disk" in recovery.after:
         names = ["disk.replace", f"{role}.resync"]
     return sources.basis("chain-recovery", *map(sources.cite_parameter, names))

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.tables.loading import load_prices
 from meshlab.planning.capacity.headroom import GROWTH
+from meshlab.planning.capacity.overloads import REQUEST_LOAD
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters import capacity
@@ -90,12 +91,12 @@ def _list_tables(
     yield (
         "N+1 capacity by node pool, earliest end first",
         ("pool", "nodes", "N+1 capacity", "limit", "fix"),
-        [_format_pool(pool) for pool in sizing.pools],
+        [_format_pool(pool, sizing) for pool in sizing.pools],
     )
     yield (
-        f"Changes that give {sizing.goal}",
+        f"Changes that give {sizing.goal}, other than the purchase schedule",
         ("change", "cost"),
-        [(option.description, option.price) for option in sizing.options[:_MAX_OPTIONS]],
+        [(option.description, option.price) for option in sizing.options[1:_MAX_OPTIONS]],
     )
     yield (
         "Exceptions: pods that the N+1 answer does not cover",
@@ -125,10 +126,15 @@ def _list_tables(
     )
 
 
-def _format_pool(pool: PoolSizing) -> tuple[str, ...]:
+def _format_pool(pool: PoolSizing, sizing: Sizing) -> tuple[str, ...]:
     headroom = pool.headroom
     limit = f"{headroom.resource}, by {headroom.limited_by}" if headroom.resource else ""
+    is_scheduled = (
+        headroom.limited_by == GROWTH
+        or (pool.fix and not pool.is_optional)
+        or (headroom.limited_by == REQUEST_LOAD and sizing.request_changes)
+    )
     fix = f"{pool.fix.description} ({pool.fix.price})" if pool.fix else pool.advice
-    if headroom.limited_by == GROWTH:
+    if is_scheduled:
         fix = "see the purchase schedule"
     return headroom.name, str(len(headroom.machines)), describe_status(headroom), limit, fix

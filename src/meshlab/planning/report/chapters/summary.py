@@ -7,10 +7,11 @@ from itertools import accumulate
 from typing import TYPE_CHECKING
 
 from meshlab.planning.capacity.demand import RESOURCES
+from meshlab.planning.chains import list_unknown_inputs
 from meshlab.planning.explore import Exploration
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
-from meshlab.planning.report.chapters import capacity, cost, redundancy, verdict
+from meshlab.planning.report.chapters import capacity, chains, cost, redundancy, verdict
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.chapters.tables import build_row
 from meshlab.planning.report.document import (
@@ -33,10 +34,10 @@ from meshlab.planning.usage.sample import SAMPLE_USAGE_NOTE
 
 if TYPE_CHECKING:
     from meshlab.planning.explore.sizing import Sizing
-    from meshlab.planning.purchasing.schedule import Order
+    from meshlab.planning.purchasing.schedule import Order, Schedule
 
 MAX_MAIN_RISKS = 3
-_MAX_PAGE_WORDS = 340
+_MAX_PAGE_WORDS = 325
 """With its title and headings, the first page then has fewer than 400 words."""
 _MAX_LINE_WORDS = 35
 _WORDS_PER_ROW = 7
@@ -60,10 +61,9 @@ def summarise(
         headline = [answer, fix] if fix_mark == verdict.NEEDED else [answer]
         if results.schedule and results.schedule.next_order and len(results.schedule.orders) > 1:
             headline = [answer, numbered(formatting.to_sentence(results.schedule.next_order), basis)]
-        details = [
-            numbered(formatting.to_sentence(line), basis)
-            for line in (*_list_purchase_lines(results), *_list_details(sizing))
-        ]
+        unknown_inputs = list_unknown_inputs(results.topology, results.chains)
+        lines = dict.fromkeys((*_list_purchase_lines(results), *_list_details(sizing), *unknown_inputs))
+        details = [numbered(formatting.to_sentence(line), basis) for line in lines]
         verdicts = [
             Verdict(
                 "Is there N+1 capacity?",
@@ -78,18 +78,30 @@ def summarise(
         verdict.assess_priority(results, risks, fix, sources),
         *verdict.list_verdicts(results, sources, exploration),
     ]
-    return Summary(tuple(headline), tuple(details), tuple(risks[:MAX_MAIN_RISKS]), tuple(verdicts))
+    return Summary(
+        tuple(headline),
+        tuple(details),
+        tuple(risks[:MAX_MAIN_RISKS]),
+        tuple(verdicts),
+        chains.build_table(results, sources),
+    )
+
+
+def _list_order_lines(schedule: Schedule) -> list[str]:
+    """Return the first orders other than that in the headline, or the deadline of the only one."""
+    if len(schedule.orders) == 1:
+        return [f"Order by {schedule.orders[0].order_by}"] if schedule.next_order else []
+    others = [order for order in schedule.orders if f": {order.description} (" not in schedule.next_order]
+    lines = [str(order) for order in others[:_MAX_LISTED_ORDERS]]
+    if more := len(others[_MAX_LISTED_ORDERS:]):
+        lines.append(f"The purchase schedule has {formatting.counted(more, 'more order')}")
+    return lines
 
 
 def _list_purchase_lines(results: Answers) -> Iterator[str]:
     """Yield the deadlines, the total, how long the budget lasts, and the savings."""
     if schedule := results.schedule:
-        if len(schedule.orders) > 1:
-            yield from map(str, schedule.orders[:_MAX_LISTED_ORDERS])
-            if more := len(schedule.orders[_MAX_LISTED_ORDERS:]):
-                yield f"The purchase schedule has {formatting.counted(more, 'more order')}"
-        elif schedule.next_order:
-            yield f"Order by {schedule.orders[0].order_by}"
+        yield from _list_order_lines(schedule)
         yield from schedule.notes
     if savings := results.savings:
         yield savings.summary + (
@@ -101,11 +113,12 @@ def _list_purchase_lines(results: Answers) -> Iterator[str]:
         yield SAMPLE_USAGE_NOTE
 
 
-def _build_order_table(caption: str, orders: Sequence[Order], basis: Basis) -> Table:
+def _build_order_table(caption: str, orders: Sequence[Order], basis: Basis, headline: str = "") -> Table:
+    """Return a row for each order. One that the `headline` describes is not described again."""
     rows = []
     for order in orders:
         bill = "unknown" if order.usd_per_month is None else f"{order.usd_per_month:,.0f}"
-        change = order.description + (
+        change = ("as above" if f": {order.description} (" in headline else order.description) + (
             f" (about {order.change.purchase:,.0f} USD)" if order.change.purchase else ""
         )
         rows.append(build_row((str(order.order_by), str(order.needed_by), change, bill), basis))
@@ -128,7 +141,13 @@ def build_sections(summary: Summary, results: Answers, sources: Sources) -> tupl
     page: list[Block] = [
         Sentence(_shorten(line, _MAX_LINE_WORDS + 10), lead=True) for line in summary.headline
     ]
-    appendix: list[Block] = [ItemList(summary.details)] if summary.details else []
+    headline = " ".join(to_plain_text(block.line) for block in page if isinstance(block, Sentence))
+    tabulated = (
+        list(map(formatting.to_sentence, _list_order_lines(results.schedule))) if results.schedule else []
+    )
+    details = tuple(line for line in summary.details if to_plain_text(line) not in tabulated)
+    appendix: list[Block] = [ItemList(details)] if details else []
+    chain_cells = [cell for row in summary.chains.rows for cell in row] if summary.chains else []
     closing: list[Block] = []
     lines = results.schedule.notes if results.schedule else []
     if SAMPLE_USAGE_NOTE in results.topology.inputs.notes:
@@ -141,16 +160,19 @@ def build_sections(summary: Summary, results: Answers, sources: Sources) -> tupl
     if risks:
         closing += [Heading("Main risks"), ItemList(risks, is_ordered=True)]
     if orders := results.schedule and results.schedule.orders:
-        used = sum(len(to_plain_text(line).split()) for line in (*summary.headline, *money, *risks))
+        used = sum(
+            len(to_plain_text(line).split()) for line in (*chain_cells, *summary.headline, *money, *risks)
+        )
         totals = accumulate(len(order.description.split()) + _WORDS_PER_ROW for order in orders)
         count = sum(used + words <= _MAX_PAGE_WORDS for words in totals)
-        table = _build_order_table("Purchase schedule, dated for fast growth", orders, basis)
+        caption_text = "Purchase schedule, dated for fast growth"
         if count < len(orders):
-            appendix.append(table)
-            table = _build_order_table(
-                f"The first {count} of {len(orders)} orders; the appendix has all", orders[:count], basis
-            )
-        page += [table] if count else []
+            rest = f"{caption_text}, continued" if count else caption_text
+            appendix.append(_build_order_table(rest, orders[count:], basis))
+            caption_text = f"The first {count} of {len(orders)} orders; the appendix has the rest"
+        page += [_build_order_table(caption_text, orders[:count], basis, headline)] if count else []
+    if summary.chains:
+        page.insert(0, summary.chains)
     rows = tuple(((item.topic,), item.mark, item.answer) for item in summary.verdicts if item.topic)
     caption = ("Key results; each number links to its method and its sources",)
     key_results = Table(caption, ("question", "verdict", "answer"), rows)

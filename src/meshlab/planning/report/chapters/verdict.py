@@ -39,6 +39,9 @@ def list_verdicts(results: Answers, sources: Sources, exploration: Exploration |
     """Return the verdicts that apply to this design."""
     scope = compute_scope(results.topology)
     search_result = _assess_search(results, exploration, sources) if exploration else None
+    speed = _assess_latency(results, sources)
+    # The control plane's latencies matter to the reader only if they are a problem.
+    speed_topic = "Fast enough" if speed and speed[0] in (BAD, AT_RISK) else ""
     # The question, the topic, the result, and the gaps of an import that could change the result.
     rows = (
         ("Is it big enough?", "Enough capacity today", _assess_capacity(results, sources), scope.missing),
@@ -50,7 +53,7 @@ def list_verdicts(results: Answers, sources: Sources, exploration: Exploration |
             _assess_quorums(results, sources),
             scope.reasons(NODES, NODE_STATES),
         ),
-        ("Is it fast enough?", "Fast enough", _assess_latency(results, sources), ()),
+        ("Is it fast enough?", speed_topic, speed, ()),
         ("At what price?", "Monthly cost", _assess_cost(results, sources), scope.reasons(NODES)),
         ("Which design?", "Best design", search_result, scope.missing),
     )
@@ -189,19 +192,18 @@ def _assess_availability(results: Answers, sources: Sources) -> Assessment | Non
     if names := [formatting.service(name) for name in results.services_down]:
         text = f"Unavailable without any further failure: {formatting.join_names(names)}"
         return BAD, numbered(text, sources.get_count_basis())
-    worst = max(services, key=lambda service: round(service.unavailability, 14))
+    chains = [row.availability for row in results.chains if row.availability]
+    worst = max(chains or services, key=lambda service: round(service.unavailability, 14))
     if worst.unknown:
         return UNKNOWN, ("The spec has no failure rates (`fails`, `repair`)",)
     answer: Line = (
-        f"{formatting.service(worst.service)} has the most downtime: ",
+        f"{formatting.service(worst.service)} has the most downtime{' of the chains' if chains else ''}: ",
         Number(availability.format_downtime(worst), availability.get_service_basis(worst, sources)),
         " per year",
     )
     if worst.cut_sets:
         cause = f", mainly from failures of {availability.describe_main_cause(worst)}"
         answer += numbered(cause, availability.get_service_basis(worst, sources))
-    if len(services) > 1:
-        answer += (". All services together have ", *availability.format_total_downtime(results, sources))
     if results.topology.not_ready:
         answer += (", once the NotReady nodes are repaired",)
     if any(len(cut_set.events) == 1 for service in services for cut_set in service.cut_sets[:1]):

@@ -1,0 +1,93 @@
+"""The result of `Cluster.chains`: one row for each blockchain workload."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import date
+from typing import TYPE_CHECKING
+
+from meshlab.api.result import Result, build_frame, format_name_list
+from meshlab.model import Topology
+from meshlab.model.scope import compute_scope
+from meshlab.planning.capacity.dated_demand import list_planned
+from meshlab.planning.chains import HEADINGS, list_unknown_inputs, summarize_chains
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+_METHOD_NOTES = (
+    "Load after a loss is the peak load of the replicas that the worst single loss leaves. Dates assume median growth.",
+    'A chain\'s cost is the share of its machines that it requests. `cost(by="workload")` adds idle and shared costs.',
+)
+
+
+class Chains(Result):
+    """Each chain's replicas, load after a loss, first limit, downtime and cost. Returned by `Cluster.chains`."""
+
+    def __init__(self, design: Topology, day: date) -> None:
+        self._design = design
+        self._day = day
+        self._rows = summarize_chains(design, day)
+
+    @property
+    def title(self) -> str:
+        if not self._rows:
+            return "The cluster runs no blockchain node"
+        problems = {
+            "One loss stops": [row for row in self._rows if row.workload.replicas < 2],
+            "One loss overloads": [
+                row for row in self._rows if row.workload.replicas > 1 and row.is_overloaded_by_a_loss
+            ],
+            "The load after a loss is unknown for": [
+                row for row in self._rows if row.workload.replicas > 1 and row.load_after_loss is None
+            ],
+        }
+        sentences = [
+            f"{text} {format_name_list(row.workload.name for row in rows)}"
+            for text, rows in problems.items()
+            if rows
+        ]
+        return ". ".join(sentences) or "Every chain carries its peak load after the loss of a replica"
+
+    @property
+    def notes(self) -> Sequence[str]:
+        planned = [workload for workload in list_planned(self._design, self._day) if workload.is_blockchain]
+        return (
+            *(f"{text}." for text in list_unknown_inputs(self._design, self._rows)),
+            *(f"{chain.name} is left out until it starts on {chain.starts}." for chain in planned),
+            *compute_scope(self._design).notes,
+            *(_METHOD_NOTES if self._rows else ()),
+        )
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return one row per chain. An unknown value is missing.
+
+        ``load_after_loss`` is 1.0 at full load, and infinite if a chain with requests has no other replica.
+        ``limited_by`` runs out first, on the date ``runs_out``; that is missing if nothing does within 20 years.
+        """
+        rows = (
+            (
+                row.workload.name,
+                row.workload.replicas,
+                row.load_after_loss,
+                row.limit and row.limit.date,
+                row.downtime_min_per_year,
+                row.usd_per_month,
+                row.limit_name,
+            )
+            for row in self._rows
+        )
+        columns = {
+            "workload": str,
+            "replicas": int,
+            "load_after_loss": float,
+            "runs_out": "datetime64[s]",
+            "downtime_min_per_year": float,
+            "usd_per_month": float,
+            "limited_by": str,
+        }
+        return build_frame(rows, columns)
+
+    def _display_frame(self) -> pd.DataFrame:
+        rows = ((row.workload.name, *row.format_cells()) for row in self._rows)
+        return build_frame(rows, dict.fromkeys(("chain", *HEADINGS), str))

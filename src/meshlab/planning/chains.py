@@ -1,0 +1,188 @@
+"""One row for each blockchain workload, from the capacity, availability and cost analyses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import date
+from typing import TYPE_CHECKING, NamedTuple
+
+from meshlab.model import Topology, Workload
+from meshlab.model.chain_load import FULL, build_chain_load, compute_load_after_loss, describe_unknown_loads
+from meshlab.planning.capacity.dated_demand import without_planned
+from meshlab.planning.capacity.demand import RESOURCES
+from meshlab.planning.capacity.exhaustion import list_exhaustions
+from meshlab.planning.capacity.overloads import list_overloads
+from meshlab.planning.cost.allocation import allocate_bill
+from meshlab.planning.cost.price_sampling import PriceSampler
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
+
+if TYPE_CHECKING:
+    from meshlab.availability import ServiceAvailability
+
+FORECAST_YEARS = 20
+HEADINGS = ("replicas", "load after a loss", "runs out first", "downtime (min/year)", "cost (USD/month)")
+"""The columns of `ChainSummary.format_cells`."""
+
+
+class Limit(NamedTuple):
+    """The day on which a resource of a component runs out, at median growth."""
+
+    date: date
+    subject: str
+    resource: str
+
+
+@dataclass(frozen=True)
+class ChainSummary:
+    """The state of one chain on `day`. A value that the inputs do not determine is None.
+
+    `load_after_loss` is the peak load of the replicas that the worst single loss leaves: 1.0 is full, and it is
+    infinite if none is left. `limit` is what runs out first within `FORECAST_YEARS`.
+    `usd_per_month` is a lower bound unless `is_fully_priced`.
+    """
+
+    workload: Workload
+    day: date
+    load_after_loss: float | None
+    limit: Limit | None
+    availability: ServiceAvailability | None
+    usd_per_month: float | None
+    is_fully_priced: bool
+
+    @property
+    def downtime_min_per_year(self) -> float | None:
+        service = self.availability
+        return None if service is None or service.unknown else service.downtime_minutes_per_year
+
+    @property
+    def limit_name(self) -> str:
+        """What runs out first, such as ``memory limit`` or ``disk space of worker-3``; empty if nothing does."""
+        if self.limit is None:
+            return ""
+        _, subject, resource = self.limit
+        name = "CPU" if resource == "cores" else resource
+        if subject != self.workload.name:
+            return f"{name} {'in' if ' of ' in name else 'of'} {subject}"
+        return f"{name} limit" if resource in RESOURCES else name
+
+    @property
+    def is_overloaded_by_a_loss(self) -> bool:
+        return (self.load_after_loss or 0.0) > FULL
+
+    def format_cells(self) -> tuple[str, ...]:
+        """Return the text under each of `HEADINGS`."""
+        is_fully_rated = not (self.availability and self.availability.unrated)
+        return (
+            str(self.workload.replicas),
+            self._format_load(),
+            self._format_limit(),
+            _format_amount(self.downtime_min_per_year, is_fully_rated),
+            _format_amount(self.usd_per_month, self.is_fully_priced),
+        )
+
+    def _format_load(self) -> str:
+        if self.workload.replicas < 2:
+            return "✖ no replica left"
+        if self.load_after_loss is None:
+            return "unknown"
+        return f"{'✖ ' if self.is_overloaded_by_a_loss else ''}{100 * self.load_after_loss:,.0f} %"
+
+    def _format_limit(self) -> str:
+        if self.limit is None:
+            return f"nothing known in {FORECAST_YEARS} years"
+        if self.limit.date == self.day:
+            return f"✖ today: {self.limit_name}"
+        return f"{self.limit.date}: {self.limit_name}"
+
+
+def _format_amount(amount: float | None, is_complete: bool) -> str:
+    if amount is None:
+        return "unknown"
+    return ("" if is_complete else "at least ") + (f"{amount:,.0f}" if amount >= 10 else f"{amount:.2g}")
+
+
+def list_chains(topology: Topology) -> list[Workload]:
+    """Return the blockchain workloads."""
+    return [workload for workload in topology.all_workloads if workload.is_blockchain]
+
+
+def find_first_limits(design: Topology, day: date, growth: float = 1.0) -> dict[str, Limit]:
+    """Return what each chain exhausts first: its request capacity, or a resource of its pods, machines or site."""
+    last_day = 365 * FORECAST_YEARS
+    exhaustions = list_exhaustions(design, day, last_day, growth, with_compute=True)
+    overload_dates = {item.workload: item.date for item in list_overloads(design, day, last_day, growth)}
+    limits = {}
+    for chain in list_chains(design):
+        machines = {name: position for position, name in enumerate(chain.machines)}
+        candidates = [
+            Limit(item.date, item.subject, item.resource)
+            for item in exhaustions
+            if item.date and (chain.name in item.users or item.subject in machines)
+        ]
+        if overload_date := overload_dates.get(chain.name):
+            candidates.append(Limit(overload_date, chain.name, "request capacity"))
+        if candidates:
+            limits[chain.name] = min(
+                candidates, key=lambda limit: (limit.date, machines.get(limit.subject, -1))
+            )
+    return limits
+
+
+def summarize_chains(
+    design: Topology,
+    day: date,
+    growth: float = 1.0,
+    services: Mapping[str, ServiceAvailability] | None = None,
+) -> tuple[ChainSummary, ...]:
+    """Return a summary of each chain that has started by `day`. Pass `services` if their availability is known."""
+    running = without_planned(design, day)
+    chains = list_chains(running)
+    if not chains:
+        return ()
+    if services is None:
+        services = _solve_availability(running, chains)
+    limits = find_first_limits(design, day, growth)
+    allocation = allocate_bill(running, PriceSampler(DEFAULT_SAMPLE_COUNT, 0, topology=running))
+    summaries = []
+    for chain in chains:
+        usd = allocation.nodes[chain.name] + allocation.volumes[chain.name]
+        is_fully_priced = chain.name not in allocation.incomplete
+        summaries.append(
+            ChainSummary(
+                chain,
+                day,
+                compute_load_after_loss(design, chain, day=day),
+                limits.get(chain.name),
+                services.get(chain.name),
+                usd if usd or is_fully_priced else None,
+                is_fully_priced,
+            )
+        )
+    return tuple(summaries)
+
+
+def _solve_availability(topology: Topology, chains: Iterable[Workload]) -> dict[str, ServiceAvailability]:
+    from meshlab.availability import availability
+
+    names = [chain.name for chain in chains if chain.name in topology.service_names]
+    return {name: availability(topology, name, top=1)[name] for name in names}
+
+
+def list_unknown_inputs(design: Topology, summaries: Sequence[ChainSummary]) -> list[str]:
+    """Return what to supply for each kind of value that is unknown or a lower bound."""
+    chains_by_advice = {
+        "The downtime of {} lacks failure rates: set `fails` and `repair`; `availability()` names the components": [
+            row for row in summaries if not row.availability or row.availability.unrated
+        ],
+        "The cost of {} lacks a price or a size: set the machines' `monthly-cost`; `cost()` names the items": [
+            row for row in summaries if not row.is_fully_priced
+        ],
+    }
+    loads = describe_unknown_loads([build_chain_load(design, row.workload, row.day) for row in summaries])
+    others = [
+        advice.format(", ".join(row.workload.name for row in rows))
+        for advice, rows in chains_by_advice.items()
+        if rows
+    ]
+    return [loads, *others] if loads else others

@@ -1,0 +1,46 @@
+"""The table that opens the plan of a cluster with blockchain nodes."""
+
+from __future__ import annotations
+
+from meshlab.planning.chains import HEADINGS, ChainSummary
+from meshlab.planning.report.answers import Answers
+from meshlab.planning.report.chapters import availability, capacity, cost, redundancy
+from meshlab.planning.report.chapters.sources import Sources
+from meshlab.planning.report.chapters.tables import Row
+from meshlab.planning.report.document import Basis, Table, numbered
+
+
+def build_table(results: Answers, sources: Sources) -> Table | None:
+    """Return one row for each chain; None if there is none."""
+    rows = tuple(_format_chain(chain, results, sources) for chain in results.chains)
+    return Table(("Chains today, with dates at median growth",), ("chain", *HEADINGS), rows) if rows else None
+
+
+def _format_chain(chain: ChainSummary, results: Answers, sources: Sources) -> Row:
+    workload = chain.workload
+    values = {
+        "replicas": workload.replicas,
+        "requests-per-second": workload.requests_per_second,
+        "max-requests-per-second": workload.max_requests_per_second,
+    }
+    text = ", ".join(f"{key} {value:g}" for key, value in values.items() if value)
+    stated = sources.basis("chains", sources.cite_spec(f"workloads, {workload.name}", text))
+    bases = (
+        stated,
+        stated,
+        _get_limit_basis(chain, results, sources),
+        availability.get_service_basis(chain.availability, sources) if chain.availability else stated,
+        sources.basis("chains", *cost.get_total_basis(results, sources).sources),
+    )
+    return (workload.name,), *map(numbered, chain.format_cells(), bases)
+
+
+def _get_limit_basis(chain: ChainSummary, results: Answers, sources: Sources) -> Basis:
+    for runout in results.runouts:
+        resource = runout.resource
+        if chain.limit and (resource.subject, resource.resource) == (
+            chain.limit.subject,
+            chain.limit.resource,
+        ):
+            return capacity.get_resource_basis(resource, sources)
+    return redundancy.get_basis(results, sources)

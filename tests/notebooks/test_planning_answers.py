@@ -1,0 +1,92 @@
+"""The answers of notebook 01 on `hardened` agree with arithmetic and with a plain sampler."""
+
+from __future__ import annotations
+
+import math
+from datetime import timedelta
+from types import ModuleType
+from typing import Any
+
+import pytest
+
+from meshlab.model.recovery import estimate_recovery
+from support.missed_months import get_missed_share, sample_chain
+
+pytestmark = pytest.mark.long
+CHAINS = ("solana", "ethereum", "tron")
+DELIVERY_DAYS = 42
+YEARS = 20_000
+
+
+def run_questions(script: ModuleType, **parameters: object) -> dict[str, Any]:
+    """Run the cells before the editor, and return their variables."""
+    variables: dict[str, Any] = {}
+    for cell in script.from_source("01-capacity-planning").cells:
+        if cell.cell_type != "code":
+            continue
+        if ".widget(" in cell.source:
+            break
+        exec(cell.source, variables)
+        if "parameters" in cell.metadata.get("tags", ()):
+            variables.update(parameters)
+    return variables
+
+
+@pytest.fixture(scope="module")
+def answers(script: ModuleType) -> dict[str, Any]:
+    return run_questions(script)
+
+
+def assert_matches_sampler(probability: float, cluster: Any, chain: str, objective: float) -> None:
+    """Allow four standard errors (a false alarm in 15,000), and 5 % for the library's approximation."""
+    sampled = get_missed_share(sample_chain(cluster, chain, YEARS), objective)
+    error = math.sqrt(max(probability, 1e-5) / (12 * YEARS))
+    assert abs(probability - sampled) <= 4 * error + 0.05 * probability
+
+
+def test_doubled_traffic_buys_the_replicas_that_arithmetic_gives(answers: dict[str, Any]) -> None:
+    cluster, sizing = answers["cluster"], answers["sizing"]
+    [step] = answers["future"].demand
+    loads = cluster.chains().to_frame()["load_after_loss"]
+    schedule = sizing.schedule()
+    added = {}
+    for chain in map(cluster.workload, CHAINS):
+        busy_replicas = chain.requests_per_second / chain.max_requests_per_second
+        assert loads[chain.name] == busy_replicas / (chain.replicas - 1)
+        added[chain.name] = math.ceil(2 * busy_replicas) + 1 - chain.replicas
+        assert sizing.fixed[chain.name].replicas == chain.replicas + added[chain.name]
+        orders = schedule[schedule["change"].str.contains(f"replica of {chain.name}")]
+        assert len(orders) == added[chain.name]
+        sync_days = math.ceil(estimate_recovery(cluster, chain).unattended.quantile(0.9) / 86_400)
+        for order in orders.itertuples():
+            assert str(order.needed_by.date()) == step.at
+            assert order.needed_by - order.order_by == timedelta(DELIVERY_DAYS + sync_days)
+    assert added == {"solana": 1, "ethereum": 1, "tron": 0}
+    new_workers = sizing.fixed.workers[len(cluster.workers) :]
+    assert sorted(worker.cores for worker in new_workers) == [16, 48]
+    assert schedule["usd_per_month"].iloc[-1] == pytest.approx(sizing.fixed.cost().total_usd_per_month)
+
+
+@pytest.mark.parametrize("chain", CHAINS)
+def test_the_chance_of_missing_three_nines_matches_the_sampler(answers: dict[str, Any], chain: str) -> None:
+    probability = answers["promise"].to_frame().loc[chain, "monthly_miss_probability"]
+    assert_matches_sampler(probability, answers["cluster"], chain, 0.999)
+
+
+def test_four_nines_need_the_second_site_at_the_price_of_its_uplinks(answers: dict[str, Any]) -> None:
+    promises = answers["comparison"].promises().xs("solana", level="service")
+    chances = promises["monthly_miss_probability"]
+    for label, design in answers["designs"].items():
+        assert_matches_sampler(chances[label], design, "solana", 0.9999)
+    assert chances["second site"] < 0.1 * chances["one more replica"]
+    assert "error" not in set(answers["designs"]["second site"].review().to_frame()["severity"])
+    bill = answers["cluster"].cost().to_frame()["usd_per_month"]
+    uplinks_usd = bill[bill.index.str.startswith("uplink")].sum()
+    # The median of a sum is near the sum of the medians.
+    assert promises.loc["second site", "extra_usd_per_month"] == pytest.approx(uplinks_usd, rel=0.05)
+
+
+def test_the_questions_run_on_a_cluster_without_chains(script: ModuleType) -> None:
+    answers = run_questions(script, SPEC="starter")
+    assert list(answers["designs"]) == ["today"] and answers["sizing"].fixed is not None
+    assert all("<table" in answers[name]._repr_html_() for name in ("sizing", "promise", "comparison"))
