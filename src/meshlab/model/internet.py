@@ -1,7 +1,7 @@
 """How each site reaches the internet.
 
-Any one of a site's uplinks suffices. In a data centre that states none, the links to other sites take their place.
-Any other site that states none is always connected. With `internet_via`, traffic first crosses to another site.
+Any one of a site's uplinks suffices. A data centre that states none has exactly one, which fails with one of its
+links. Any other site that states none is always connected. With `internet_via`, traffic first crosses to another site.
 Chain nodes also need an uplink that is fast enough; see `meshlab.model.shortages`.
 """
 
@@ -11,7 +11,6 @@ import math
 from collections.abc import Collection, Iterator, Sequence
 
 from meshlab.model.components import Link, Machine, Site, Uplink, Zone, is_specified
-from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
 from meshlab.model.topology_cache import cache_per_topology
 
@@ -27,7 +26,9 @@ class InternetRoutes:
     stated_uplinks
         The site's `uplinks`.
     uplinks
-        Those, or the links that are assumed to take their place.
+        Those, or the one link that is assumed to be the uplink.
+    assumed_links
+        The links that cross an assumed uplink, starting with the one that stands for it.
     gateways
         The site's `internet_via`; empty if it reaches the internet directly.
     hops
@@ -43,26 +44,36 @@ class InternetRoutes:
     def __init__(self, topology: Topology) -> None:
         sites = {site.name: site for site in topology.sites}
         self._link_sites = {link: find_link_sites(topology, link) for link in topology.links}
+        clouds = {name for name, site in sites.items() if site.place != "datacentre"}
         stated = topology.get_components(Uplink)
         self.stated_uplinks = {name: tuple(u for u in stated if u.site == name) for name in sites}
+        self.assumed_links = {name: self._list_assumed_links(site, clouds) for name, site in sites.items()}
         self.uplinks: dict[str, tuple[Uplink | Link, ...]] = {
-            name: self.stated_uplinks[name] or self._assume_uplinks(site) for name, site in sites.items()
+            name: self.stated_uplinks[name] or self.assumed_links[name][:1] for name in sites
         }
         self._transit_hops = {
             link.name: tuple(filter(None, map(self.stated_uplinks.get, sorted(ends))))
             for link, ends in self._link_sites.items()
             if len(ends) > 1 and not link.routed
         }
+        for uplink, *others in filter(None, self.assumed_links.values()):
+            # The tunnels to further clouds leave through the same uplink.
+            for link in others:
+                far_sites = self._link_sites[link] - self._link_sites[uplink]
+                if not link.routed and far_sites & clouds:
+                    self._transit_hops[link.name] += ((uplink,),)
         self.gateways = {name: site.internet_via for name, site in sites.items()}
         self.hops = {
             name: tuple(dict.fromkeys(filter(None, self._iter_hops(name, sites.get(site.internet_via)))))
             for name, site in sites.items()
         }
 
-    def _assume_uplinks(self, site: Site) -> tuple[Link, ...]:
-        if site.place != "datacentre":
+    def _list_assumed_links(self, site: Site, clouds: set[str]) -> tuple[Link, ...]:
+        """Links to a cloud come first, in the spec's order, so that a further link never changes the uplink."""
+        if site.place != "datacentre" or self.stated_uplinks[site.name]:
             return ()
         links = [link for link, ends in self._link_sites.items() if site.name in ends and len(ends) > 1]
+        links.sort(key=lambda link: clouds.isdisjoint(self._link_sites[link]))
         return tuple([link for link in links if not link.routed] or links)
 
     def _iter_hops(self, site: str, gateway: Site | None) -> Iterator[Hop]:
@@ -78,7 +89,7 @@ class InternetRoutes:
         yield self.uplinks[gateway.name]
 
     def list_transit_hops(self, link: Link | None) -> tuple[Hop, ...]:
-        """Return the stated uplinks at each end of a link that crosses the internet."""
+        """Return the uplinks, other than itself, through which a link crosses the internet."""
         return self._transit_hops.get(link.name, ()) if link else ()
 
     def compute_bandwidth(self, site: str) -> float:
@@ -133,7 +144,8 @@ def expand_uplink_name(topology: Topology, name: str) -> list[str]:
     """Return all uplinks of a site for ``SITE-uplink``, unless a component has that name. Other names are kept."""
     if name in topology or not name.endswith("-uplink"):
         return [name]
-    uplinks = get_internet_routes(topology).uplinks.get(name.removesuffix("-uplink"), ())
+    routes, site = get_internet_routes(topology), name.removesuffix("-uplink")
+    uplinks = routes.stated_uplinks.get(site) or routes.assumed_links.get(site, ())
     return [uplink.name for uplink in uplinks] or [name]
 
 
@@ -171,7 +183,6 @@ def list_uplink_assumptions(topology: Topology, failed: Collection[str] | None =
                 "the gateway there is assumed to fail only with that site."
             )
         elif site.place == "datacentre" and not routes.stated_uplinks[site.name]:
-            links = join_truncated([link.name for link in routes.uplinks[site.name]])
-            assumption = f"to be {links}" if links else "never to fail"
+            assumption = next((f"to be {link.name}" for link in routes.uplinks[site.name]), "never to fail")
             notes.append(f"{site.name} states no `uplinks`, so its internet uplink is assumed {assumption}.")
     return notes

@@ -109,7 +109,7 @@ class SiteSpec(ComponentSpec):
     vpc_id: VpcId = Field("", description="Existing VPC to use. meshlab never changes or deletes it.")
     zones: tuple[ZoneSpec, ...] = Field((), description="Availability zones.")
     uplinks: tuple[UplinkSpec, ...] = Field(
-        (), description="Redundant internet connections; default: a data centre's links to other sites."
+        (), description="Redundant internet connections; default: one for a data centre."
     )
     internet_via: Name | Literal[""] = Field("", description="Site through which internet traffic leaves.")
 
