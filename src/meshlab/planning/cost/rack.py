@@ -15,6 +15,7 @@ from meshlab.planning.cost.line import (
     BillLine,
     find_list_priced_machines,
     get_billing_category,
+    has_explicit_price,
     make_hourly_line,
     make_unpriced_line,
 )
@@ -40,11 +41,8 @@ def is_server_sized(machine: Machine) -> bool:
     )
 
 
-def find_colocated_machines(topology: Topology, sampler: PriceSampler) -> list[Machine]:
-    """Return the machines whose cost is estimated as that of a colocated server.
-
-    They have no price, at least 16 cores and 64 GiB, and a site with a stated uplink.
-    """
+def _list_colocated_servers(topology: Topology) -> list[Machine]:
+    """Return the on-premises machines with at least 16 cores and 64 GiB, in a site with a stated uplink."""
     sites = {
         site
         for site, uplinks in get_internet_routes(topology).uplinks.items()
@@ -52,9 +50,17 @@ def find_colocated_machines(topology: Topology, sampler: PriceSampler) -> list[M
     }
     return [
         machine
-        for machine in find_list_priced_machines(topology, "rack", sampler)
-        if is_server_sized(machine) and machine.site in sites
+        for machine in topology.machines
+        if machine.site in sites
+        and not machine.host
+        and is_server_sized(machine)
+        and get_billing_category(machine, topology) == "rack"
     ]
+
+
+def find_colocated_machines(topology: Topology, sampler: PriceSampler) -> list[Machine]:
+    """Return the machines whose cost is estimated as that of a colocated server, because they have no price."""
+    return [m for m in _list_colocated_servers(topology) if not has_explicit_price(m, sampler)]
 
 
 def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
@@ -86,13 +92,14 @@ def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[Bil
             sampler.format_sources("price", "remote-hands"),
         )
     if any(get_billing_category(m, topology) == "rack" for m in topology.machines):
+        # The bundled network prices apply only to a colocation site, whether or not its servers have a price.
+        is_colocation = bool(_list_colocated_servers(topology))
         for item, line in (
             *_price_uplinks(topology, sampler),
             *_price_transit(topology, sampler),
             *_price_switches(topology, sampler),
         ):
-            # The bundled network prices apply only to a colocation site.
-            is_priced = colocated_machines or sampler.has_user_price(item)
+            is_priced = is_colocation or sampler.has_user_price(item)
             yield (
                 line
                 if is_priced
@@ -170,13 +177,12 @@ def _price_disks(machines: Sequence[Machine], sampler: PriceSampler) -> Iterator
 
 
 def _price_uplinks(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[str, BillLine]]:
-    """Price a port for each stated uplink of a data centre, or one for its fastest link to another site."""
+    """Price a port for each uplink of a data centre."""
     routes = get_internet_routes(topology)
     ports: Counter[str] = Counter()
     for site in topology.sites:
         if site.place == "datacentre":
-            bandwidths = sorted(uplink.bandwidth for uplink in routes.uplinks[site.name])
-            for bandwidth in bandwidths if routes.stated_uplinks[site.name] else bandwidths[-1:]:
+            for bandwidth in (uplink.bandwidth for uplink in routes.uplinks[site.name]):
                 ports["uplink-10g" if bandwidth > 1e9 else "uplink-1g"] += max(math.ceil(bandwidth / 10e9), 1)
     for item, count in sorted(ports.items()):
         qualifier = "more than" if item == "uplink-10g" else "up to"
