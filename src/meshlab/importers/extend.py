@@ -16,6 +16,7 @@ from meshlab.importers.partial_spec import PartialComponent, PartialSpec, match_
 from meshlab.model.components import Application, Component, Machine, Workload, is_specified
 from meshlab.model.errors import InputError
 from meshlab.model.gaps import record_assumed_values
+from meshlab.model.imported_chains import describe_lost_role
 from meshlab.model.observed import HARDWARE, without_observed_values
 from meshlab.model.platform.profiles import UNKNOWN_STATEFUL
 from meshlab.model.sanitize import join_truncated
@@ -161,7 +162,7 @@ def _build_application(
     """
     fields = {key: value for key, value in partial_component.fields.items() if key not in PROFILE_FIELDS}
     gaps = (
-        ("role: imported as an application, so that plans do not deploy it",)
+        describe_lost_role("plans must not deploy it", partial_component.get("chain_network", ""))
         if partial_component.get("role")
         else ()
     )

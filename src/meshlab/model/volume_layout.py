@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from meshlab.model.components import Disk, Machine, Workload
 from meshlab.model.constraints import Volume
+from meshlab.model.imported_chains import find_chain_role
 from meshlab.model.profiles import CHAINS
 
 DATA_VOLUME = "data"
@@ -90,9 +91,10 @@ def _rank_disk(disk: Disk, volume: PlacedVolume, placed: Iterable[PlacedVolume])
 
 def list_client_volumes(workload: Workload) -> tuple[Volume, ...]:
     """Return the extra volumes to which a chain's client moves part of its data. Each is named after that part."""
-    if not workload.is_blockchain:
+    role = workload.role or find_chain_role(workload)
+    if role not in CHAINS:
         return ()
-    names = {name for client in CHAINS[workload.role].deployment.containers for name in client.volume_options}
+    names = {name for client in CHAINS[role].deployment.containers for name in client.volume_options}
     return tuple(
         volume
         for volume in workload.extra_volumes

@@ -11,6 +11,7 @@ from dataclasses import replace
 from meshlab.importers.defaults.components import FROM_REFERENCE, NO_RATES, FieldDefault, build_component
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model import components as model
+from meshlab.model.imported_chains import describe_lost_role
 from meshlab.model.profiles import CHAINS
 from meshlab.model.topology import Topology
 
@@ -203,8 +204,12 @@ def map_nodes_to_machines(partial: PartialComponent, names: Mapping[str, str]) -
         fields["unscheduled"] = partial.get("unscheduled", 0) + unmapped_count
     for key in PROFILE_FIELDS:  # a profile needs every node
         fields.pop(key, None)
-    gap = "machines: some pods run on nodes that are not in the spec"
-    return replace(partial, kind=model.Application, fields=fields, gaps=(*partial.gaps, gap))
+    gaps = (*partial.gaps, "machines: some pods run on nodes that are not in the spec")
+    if partial.get("role") in CHAINS:
+        gaps += describe_lost_role(
+            "the profile needs the node of every pod", partial.get("chain_network", "")
+        )
+    return replace(partial, kind=model.Application, fields=fields, gaps=gaps)
 
 
 def rename_inferred_needs(workload: model.Workload, names: Mapping[str, str]) -> model.Workload:

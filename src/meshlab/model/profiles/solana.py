@@ -208,7 +208,15 @@ def _fetch_clock(call: RpcCall) -> Any:
 
 SOLANA = ChainProfile(
     name="solana",
-    images=("solana", "agave", "solana-validator", "agave-validator", "jito-solana", "firedancer"),
+    images=(
+        "solana",
+        "agave",
+        "docker-agave",
+        "solana-validator",
+        "agave-validator",
+        "jito-solana",
+        "firedancer",
+    ),
     network_patterns=(r"entrypoint\d?\.(devnet|testnet)\.solana\.com",),
     title="Solana",
     color="#0d8a72",

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from datetime import date
 
 from meshlab.model.components import Workload
+from meshlab.model.imported_chains import find_chain_role
 from meshlab.model.profiles import MAIN_NETWORKS
 from meshlab.model.tables.image_names import identify_client, parse_image_version, split_version
 from meshlab.model.tables.loading import RangeRow, WorkloadRowKey, load_clients
@@ -159,17 +160,16 @@ def build_row_selector(workload: Workload, topology: Topology) -> RowSelector:
     An Ethereum node consists of two programs. A program that another workload in the spec runs is left out.
     The bundled rows describe each blockchain's main network, so only the user's rows apply to another.
     """
-    if not workload.role:
+    role = workload.role or find_chain_role(workload)
+    if not role:
         # An application that shares its name with bundled rows does not necessarily run that software.
         bundled_names = {"etcd", "talos", *(client.part.split("/")[0] for client in load_clients())}
         return RowSelector(workload.name, user_rows_only=workload.name in bundled_names)
     if workload.chain_network not in MAIN_NETWORKS:
         return RowSelector(workload.name, user_rows_only=True)
-    role_clients = [client for client in load_clients() if client.part.split("/")[0] == workload.role]
+    role_clients = [client for client in load_clients() if client.part.split("/")[0] == role]
     image_client = identify_client(workload.image, role_clients)
-    peers = [
-        peer for peer in topology.all_workloads if peer.role in ("", workload.role) and peer is not workload
-    ]
+    peers = [peer for peer in topology.all_workloads if peer.role in ("", role) and peer is not workload]
     peer_parts = {
         peer_client.part for peer in peers if (peer_client := identify_client(peer.image, role_clients))
     }
@@ -189,5 +189,5 @@ def build_row_selector(workload: Workload, topology: Topology) -> RowSelector:
             )
         )
     # Audit logs with dedicated storage do not add to the workload's data.
-    rotated_parts = (f"{workload.role}/audit",) if workload.audit_storage else ()
-    return RowSelector(workload.name, workload.role, tuple(programs), excluded_parts=rotated_parts)
+    rotated_parts = (f"{role}/audit",) if workload.audit_storage else ()
+    return RowSelector(workload.name, role, tuple(programs), excluded_parts=rotated_parts)

@@ -40,6 +40,7 @@ from meshlab.importers.configs.normalize import normalize_labels, normalize_name
 from meshlab.importers.partial_spec import PartialComponent
 from meshlab.model.components import Application, Workload
 from meshlab.model.constraints import Volume, matches_selector, parse_selector, tolerates
+from meshlab.model.imported_chains import describe_lost_role
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
 from meshlab.model.platform.profiles import ProfileRegistry
 from meshlab.model.snapshot import Detail, Record
@@ -331,17 +332,18 @@ class _Converter:
         if not role or not fields["replicas"] or draft.group.controller in ("job", "daemonset"):
             return
         draft.profile = role
+        network = detect_chain_network(role, draft.spec)
         if role == "vault" and self.has_vault:
             reason = "only one Vault cluster can have the profile"
         elif len(fields["machines"]) != fields["replicas"]:
             reason = f"the {role} profile needs the node of every pod"
         else:
             fields |= {"role": role, "storage": 0.0, "volume": "local"}
-            if network := detect_chain_network(role, draft.spec):
+            if network:
                 fields["chain_network"] = network
             self.has_vault |= role == "vault"
             return
-        draft.gaps.append(f"role: {reason}; imported as an application")
+        draft.gaps += describe_lost_role(reason, network)
         if role == "vault":
             fields["min_ready"] = fields["replicas"] // 2 + 1
             draft.gaps.append("min-ready: assuming Raft storage, which needs a majority of the pods")

@@ -1,0 +1,24 @@
+"""Recognise the chain nodes that were imported as applications, so that they still get their chain's forecasts."""
+
+from __future__ import annotations
+
+from meshlab.model.profiles import CHAINS
+from meshlab.model.workload import Workload
+
+
+def describe_lost_role(reason: str, network: str) -> tuple[str, ...]:
+    """Return the gaps of a server that is imported without its profile. `network` is empty for mainnet."""
+    gap = f"role: {reason}; imported as an application"
+    return (gap, f"chain-network: its growth on {network} is unknown") if network else (gap,)
+
+
+def find_chain_role(workload: Workload) -> str:
+    """Return the chain whose mainnet an application follows, or an empty string.
+
+    A tool with the server's image lacks the gaps of `describe_lost_role`.
+    """
+    fields = {gap.partition(":")[0] for gap in workload.gaps}
+    if "role" not in fields or "chain-network" in fields:
+        return ""
+    image = workload.image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+    return next((role for role, profile in CHAINS.items() if image in profile.images), "")
