@@ -113,3 +113,14 @@ def test_simulation_availability_and_the_report_agree_on_a_slow_resync():
         r for r in recoveries(slow, samples=200) if (r.workload, r.after) == ("ethereum", "a lost disk")
     )
     assert lost_disk.seconds.low > resync_s
+
+
+def test_a_measured_rate_reaches_availability(tmp_path):
+    file = tmp_path / "measured.csv"
+    file.write_text("name,value\nethereum.catch-up,0.25\n")
+    cluster = meshlab.reference().update("dc-1", fails="0/y").update("worker-2", fails="0/y")
+    cluster = cluster.update("us-east-1--dc-1", fails="3/y", repair="1h")
+    row = cluster.availability("ethereum", parameters=file).to_frame().iloc[0]
+    outage_s = cluster["us-east-1--dc-1"].reliability.repair.mean
+    catch_up_s = (outage_s / 12 - 3) / (0.25 - 1 / 12)
+    assert row.recovery_min_per_year == pytest.approx(3 * catch_up_s / 60, rel=0.05)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
+from meshlab.model.errors import InputError
 from meshlab.model.parsing import JSON_LIMITS, decode_text, read_bytes
 from meshlab.model.parsing.table import decode_table
 from meshlab.model.topology import Topology
@@ -29,3 +31,26 @@ def with_file(parameters: Parameters, path: str | Path, topology: Topology | Non
         parameters
     )
     return parameters.with_rows(read_csv(decode_table(data, file), file, known_parameters.rows).values())
+
+
+def load_parameters(source: Parameters | str | Path | None, topology: Topology) -> Parameters | None:
+    """Return the table that a `parameters` argument names.
+
+    Raises
+    ------
+    InputError
+        The argument is neither a table nor a valid file.
+    """
+    if isinstance(source, str | Path):
+        return with_file(Parameters.defaults(), Path(source).expanduser(), topology)
+    if not isinstance(source, Parameters | None):
+        raise InputError.single("parameters", "expected Parameters or the path of a CSV or calibration file")
+    return source
+
+
+def with_parameters(topology: Topology, source: Parameters | str | Path | None) -> Topology:
+    """Return the topology with the values that differ from the defaults, for `model.recovery`."""
+    parameters = load_parameters(source, topology)
+    if parameters is None:
+        return topology
+    return replace(topology, inputs=replace(topology.inputs, parameters=parameters.overrides))

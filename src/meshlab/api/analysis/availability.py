@@ -154,6 +154,9 @@ class Availability(Result):
                 for chain in dict.fromkeys(chains)
                 if (recovery := estimate_recovery(self._topology, chain)).is_manual or recovery.unknown
             ]
+        prefixes = tuple(f"{chain.role}." for chain in chains)
+        if measured := [name for name, _ in self._topology.inputs.parameters if name.startswith(prefixes)]:
+            notes.append(f"Recovery uses your values of {format_name_list(measured)}.")
         restarts = [
             f"{name} {format_minutes(result.restart_unavailability)}"
             for name, result in self.services.items()

@@ -23,7 +23,7 @@ from meshlab.model.dependencies.edges import (
 from meshlab.model.sanitize import format_count
 from meshlab.model.scope import compute_scope
 from meshlab.parameters import Parameters
-from meshlab.parameters.overrides import with_file
+from meshlab.parameters.overrides import load_parameters
 from meshlab.simulate import Fault, Scenario, simulate
 from meshlab.simulate.layers.objectives import measure_common_outage
 from meshlab.simulate.run.maintenance_outlook import (
@@ -137,12 +137,7 @@ class Simulation(Result):
         scheduler: str = "",
         progress: Callable[[int, int], None] | None = None,
     ) -> None:
-        if isinstance(parameters, str | Path):
-            parameters = with_file(Parameters.defaults(), Path(parameters).expanduser(), topology)
-        elif not isinstance(parameters, Parameters | None):
-            raise InputError.single(
-                "parameters", "expected Parameters or the path of a CSV or calibration file"
-            )
+        parameters = load_parameters(parameters, topology)
         self._topology = topology
         self._observed = observed
         self._parameters = parameters

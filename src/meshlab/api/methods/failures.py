@@ -174,7 +174,12 @@ class FailureMethods(AnalysedDesign):
         )
 
     def availability(
-        self, service: str | None = None, *, objective: float | str | None = None, seed: int = 0
+        self,
+        service: str | None = None,
+        *,
+        objective: float | str | None = None,
+        parameters: Parameters | str | Path | None = None,
+        seed: int = 0,
     ) -> Availability:
         """Compute the exact long-run availability of each service from the failure and repair rates.
 
@@ -185,6 +190,8 @@ class FailureMethods(AnalysedDesign):
         objective
             A monthly availability objective, such as 0.999 or ``"99.9%"``. It adds the column
             ``monthly_miss_probability``, and ``miss_causes()`` lists the failures that contribute most.
+        parameters
+            Measured values, as for `simulate`. Only those for the recovery of chain nodes apply.
         seed
             Random seed for the 90 % interval that uncertain rates give.
 
@@ -193,7 +200,7 @@ class FailureMethods(AnalysedDesign):
         UnknownComponent
             There is no such service.
         InputError
-            The objective is not between 0 and 100 %.
+            The objective is not between 0 and 100 %, or the parameters are invalid.
 
         Examples
         --------
@@ -203,13 +210,15 @@ class FailureMethods(AnalysedDesign):
         """
         from meshlab.api.analysis.availability import Availability
         from meshlab.api.analysis.promise import MonthlyAvailability
+        from meshlab.parameters.overrides import with_parameters
 
         objective = arguments.parse_objective(objective)
         service = service and arguments.get_name(service)
         with NotebookProgressBar("Solving the fault trees"):
+            design = with_parameters(self._prepare_design(), parameters)
             if objective is None:
-                return Availability(self._prepare_design(), service, seed)
-            return MonthlyAvailability(self._prepare_design(), service, seed, objective=objective)
+                return Availability(design, service, seed)
+            return MonthlyAvailability(design, service, seed, objective=objective)
 
     def advise(self, *down: Names) -> RecoveryOptions:
         """List the recovery options of each Raft group, safest first, and the actions to avoid.

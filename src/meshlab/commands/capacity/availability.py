@@ -39,6 +39,7 @@ from meshlab.model.sanitize import join_truncated
 
 if TYPE_CHECKING:
     from meshlab.availability.exact.solve import FaultTreeResult
+    from meshlab.model import Topology
 
 _PROGRESS_INTERVAL_S = 10.0
 _MAX_INDENTED_SERVICES = 100
@@ -59,6 +60,10 @@ def availability(
     objective: Annotated[
         str | None,
         typer.Option(metavar="SHARE", help="compute the chance of missing this monthly availability (99.9%)"),
+    ] = None,
+    measured: Annotated[
+        Path | None,
+        typer.Option("--parameters", help="recovery rates of chain nodes, from `calibrate` or a CSV"),
     ] = None,
     mission: Annotated[
         str | None,
@@ -115,11 +120,14 @@ def availability(
 ) -> None:
     """Compute each service's availability and what limits it. Example: `meshlab availability cluster.yaml`"""
     from meshlab.api.arguments import parse_objective
+    from meshlab.parameters.overrides import with_parameters
 
     if objective is not None and (open_psa or export):
         raise InputError.single(
             "--objective", "does not apply to Open-PSA files", "remove one of the options"
         )
+    if measured and (open_psa or export or files):
+        raise InputError.single("--parameters", "applies only to the analysis of one SPEC", "remove it")
     if open_psa:
         # Options that take several values stop at the first one: `--open-psa a.xml b.xml` puts b.xml into SPEC.
         extra_files = [path for path in (spec, *(files or [])) if path]
@@ -150,11 +158,12 @@ def availability(
             )
         compare_specs([spec, *files], share, seed, as_json, verbose)
         return
-    _analyse_services(spec, service, mission, share, sampling_options, crew_options, as_json, verbose)
+    topology = with_parameters(load_topology(spec), measured)
+    _analyse_services(topology, service, mission, share, sampling_options, crew_options, as_json, verbose)
 
 
 def _analyse_services(
-    spec: Path,
+    topology: Topology,
     service: str | None,
     mission: str | None,
     objective: float | None,
@@ -175,7 +184,6 @@ def _analyse_services(
     from meshlab.planning.assumptions import describe_assumed_fields
     from meshlab.views.shortlist import describe_omitted, most_affected
 
-    topology = load_topology(spec)
     repair_crews = crew_options.resolve(topology)
     mission_s = (
         parse_duration_option("--mission", mission, "for example 30d, 12h") if mission is not None else None
