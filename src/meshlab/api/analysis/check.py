@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from datetime import date
+from functools import cached_property
 from itertools import chain, zip_longest
 from typing import TYPE_CHECKING, Any
 
@@ -190,6 +191,28 @@ class DesignCheck(Result):
             if len(text.replace("|", " ").split()) < MAX_COMMENT_WORDS
             and count_screen_lines(text) <= SCREEN_LINES
         )
+
+
+class ChangeChecker:
+    """Judges changes of one design as `Cluster.check` does, so that no analysis offers what it would reject."""
+
+    def __init__(self, base: Topology, day: date, horizon: float) -> None:
+        self._base = base
+        self._day = day
+        self._horizon_s = horizon
+
+    @cached_property
+    def _before(self) -> DesignResults:
+        return DesignResults(with_patched_nodes(self._base), self._day, self._horizon_s)
+
+    def list_problems(self, topology: Topology) -> list[str]:
+        """Return the reasons why the check of a changed design fails; none if it passes."""
+        after = DesignResults(with_patched_nodes(topology), self._day, self._horizon_s)
+        answers = (
+            *compare_results(self._before, after, None),
+            _answer_plan(preview_transition(self._base, topology), self._base, topology),
+        )
+        return [problem for answer in answers for problem in answer.problems]
 
 
 def _answer_plan(transition: Transition, base: Topology | None, topology: Topology) -> Answer:

@@ -13,6 +13,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, cast
 
 from meshlab.api import arguments
+from meshlab.api.analysis.check import ChangeChecker
 from meshlab.api.arguments import Duration
 from meshlab.api.orders import build_order_frame
 from meshlab.api.result import Result, Table, build_frame, finish_plot, format_name_list
@@ -27,6 +28,7 @@ from meshlab.planning.explore.sizing import size_pools
 from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.progress import Progress
 from meshlab.planning.purchasing.schedule import build_schedule, summarize_purchases
+from meshlab.planning.reference_date import today
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 from meshlab.views.progress_bar import NotebookProgressBar
 
@@ -75,6 +77,7 @@ def search_designs(
         baseline_samples=baseline_samples,
         day=day,
         progress=progress,
+        list_problems=ChangeChecker(topology, day or today(), horizon_s).list_problems,
     )
     return Comparison(exploration)
 

@@ -4,19 +4,24 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import date
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
+from meshlab.api.analysis.check import ChangeChecker
 from meshlab.api.result import Table, build_frame, format_name_list
 from meshlab.model import InputError, Topology
 from meshlab.model.sanitize import format_count
 from meshlab.model.scope import compute_scope
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.dated_demand import scales_by_replicas
-from meshlab.planning.capacity.spare_replicas import count_spare_replicas, has_single_node_claim
+from meshlab.planning.capacity.spare_replicas import (
+    count_spare_replicas,
+    has_single_node_claim,
+    place_chain_replicas,
+)
 from meshlab.planning.cost.line import GIB
 from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.progress import Progress
@@ -173,6 +178,14 @@ def _to_document(result: Table) -> dict[str, Any]:
     return {"answer": result.title, "workloads": workloads, "notes": list(result.notes)}
 
 
+def _describe_placement(chain: str, accepted: Sequence[str], rejected: Mapping[str, str]) -> Iterator[str]:
+    if accepted:
+        yield f"`check` accepts further replicas of {chain} on {format_name_list(accepted)}."
+    if rejected:
+        reason = next(iter(rejected.values()))
+        yield f"`check` rejects a replica of {chain} on {format_name_list(rejected)}. On the first: {reason}."
+
+
 class ReplicaHeadroom(Table):
     """How many more replicas of each workload fit, in all and with N+1 capacity. Returned by `Cluster.headroom`."""
 
@@ -188,11 +201,20 @@ class ReplicaHeadroom(Table):
             workload.name for workload in topology.all_workloads if scales_by_replicas(workload)
         ]
         demand = ClusterDemand(topology, day)
+        checker = ChangeChecker(topology, day, arguments.parse_horizon("24mo"))
         counts: dict[str, tuple[int, int] | None] = {}
+        placements: list[str] = []
         with NotebookProgressBar("Adding replicas") as bar:
             for name in names:
                 (progress or bar.update)(len(counts), len(names), name)
-                counts[name] = count_spare_replicas(demand, name)
+                counts[name] = pair = count_spare_replicas(demand, name)
+                workload = topology.workload(name)
+                if pair and workload.is_blockchain and workload.machines:
+                    accepted, rejected = place_chain_replicas(
+                        demand, workload, pair[0], checker.list_problems
+                    )
+                    counts[name] = len(accepted), min(len(accepted), pair[1])
+                    placements += _describe_placement(name, accepted, rejected)
         scope = compute_scope(topology)
         title = "The headroom is unknown: the spec lacks the sizes of the nodes"
         if not names:
@@ -205,8 +227,9 @@ class ReplicaHeadroom(Table):
             if len(known) > 1:
                 title += f". No workload{' that can scale' if tied else ''} has less room"
         notes = [
+            *placements,
             "N+1 capacity means that the pods still fit after the loss of any one node, host or zone.",
-            "Each count assumes that no other workload grows. Disk space and quotas are not checked.",
+            "Each count assumes that no other workload grows. Quotas are not checked.",
             *scope.notes,
         ]
         if tied:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 
-from meshlab.model import Workload
+from meshlab.model import Topology, Workload
 from meshlab.model.scheduling.excepted_pods import find_usable_nodes
 from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
 from meshlab.planning.capacity.demand import REQUESTS
+from meshlab.planning.capacity.fits import fits
 from meshlab.planning.capacity.trials import WorkloadSizes
 
 
@@ -59,13 +61,64 @@ def count_spare_replicas(demand: ClusterDemand, name: str) -> tuple[int, int] | 
     schedulable = _find_largest(
         lambda count: check.pods.count_pending(add_replicas(count), index) <= already_pending
     )
+    schedulable = _limit_by_disks(demand, demand.topology.workload(name), schedulable)
     is_disconnected = any(loss.disconnected for loss in demand.get_losses())
     return schedulable, 0 if is_disconnected else _find_largest(keeps_n_plus_one)
 
 
-def _find_largest(fits: Callable[[int], bool]) -> int:
+def _limit_by_disks(demand: ClusterDemand, workload: Workload, count: int) -> int:
+    """Return how many of `count` further pods have room for their volumes, which the scheduler does not check."""
+    topology = demand.topology
+    uses_disks = any(
+        claim.size and (claim.type == "local" or topology.platform.find_storage(claim))
+        for claim in workload.claims
+    )
+    if not count or not uses_disks or (workload.is_blockchain and workload.machines):
+        return count
+    known = _find_shortages(demand, topology)
+
+    def has_room(added: int) -> bool:
+        unscheduled = workload.unscheduled + added if workload.machines else 0
+        larger = replace(workload, replicas=len(workload.bound) + added, unscheduled=unscheduled)
+        return (
+            added <= count and _find_shortages(demand, topology.with_component(larger)).keys() <= known.keys()
+        )
+
+    return count if has_room(count) else _find_largest(has_room)
+
+
+def _find_shortages(demand: ClusterDemand, topology: Topology) -> dict[tuple[str, str], str]:
+    """Return the reason for each machine and resource that is short today."""
+    return {(fit.machine, fit.resource): fit.reason for fit in fits(topology, demand.day) if not fit.fits}
+
+
+def place_chain_replicas(
+    demand: ClusterDemand, chain: Workload, limit: int, list_problems: Callable[[Topology], Sequence[str]]
+) -> tuple[list[str], dict[str, str]]:
+    """Return up to `limit` machines that together can take further replicas, and why each other one tried cannot.
+
+    `list_problems` judges each design that fits today.
+    """
+    known = _find_shortages(demand, demand.topology)
+    accepted: list[str] = []
+    rejected: dict[str, str] = {}
+    for name in (machine.name for machine in demand.topology.workers if machine.name not in chain.machines):
+        if len(accepted) == limit:
+            break
+        machines = (*chain.machines, *accepted, name)
+        larger = replace(chain, machines=machines, replicas=len(machines))
+        shortages = _find_shortages(demand, demand.topology.with_component(larger))
+        problems = [reason for key, reason in shortages.items() if key not in known]
+        if problem := next(iter(problems or list_problems(demand.design.with_component(larger))), ""):
+            rejected[name] = problem
+        else:
+            accepted.append(name)
+    return accepted, rejected
+
+
+def _find_largest(has_room: Callable[[int], bool]) -> int:
     """Return the largest count that fits, by doubling and then bisecting. Pod limits make it finite."""
     high = 1
-    while fits(high):
+    while has_room(high):
         high *= 2
-    return bisect_left(range(high), True, lo=high // 2 + 1, key=lambda count: not fits(count)) - 1
+    return bisect_left(range(high), True, lo=high // 2 + 1, key=lambda count: not has_room(count)) - 1

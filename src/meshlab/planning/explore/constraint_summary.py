@@ -51,6 +51,8 @@ def summarise_constraints(exploration: Exploration) -> tuple[ConstraintSummary, 
         for violation in design.missed_limits
     ):
         descriptions["price"] = "the design adds no item with an unknown price"
+    if any(design.rejected and design.rejected.constraint == "check" for design in exploration.designs):
+        descriptions["check"] = "the recommended design passes `meshlab check`"
     if exploration.compares_voters:
         descriptions["network"] = "every control-plane node reaches every machine"
     if exploration.load:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import date
+from itertools import count
 from typing import Any, cast
 
 from meshlab.model import InputError, Topology, UnknownComponent
@@ -37,6 +38,10 @@ from meshlab.planning.latency.trace import RequestOptions
 from meshlab.planning.progress import Progress, StepCounter, report_as_preparation
 from meshlab.planning.reference_date import today
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
+
+MAX_CHECKS = 10
+"""A check takes as long as dozens of designs, so only the best ones get it."""
+_NOT_CHECKED = f"it was not run, because {MAX_CHECKS} better designs failed it; vary fewer dimensions"
 
 
 @dataclass(frozen=True)
@@ -173,6 +178,7 @@ def explore(
     baseline_samples: int = DEFAULT_SAMPLE_COUNT,
     day: date | None = None,
     progress: Progress | None = None,
+    list_problems: Callable[[Topology], Sequence[str]] | None = None,
 ) -> Exploration:
     """Measure and compare variants of a topology.
 
@@ -197,6 +203,8 @@ def explore(
     progress
         Called before each design with the number completed, the total and the design's name. Before
         the designs are known, the number is 0 of 1.
+    list_problems
+        Returns why `check` rejects a design. Such a design is not recommended.
 
     Raises
     ------
@@ -280,7 +288,19 @@ def explore(
     violations = [tuple(v for v in found if v.constraint not in ignored_names) for found in violations]
     baseline_index = next((i for i, design in enumerate(designs) if design.refinement), 0)
     services = (service,) if service else list_summed_services(running)
-    front, dominated_by = _find_pareto_front(designs, design_metrics, violations, services, baseline_index)
+    for attempt in count():
+        front, dominated_by = _find_pareto_front(
+            designs, design_metrics, violations, services, baseline_index
+        )
+        recommendation = recommend(designs, design_metrics, violations, front, services, limits)
+        index = next((i for i, design in enumerate(designs) if design.name == recommendation.design), 0)
+        if not index or not list_problems:
+            break
+        problems = list_problems(designs[index].topology) if attempt < MAX_CHECKS else [_NOT_CHECKED]
+        if not problems:
+            break
+        reason = f"`check` does not pass: {problems[0]}"
+        violations[index] = (ConstraintViolation("check", len(problems), 0, reason, len(problems)),)
     evaluated_designs = tuple(
         EvaluatedDesign(
             design,
@@ -297,7 +317,6 @@ def explore(
             designs, design_metrics, violations, front, dominated_by, strict=True
         )
     )
-    recommendation = recommend(designs, design_metrics, violations, front, services, limits)
     method = (
         f"exact availability; {samples} samples of latency, growth and prices shared by all designs, seed {seed}; "
         f"differences are added to the current design's results from {baseline_samples} samples"
@@ -334,7 +353,7 @@ def _allow_unpriced_fixes(
             **measurer.count_unpriced(fixed_topology),
             **count_unbilled_capacity(topology, fixed_topology, measurer.price_sampler),
         }
-        unpriced |= {item: max(count, unpriced.get(item, 0.0)) for item, count in required_items.items()}
+        unpriced |= {item: max(amount, unpriced.get(item, 0.0)) for item, amount in required_items.items()}
     return replace(metrics, unpriced=unpriced)
 
 

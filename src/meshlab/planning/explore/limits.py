@@ -11,8 +11,10 @@ from typing import Any
 from meshlab.model import InputError, Problem, Topology
 from meshlab.model.units import UnitError, humanize_duration, parse_with_unit
 from meshlab.planning.capacity import fits
+from meshlab.planning.capacity.exhaustion import list_exhaustions
 from meshlab.planning.explore.dimensions import DIMENSIONS
-from meshlab.planning.explore.measures import COMPARED_REQUEST_TYPES, DesignMetrics
+from meshlab.planning.explore.measures import COMPARED_REQUEST_TYPES, DAYS_PER_MONTH, DesignMetrics
+from meshlab.planning.reference_date import today
 from meshlab.planning.sampling import CONFIDENCE
 
 MINUTES_PER_YEAR = 525_960.0
@@ -147,7 +149,7 @@ def find_violations(
     for checks in (
         _check_load(measures),
         _check_requests_served(measures, current_metrics),
-        _check_limits(topology, measures, constraints),
+        _check_limits(topology, measures, constraints, day or today()),
     ):
         failed_checks = sorted((pair for pair in checks if pair[0] > 0), key=lambda pair: -pair[0])
         violations += [replace(violation, by=excess) for excess, violation in failed_checks]
@@ -221,8 +223,17 @@ def _check_load(measures: DesignMetrics) -> Iterable[tuple[float, ConstraintViol
             )
 
 
+def _is_generic_limit(topology: Topology, measures: DesignMetrics, constraints: Limits, day: date) -> bool:
+    """Return whether only a bundled estimate of etcd's or Vault's data runs out. No fix orders anything for that."""
+    groups = (group.name for group in topology.raft_groups)
+    members = (workload.name for workload in topology.workloads if workload.group)
+    if not measures.first_exhausted.startswith(tuple(f"{name}'s " for name in (*groups, *members))):
+        return False
+    return not list_exhaustions(topology, day, round(constraints.horizon * DAYS_PER_MONTH), 1.0)
+
+
 def _check_limits(
-    topology: Topology, measures: DesignMetrics, constraints: Limits
+    topology: Topology, measures: DesignMetrics, constraints: Limits, day: date
 ) -> Iterable[tuple[float, ConstraintViolation]]:
     """Yield each limit's relative excess, which is positive if violated, and the violation to report."""
     for service, minimum in constraints.availability.items():
@@ -258,7 +269,7 @@ def _check_limits(
         yield value / constraints.budget - 1, ConstraintViolation("budget", value, constraints.budget, reason)
     months = measures.exhaustion_quantile(1 - CONFIDENCE)
     first_exhausted_resource = measures.first_exhausted
-    if months < constraints.horizon:
+    if months < constraints.horizon and not _is_generic_limit(topology, measures, constraints, day):
         reason = (
             f"{first_exhausted_resource} has a {1 - CONFIDENCE:.0%} chance of running out "
             f"within {months:.1f} months, before the "

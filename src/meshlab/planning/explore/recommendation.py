@@ -324,13 +324,14 @@ def _find_closest(
     design_metrics: Sequence[DesignMetrics],
     violations: Sequence[Sequence[ConstraintViolation]],
 ) -> ClosestDesign:
-    """Return the design with the fewest, then smallest, violations. Ties favour the current design, then cost."""
+    """Return the design with the fewest, then smallest, violations. Ties favour fewer changes, then cost."""
+    current = designs[0].choices
     closest = min(
         range(len(designs)),
         key=lambda index: (
             len(violations[index]),
             sum(violation.by for violation in violations[index]),
-            not designs[index].is_today,
+            sum(value != current[name] for name, value in designs[index].choices.items()),
             design_metrics[index].cost_mid,
             index,
         ),
