@@ -104,7 +104,10 @@ def test_fewer_replicas_do_not_hide_behind_the_listed_machines() -> None:
 
 
 def test_prices_beside_the_spec_let_a_budget_pass(tmp_path) -> None:
-    meshlab.starter().update("omni", monthly_cost=10).save(tmp_path / "cluster.yaml")
+    small = (
+        meshlab.starter().update("worker-1", cores=12).update("worker-2", cores=12)
+    )  # no colocation estimate
+    small.update("omni", monthly_cost=10).save(tmp_path / "cluster.yaml")
     result = meshlab.load(tmp_path / "cluster.yaml").check(budget=5000)
     assert not result.passed and "prices.csv" in result.to_markdown()
     (tmp_path / "prices.csv").write_text("item,price,unit\nuplink-1g,100,USD/month\n")

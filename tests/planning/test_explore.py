@@ -358,7 +358,7 @@ def test_default_search_varies_exhausted_resource() -> None:
     result = explore(make_busy_reference(), (), limits=Limits(horizon=26), samples=1_000)
     assert any(candidate.design.choices.get("worker-memory") == "1.5x" for candidate in result.designs)
     # A single zone would be cheaper, but has more downtime.
-    assert result.recommendation.design == "worker-memory=1.5x, tor=shared"
+    assert result.recommendation.design == "worker-memory=1.5x"
 
 
 def test_negligible_gain_is_not_recommended() -> None:

@@ -73,7 +73,7 @@ def test_summary_names_design_with_gain_and_cost(analysis: Answers) -> None:
     assert comparison is not None
     mark, line = build_summary_table(analysis, exploration)["Which design?"]
     assert mark == "▲ another"
-    assert line.startswith("One spare worker (spare-workers=1), out of 2 designs: 123 min (")
+    assert line.startswith("One spare worker (spare-workers=1), out of 2 designs: 120 min (")
     assert f"solana, ethereum, tron, for {comparison.costs.mid:+,.0f} USD per month" in line
     stay = explore(reference(), ["masters=3,5"], limits=parse_limits(12, None, [], [], []), samples=400)
     assert build_summary_table(analysis, stay)["Which design?"][0] == "● as it is"

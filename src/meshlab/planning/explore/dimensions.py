@@ -176,7 +176,7 @@ DIMENSIONS = {
 """In order of application: changes to machines come before changes that depend on all machines."""
 
 
-_DEFAULT_VALUE_COUNTS = {"spare-workers": 2, "uplink": 0, "worker-memory": 0, "voters": 0}
+_DEFAULT_VALUE_COUNTS = {"spare-workers": 2, "uplink": 0, "worker-memory": 0, "voters": 0, "tor": 0}
 """How many of a dimension's values are tried by default. With 0, it is only suggested in rejection messages."""
 _VOTERS_HINT = "it needs two or more sites, and an etcd voter on each control-plane node"
 
