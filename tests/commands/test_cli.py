@@ -366,6 +366,7 @@ def test_explore_and_report_run_the_same_search(
     calls: list[dict[str, object]] = []
     ignored = (
         "progress",
+        "list_problems",
         "baseline_samples",
     )  # `report --samples` sets the sample count of the current design
 
@@ -414,8 +415,9 @@ def test_explore_rejects_designs_saturated_by_load(meshlab: Callable[..., CliRes
     document = json.loads(result.stdout, parse_constant=lambda word: pytest.fail(f"no JSON: {word}"))
     today, moved = document["designs"]
     assert (document["load_per_s"], today["rejected"]["constraint"]) == (1550.0, "load vault-write")
-    assert today["missed"] == ["load vault-write"] and moved["rejected"] is None
+    assert today["missed"] == ["load vault-write"]
+    assert moved["missed"] == ["check"], "it sustains the load, but puts all of Vault's voters in one site"
     assert today["latency_p99_s"]["vault-write"]["value"] is None
     output = meshlab(*args, "--verbose").stdout
     assert "p99 latency at 1550 requests per second" in output
-    assert "recommended: vault=workers" in output
+    assert "quorum-in-one-zone" in output

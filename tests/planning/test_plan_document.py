@@ -71,7 +71,7 @@ def test_summary_leads_with_fix_gain_and_cost(
     assert to_plain_text(answer.line) == f"{analysis.sizing.headroom.answer}."
     assert analysis.schedule.next_order in to_plain_text(fix.line)
     [row] = [row for row in plan.sections[2].blocks[0].rows if "spare-workers=1" in to_plain_text(row[1])]
-    assert "123 min" in to_plain_text(row[2])
+    assert "120 min" in to_plain_text(row[2])
     assert to_plain_text(row[3]) == f"{exploration.recommendation.comparison.costs.mid:+,.0f}"
 
 
