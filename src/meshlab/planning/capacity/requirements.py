@@ -10,7 +10,7 @@ from meshlab.model.chain_replicas import get_pod_limit
 from meshlab.model.scheduling import place
 from meshlab.model.scheduling.nodes import get_reserved_amount, system_pods
 from meshlab.model.tables.clients import RowSelector, build_row_selector
-from meshlab.model.tables.loading import UNIT_SCALE, load_growth_table, load_requirements_table
+from meshlab.model.tables.loading import load_growth_table, load_requirements_table
 from meshlab.model.volume_layout import DATA_VOLUME, list_client_volumes
 from meshlab.planning.reference_date import today
 
@@ -150,21 +150,8 @@ class RequirementCalculator:
 
     def _project_data_size(self, selector: RowSelector) -> tuple[float, tuple[str, ...]]:
         """Return the bytes of data on the calculator's day, and their sources."""
-        rates = {key.workload: row for key, row in selector.select_rows(self._growth_table, "growth")}
-        size_bytes = 0.0
-        sources = []
-        for key, row in selector.select_rows(self._growth_table, "size"):
-            initial_bytes = row.mid * UNIT_SCALE[row.unit]
-            rate = rates.get(key.workload)
-            daily_growth = (
-                # The unit "/y" is growth relative to the size.
-                rate.mid * UNIT_SCALE[rate.unit] * (initial_bytes if rate.unit == "/y" else 1.0)
-                if rate
-                else 0.0
-            )
-            size_bytes += initial_bytes + daily_growth * ((self.day - row.day).days if row.day else 0)
-            sources.append(row.source)
-        return size_bytes, tuple(sources)
+        sources = tuple(row.source for _, row in selector.select_rows(self._growth_table, "size"))
+        return selector.project_size(self._growth_table, self.day), sources
 
     def for_system(self, machine: Machine, resource: str) -> ResourceRequirement:
         """Return Talos' share of ``cores``, ``memory`` or ``disk``: its reservations and system pods.

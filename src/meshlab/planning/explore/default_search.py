@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from math import prod
 
 from meshlab.model import InputError, Topology
-from meshlab.planning.explore.data_centre import with_switches
 from meshlab.planning.explore.designs import (
     FIX_DIMENSION,
     FIX_VALUES,
@@ -22,7 +21,7 @@ from meshlab.planning.explore.dimensions import (
     supports_values,
 )
 from meshlab.planning.explore.limits import Limits, suggest_dimension
-from meshlab.planning.explore.measures import DesignMeasurer, DesignMetrics
+from meshlab.planning.explore.measures import DesignMetrics
 from meshlab.planning.explore.sizing import WorkerChange
 
 MAX_SEARCHED_PODS = 12_000
@@ -44,7 +43,6 @@ def plan_default_search(
     current_metrics: DesignMetrics,
     constraints: Limits,
     fixes: Sequence[WorkerChange],
-    measurer: DesignMeasurer,
 ) -> DefaultSearch:
     """Return the N+1 fix, a dimension for a resource that runs out, and as many default dimensions as time allows."""
     choices = _describe_fix(topology, fixes)
@@ -61,11 +59,6 @@ def plan_default_search(
             continue
         if len(values) * prod(map(len, choices.values())) > max_designs:
             omitted.append(name)
-        elif (
-            name == "tor"
-            and measurer.count_unpriced(with_switches(topology, "shared")) != current_metrics.unpriced
-        ):
-            continue  # every variant would include the unpriced top-of-rack switch and be rejected for it
         elif supports_values(DIMENSIONS[name], values, topology):
             choices[name] = values
     ordered_choices = {name: choices[name] for name in (FIX_DIMENSION, *DIMENSIONS) if name in choices}

@@ -248,7 +248,7 @@ def explore(
     _validate_latency_limits(precise_metrics, limits)
     horizon = round(limits.horizon * DAYS_PER_MONTH * 86_400)
     sizing = size_workers(topology, horizon=horizon, day=day, seed=seed, progress=preparation)
-    search = search or plan_default_search(topology, precise_metrics, limits, sizing.options, measurer)
+    search = search or plan_default_search(topology, precise_metrics, limits, sizing.options)
     preparation(0, 1, "generating the designs")
     designs = generate_designs(topology, search.choices, explicit=bool(arguments), fixes=sizing.options)
     allowed_metrics = _allow_unpriced_fixes(topology, precise_metrics, sizing.options, measurer)
