@@ -261,3 +261,12 @@ def test_outage_lasts_until_the_replica_stops_gaining(tmp_path):
     incident, _, _ = triage(tmp_path, {"range.json": series})
     assert incident.replicas().query("state != 'following'")["duration_s"].sum() == pytest.approx(319, abs=30)
     assert incident._summary["episodes"][0]["notable"]
+
+
+def test_jump_to_the_head_of_a_fast_chain_ends_the_outage(tmp_path):
+    """A real geth on a private chain with a block every second. Its client saw an outage of 323 s."""
+    heights = [1506, 1521, 1536, 1551, *[1563] * 22, 1890, 1905]
+    series = write_series("chain_head_block", heights, pod="ethereum-1-0", network="private")
+    incident, states, _ = triage(tmp_path, {"range.json": series})
+    assert states == {"ethereum-1-0": "following"}
+    assert incident.replicas().query("state != 'following'")["duration_s"].sum() == pytest.approx(323, abs=30)

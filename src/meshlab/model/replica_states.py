@@ -324,6 +324,12 @@ def _is_syncing(
     first = max(min(index, bisect_right(times, times[last] - window_s) - 1), 0)
     if (_get_pace(readings[first], readings[last], block_s) or 0.0) < SYNC_PACE:
         return False
+    # Near the end, the window reaches back, and may include one jump to the head.
+    paces = (
+        [_get_pace(*pair, block_s) for pair in pairwise(readings[first : last + 1])] if first < index else []
+    )
+    if median_low([pace for pace in paces if pace] or [SYNC_PACE]) < SYNC_PACE:
+        return False
     step = min(index, len(times) - 2)
     pace = _get_pace(readings[step], readings[step + 1], block_s)
     return pace is None or pace > NORMAL_PACE[1]

@@ -178,7 +178,8 @@ def _list_impact(summary: Summary) -> Iterator[_Item]:
         texts.insert(0, f"connections from {summarize_names(cause['clients'], 3)} fail")
     if cause.get("consequences"):
         texts.insert(0, f"failing as a result: {_count_objects(cause['consequences'])}")
-    texts += [one.describe(summary) for one in list_outages(summary)[:2] if one.recovery and cause]
+    if cause and "object" not in cause:
+        texts += [outage.describe(summary) for outage in list_outages(summary)[:2]]
     if not texts and "object" in cause:
         texts.append("nothing else is seen to fail as a result")
     elif not texts and cause and not _is_minor(summary) and selected(summary)["components"]:

@@ -111,7 +111,7 @@ def _list_symptoms(incident: Incident, summary: Summary) -> Iterator[Milestone]:
             or finding.start == UNKNOWN_TIME
             or finding.component == CHANGES_COMPONENT
             or keys & listed
-            or (index not in cause_indexes and "replica_state" in finding.details)
+            or "replica_state" in finding.details
             or (index not in cause_indexes and _is_boot_noise(finding, summary))
         ):
             continue
