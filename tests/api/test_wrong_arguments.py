@@ -20,6 +20,7 @@ VALID_ARGUMENTS = {
     "add_workload": {"name": "new"},
     "availability": {},
     "capacity": FEW_SAMPLES,
+    "chains": {},
     "cost": FEW_SAMPLES,
     "explore": {"masters": [3], **FEW_SAMPLES},
     "fail": {},
