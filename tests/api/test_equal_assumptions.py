@@ -131,3 +131,4 @@ def test_an_imported_mainnet_node_gets_the_forecast_of_its_chain(tmp_path, image
     assert not cluster["node"].role, "plans must not deploy it"
     exhaustions = list_exhaustions(cluster, date(2027, 1, 1), 730, 1.0)
     assert any(item.date and "node" in item.users for item in exhaustions) == fills_disk
+    assert list(cluster.chains().to_frame().index) == (["node"] if fills_disk else [])

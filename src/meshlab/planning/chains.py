@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model import Topology, Workload
 from meshlab.model.chain_load import FULL, build_chain_load, compute_load_after_loss, describe_unknown_loads
+from meshlab.model.imported_chains import find_chain_role
 from meshlab.planning.capacity.dated_demand import without_planned
 from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.exhaustion import list_exhaustions
@@ -103,8 +104,10 @@ def _format_amount(amount: float | None, is_complete: bool) -> str:
 
 
 def list_chains(topology: Topology) -> list[Workload]:
-    """Return the blockchain workloads."""
-    return [workload for workload in topology.all_workloads if workload.is_blockchain]
+    """Return the blockchain workloads, including those that were imported as applications."""
+    return [
+        workload for workload in topology.all_workloads if workload.is_blockchain or find_chain_role(workload)
+    ]
 
 
 def find_first_limits(design: Topology, day: date, growth: float = 1.0) -> dict[str, Limit]:
@@ -172,6 +175,9 @@ def _solve_availability(topology: Topology, chains: Iterable[Workload]) -> dict[
 def list_unknown_inputs(design: Topology, summaries: Sequence[ChainSummary]) -> list[str]:
     """Return what to supply for each kind of value that is unknown or a lower bound."""
     chains_by_advice = {
+        "The load of {} is unknown: to state its request rates, move it to `workloads` with a `role`": [
+            row for row in summaries if not row.workload.is_blockchain
+        ],
         "The downtime of {} lacks failure rates: set `fails` and `repair`; `availability()` names the components": [
             row for row in summaries if not row.availability or row.availability.unrated
         ],
@@ -179,7 +185,8 @@ def list_unknown_inputs(design: Topology, summaries: Sequence[ChainSummary]) -> 
             row for row in summaries if not row.is_fully_priced
         ],
     }
-    loads = describe_unknown_loads([build_chain_load(design, row.workload, row.day) for row in summaries])
+    stated = (row for row in summaries if row.workload.is_blockchain)
+    loads = describe_unknown_loads([build_chain_load(design, row.workload, row.day) for row in stated])
     others = [
         advice.format(", ".join(row.workload.name for row in rows))
         for advice, rows in chains_by_advice.items()
