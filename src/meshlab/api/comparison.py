@@ -10,17 +10,17 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
-from meshlab.api.analysis.availability import list_leading_services
-from meshlab.api.analysis.promise import (
+from meshlab.api.arguments import Duration
+from meshlab.api.orders import build_order_frame
+from meshlab.api.promise_text import (
     describe_causes,
     format_chance,
     format_miss,
     format_objective,
     get_miss_probability,
+    list_leading_services,
     list_promise_notes,
 )
-from meshlab.api.arguments import Duration
-from meshlab.api.orders import build_order_frame
 from meshlab.api.result import Result, build_frame, format_name_list
 from meshlab.model import InputError, Topology
 from meshlab.model.scope import compute_scope

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
+from meshlab.api.promise_text import list_leading_services
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.availability.exact.services import (
     MINUTES_PER_YEAR,
@@ -47,13 +48,6 @@ def format_minutes(unavailability: float) -> str:
     """Format an unavailability as minutes per year, with at least two digits."""
     minutes = unavailability * MINUTES_PER_YEAR
     return f"{minutes:,.0f}" if minutes >= 10 else f"{minutes:.2g}"
-
-
-def list_leading_services(topology: Topology, names: Iterable[str]) -> list[str]:
-    """Return the chains among some services, or all of them if there is no chain."""
-    services = list(names)
-    chains = {workload.name for workload in topology.workloads if workload.is_blockchain}
-    return [name for name in services if name in chains] or services
 
 
 class Availability(Result):

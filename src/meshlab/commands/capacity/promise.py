@@ -7,8 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.api.analysis.availability import format_minutes
-from meshlab.api.analysis.promise import MonthlyAvailability, describe_causes, format_chance, format_miss
+from meshlab.api.analysis.promise import MonthlyAvailability
 from meshlab.api.comparison import compare
+from meshlab.api.promise_text import describe_causes, format_chance, format_miss
 from meshlab.commands.output import load_topology, print_result, show_activity, table
 from meshlab.commands.screen import format_screen
 from meshlab.model import InputError

@@ -1,0 +1,107 @@
+"""Describe the chance of missing a monthly objective, for one design and for a comparison."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping, Sequence
+
+from meshlab.api.result import format_name_list
+from meshlab.availability.exact.promise import Promise, compute_budget
+from meshlab.availability.exact.services import ServiceAvailability
+from meshlab.model import Topology, Workload
+from meshlab.model.chain_load import build_chain_load
+
+SMALLEST_SHOWN = 1e-5
+
+
+def list_leading_services(topology: Topology, names: Iterable[str]) -> list[str]:
+    """Return the chains among some services, or all of them if there is no chain."""
+    services = list(names)
+    chains = {workload.name for workload in topology.workloads if workload.is_blockchain}
+    return [name for name in services if name in chains] or services
+
+
+def format_objective(objective: float) -> str:
+    """Format an objective as a percentage, with all its digits."""
+    return f"{100 * objective:.12g} %"
+
+
+def format_chance(probability: float) -> str:
+    """Format a probability as a percentage with two digits."""
+    if 0 < probability < SMALLEST_SHOWN:
+        return f"< {100 * SMALLEST_SHOWN:g} %"
+    return "100 %" if probability >= 0.995 else f"{100 * probability:.2g} %"
+
+
+def get_promise(service: ServiceAvailability) -> Promise | None:
+    """Return a service's promise; None if no objective was given, or no failure rate determines it."""
+    return None if service.unknown else service.promise
+
+
+def get_miss_probability(service: ServiceAvailability) -> float:
+    """Return the probability of missing the objective in a month; NaN if it is unknown."""
+    return promise.miss_probability if (promise := get_promise(service)) else math.nan
+
+
+def format_miss(service: ServiceAvailability, *, with_interval: bool = False) -> str:
+    """Format the share of months that miss the objective. Missing failure rates make it a lower bound."""
+    if not (promise := get_promise(service)):
+        return "unknown"
+    text = format_chance(promise.miss_probability)
+    if service.unrated and promise.miss_probability < 1:
+        return f"at least {'0 %' if text.startswith('<') else text}"
+    low, high = map(format_chance, promise.interval)
+    return f"{text} ({low.removesuffix(' %')} to {high})" if with_interval and low != high else text
+
+
+def describe_causes(service: ServiceAvailability, count: int = 1) -> str:
+    """Name the failures that miss the objective most often, each with the share of months that it misses alone."""
+    if not (promise := get_promise(service)):
+        return "missing failure rates"
+    if service.unavailability == 1:
+        return "the design (never available)"
+    threshold = max(SMALLEST_SHOWN, promise.miss_probability / 100)
+    causes = [cause for cause in promise.causes[:count] if cause.miss_probability >= threshold]
+    texts = (f"{' + '.join(cause.events)}: {format_chance(cause.miss_probability)}" for cause in causes)
+    return "; ".join(texts) or "none"
+
+
+def list_promise_notes(
+    topology: Topology, services: Mapping[str, ServiceAvailability], objective: float
+) -> list[str]:
+    """Return what the probabilities assume."""
+    notes = [
+        f"{format_objective(objective)} allows {compute_budget(objective) / 60:,.3g} minutes of downtime in a month. "
+        "Failures and planned restarts come at random, independent times, and repairs follow the spec's distributions."
+    ]
+    chains = [w for w in topology.workloads if w.is_blockchain and w.name in services]
+    notes += _list_overload_notes(topology, chains)
+    if without_restarts := [chain.name for chain in chains if not chain.planned_restarts]:
+        notes.append(
+            f"No planned restarts are counted for {format_name_list(without_restarts)}. "
+            "For monthly upgrades, set `planned-restarts: 12/y`."
+        )
+    return notes
+
+
+def _list_overload_notes(topology: Topology, chains: Sequence[Workload]) -> list[str]:
+    """Return the notes on chains that count as up with too few replicas for their peak, or perhaps too few."""
+    notes, unknown = [], []
+    for chain in (chain for chain in chains if chain.replicas > chain.min_ready):
+        load = build_chain_load(topology, chain)
+        if not load.is_known:
+            unknown.append(chain.name)
+        elif load.is_overloaded(chain.replicas):
+            notes.append(f"{chain.name} counts as up, although its peak overloads all of its replicas.")
+        elif load.is_overloaded(chain.min_ready):
+            needed = next(count for count in range(1, chain.replicas + 1) if not load.is_overloaded(count))
+            notes.append(
+                f"{chain.name} counts as up with fewer than {needed} replicas, although its peak overloads them. "
+                f"To count that as downtime, set `min-ready: {needed}`."
+            )
+    if unknown:
+        notes.append(
+            "A degraded or overloaded chain counts as up. To count the loss of a replica as downtime, raise "
+            f"`min-ready` of {format_name_list(unknown)}."
+        )
+    return notes
