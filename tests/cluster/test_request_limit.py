@@ -69,6 +69,7 @@ def test_the_limit_of_one_replica_predicts_two_and_the_survivor(real_cluster, sp
     [service] = real_cluster.get("service/ethereum", "--namespace=chains")
     address = service["spec"]["clusterIP"]
     pods = {pod["spec"]["nodeName"]: pod for pod in real_cluster.get("pods", "--namespace=chains")}
+    send_load(real_cluster, address, 2 * CONNECTIONS)  # warms up both replicas
     one = send_load(real_cluster, pods["w-1"]["status"]["podIP"], CONNECTIONS)
     limit = one["per_s"]
 

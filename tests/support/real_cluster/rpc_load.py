@@ -29,7 +29,7 @@ def send_load(address: str, seconds: float, connections: int, rate: float = 0.0)
         # The Service chooses a replica for each connection.
         with suppress(OSError), closing(http.client.HTTPConnection(address, timeout=10)) as connection:
             connection.request("POST", "/", BODY, {"Content-Type": "application/json"})
-            if b'"result"' in connection.getresponse().read() and time.monotonic() < end:
+            if b'"result"' in connection.getresponse().read():
                 latencies.append(time.monotonic() - start)
         free.release()
 
@@ -45,6 +45,7 @@ def send_load(address: str, seconds: float, connections: int, rate: float = 0.0)
             threading.Thread(target=call).start()
     for _ in range(connections):
         free.acquire()
+    seconds += max(time.monotonic() - end, 0)  # until the last reply
     ordered = sorted(latencies) or [float("inf")]
     percentiles = {f"p{p}_ms": 1000 * ordered[len(ordered) * p // 100] for p in (50, 95)}
     return {"per_s": len(latencies) / seconds, **percentiles}
