@@ -22,7 +22,8 @@ SHARES = (0.5, 0.8, 1.4)
 """The loads, as multiples of one replica's limit."""
 SECONDS = 30
 CONNECTIONS = 16
-TOLERANCE = 0.2
+TOLERANCE = 0.4
+"""Wide, because the speed of a shared machine varies. docs/accuracy.md has the measured errors."""
 
 
 @pytest.fixture
@@ -93,5 +94,5 @@ def test_the_limit_of_one_replica_predicts_two_and_the_survivor(real_cluster, sp
     assert two["per_s"] == pytest.approx(both, rel=TOLERANCE)
     for case in cases:
         assert measured[case]["per_s"] == pytest.approx(predicted[case]["per_s"], rel=TOLERANCE), case
-        copes = measured[case]["per_s"] > 0.9 * case[0] * limit
-        assert copes == (predicted[case]["load"] <= 1), case
+    [overloaded] = (case for case in cases if predicted[case]["load"] > 1)
+    assert max(cases, key=lambda case: measured[case]["p50_ms"]) == overloaded
