@@ -41,7 +41,7 @@ missed-fork:
   advice:
     do: upgrade the {component} node
     why: it rejects every block that uses the new rules
-    prevent: 'upgrade before each fork: MeshlabForkApproaching alerts if the spec has `monitoring`'
+    prevent: 'upgrade before each fork: MeshlabForkApproaching alerts if monitoring is on'
     never: 'do not wipe its database before upgrading: it would reject the same block'
     destructive: if it followed the wrong chain, resync it from a checkpoint
   scenario: 'fail: ethereum, for: 2h'
@@ -76,7 +76,7 @@ missed-upgrade:
   advice:
     do: upgrade the {component} node
     why: it rejects every block that uses the new rules
-    prevent: 'upgrade before each fork: MeshlabForkApproaching alerts if the spec has `monitoring`'
+    prevent: 'upgrade before each fork: MeshlabForkApproaching alerts if monitoring is on'
     never: 'do not wipe its database before upgrading: it would reject the same block'
     destructive: if it followed the wrong chain, resync it from a checkpoint
   scenario: 'fail: ethereum, for: 2h'
@@ -329,6 +329,7 @@ chain-halted:
   advice:
     do: compare the height with a public source; if the network went on, check whether the clients' version supports its latest fork
     why: the replicas have peers, so either the chain has halted or they all lack a fork
+    prevent: 'upgrade before each fork; if the network itself halted, no change to the cluster prevents it'
     never: 'do not resync a replica: it would stop at the same block'
   injection:
     effect: halt solana
@@ -403,7 +404,7 @@ chain-client-missing:
   advice:
     do: check that the other client runs and is synced, and that both use the same Engine API address and JWT secret
     why: neither client can follow the chain alone
-    prevent: 'run both clients in one pod with one JWT secret, and give each enough memory'
+    prevent: 'remove what stopped the other client, such as a low memory limit or a changed secret'
   injection:
     effect: kill ethereum --machine worker-2
     limitation: reproduces the effect only, without the fault's log lines

@@ -95,7 +95,7 @@ full-disk:
   advice:
     do: free space or enlarge the volume, then restart whatever stopped
     why: a program that cannot write exits or stalls, and may not resume by itself
-    prevent: 'enlarge the volume before it fills: `meshlab capacity` forecasts the date, and MeshlabDiskFilling alerts if the spec has `monitoring`'
+    prevent: 'enlarge the volume before it fills: capacity planning forecasts the date, and MeshlabDiskFilling alerts if monitoring is on'
     never: do not delete database files by hand
   scenario: 'fail: etcd, machine: master-2'
   injection:
@@ -111,7 +111,7 @@ volume-nearly-full:
   advice:
     do: enlarge the volume {component}, or prune its data
     why: a program that cannot write exits or stalls
-    prevent: 'enlarge the volume before it fills: `meshlab capacity` forecasts the date, and MeshlabDiskFilling alerts if the spec has `monitoring`'
+    prevent: 'enlarge the volume before it fills: capacity planning forecasts the date, and MeshlabDiskFilling alerts if monitoring is on'
     never: do not delete database files by hand
   injection:
     effect: fill-disk master-2

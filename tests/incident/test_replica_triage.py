@@ -270,3 +270,57 @@ def test_jump_to_the_head_of_a_fast_chain_ends_the_outage(tmp_path):
     incident, states, _ = triage(tmp_path, {"range.json": series})
     assert states == {"ethereum-1-0": "following"}
     assert incident.replicas().query("state != 'following'")["duration_s"].sum() == pytest.approx(323, abs=30)
+
+
+def write_tron_lines(*lines):
+    return "".join(f"{START + timedelta(seconds=s):%H:%M:%S}.000 {text}\n" for s, text in sorted(lines))
+
+
+TRON_STOP = "INFO  [hook] [app](TronApplicationContext.java:32) ******** close end ********"
+
+
+def test_replica_that_starts_again_on_another_network_is_stalled(tmp_path):
+    refusal = "Handshake failed /192.0.2.9:18888, code: 2, reason: DIFFERENT_VERSION, networkId: 7"
+    lines = [(100, TRON_STOP), (135, f"INFO  [p] [net](HandshakeService.java:58) {refusal}")]
+    lines += [(s, f"INFO  {PEERS.format(0)}") for s in range(130, 400, 10)]
+    _, states, cause = triage(
+        tmp_path, {"tron.log": write_tron(range(100), [1] * 10) + write_tron_lines(*lines)}
+    )
+    assert (states, cause["fault"]) == ({"tron": "stalled"}, "chain-network")
+
+
+def test_crash_of_the_jvm_after_an_ordinary_line_is_down(tmp_path):
+    banner = (
+        "#\n# A fatal error has been detected by the Java Runtime Environment:\n#\n#  SIGBUS (0x7) at pc=0x7f"
+    )
+    log = write_tron_lines((0, f"INFO  [main] [metrics](Metrics.java:33) prometheus exposed\n{banner}"))
+    files = {"tron-0.log": log, "tron-1.log": write_tron(range(200), [1] * 20)}
+    incident, states, cause = triage(tmp_path, files)
+    assert (incident.ongoing, states["tron-0"], cause["fault"]) == (True, "down", "bus-error")
+    assert "SIGBUS" in cause["quote"]["text"]
+
+
+def test_gap_in_the_metrics_of_a_replica_that_was_down_is_no_finding(tmp_path):
+    response = json.loads(write_series("tron:header_height", range(100, 300, 5), pod="tron-0"))
+    del response["data"]["result"][0]["values"][10:25]
+    series = f"{json.dumps(response)}\n" + write_series("up", [1] * 10 + [0] * 15 + [1] * 15, pod="tron-0")
+    incident, _, cause = triage(tmp_path, {"range.json": series})
+    assert cause["fault"] == "chain-down"
+    assert "observation-gap" not in [finding["kind"] for finding in incident._summary["findings"]]
+
+
+def test_slow_restart_and_the_warnings_before_it_are_no_fault(tmp_path):
+    others = [(s, "Balance is not sufficient") for s in range(100, 230, 5)]
+    others += [(230, "Got interrupt, shutting down...")]
+    others += [(s, "Looking for peers peercount=0") for s in range(240, 320, 10)]
+    missed = tuple(f"number={n}" for n in range(520, 527))
+    lines = (line for line in write_geth(60, *others).splitlines() if not line.endswith(missed))
+    incident, states, cause = triage(tmp_path, {"geth-0.log": "\n".join(lines) + "\n"})
+    assert (incident.ongoing, states, cause) == (False, {"geth-0": "following"}, {})
+
+
+def test_block_during_a_shutdown_is_no_recovery(tmp_path):
+    stop = [(230, "Got interrupt, shutting down...")]
+    log = write_geth(20, *stop) + "INFO [09-14|09:03:51.000] Imported new chain segment number=520\n"
+    log += "INFO [09-14|09:03:52.000] Blockchain stopped\n"
+    assert list(triage(tmp_path, {"geth-0.log": log})[0].replicas()["state"]) == ["following", "down"]

@@ -359,6 +359,9 @@ class _DiagnosisWriter:
         if top_hypothesis is None or top_hypothesis.lead.finding is None:
             return {"decide_by": [], "advice": []}
         is_ambiguous = len(hypotheses) > 1 and top_hypothesis.probability < SURE and not top_hypothesis.root
+        # The state of a replica is no alternative to its cause.
+        findings = (hypothesis.lead.finding for hypothesis in hypotheses[:2])
+        is_ambiguous &= not any(one and "replica_state" in one.details for one in findings)
         finding, fault, root = top_hypothesis.lead.finding, top_hypothesis.lead.fault, top_hypothesis.root
         if root and fault and fault.subject == "chain":  # Its finding may name only the workload.
             finding = replace(finding, details={**root.finding.details, **finding.details})
@@ -390,6 +393,7 @@ class _DiagnosisWriter:
             locations = [lead.burst.place]
         else:
             locations = [location for finding in (*findings, *effects) for location in finding.proof]
+        locations[1:] = (location for location in locations[1:] if location not in self._metric_places)
         if locations and (fatal := self._logs.find_later_fatal_line(locations[0])):
             locations.insert(0 if lead.burst else 1, fatal)
         chain = dict.fromkeys((finding.kind, finding.component) for finding in effects)

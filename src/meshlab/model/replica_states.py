@@ -32,6 +32,8 @@ SYNC_PACE = 15.0
 STEADY_GROWTH = 0.05
 """A lag that changes by less than this many seconds per second is steady."""
 MAX_STRAY_SAMPLES = 2
+MAX_SHUTDOWN_S = 3.0
+"""A client can import blocks for this long after it began to stop."""
 
 
 class ReplicaState(StrEnum):
@@ -214,12 +216,13 @@ def compare_heights(readings: Sequence[Reading], others: Iterable[Sequence[Readi
 
 
 def _select_decisive(readings: Iterable[Reading]) -> list[Reading]:
-    """Sort the readings. Peer counts and complaints matter only until the first head is read."""
+    """Sort the readings. Peer counts and complaints matter only until a process has a head."""
     selected = []
-    has_head = False
+    has_head = has_stopped = False
     for reading in sorted(readings, key=lambda reading: reading.time):
         has_head = has_head or reading.has_head
-        if reading.has_head or not reading.is_running or not has_head:
+        has_stopped = not reading.is_running or (has_stopped and not reading.has_head)
+        if reading.has_head or not reading.is_running or not has_head or (has_stopped and reading.lacks):
             selected.append(reading)
     return selected
 
@@ -395,10 +398,8 @@ def _join_restarts(intervals: Sequence[StateInterval], limit_s: float) -> tuple[
     joined: list[StateInterval] = []
     height = None
     for interval in intervals:
-        is_progress = interval.height != height and interval.state in (
-            ReplicaState.FOLLOWING,
-            ReplicaState.CATCHING_UP,
-        )
+        is_advancing = interval.state in (ReplicaState.FOLLOWING, ReplicaState.CATCHING_UP)
+        is_progress = is_advancing and interval.height != height and interval.duration_s > MAX_SHUTDOWN_S
         height = height if interval.height is None else interval.height
         is_start = not is_progress and interval.duration_s < limit_s and interval is not intervals[-1]
         if (

@@ -9,7 +9,7 @@ import meshlab
 from meshlab.incident.record import Incident
 from meshlab.incident.report.document import build_report
 from meshlab.incident.report.episode.facts import collect_log_facts
-from meshlab.incident.report.episode.impact import assess_episode_impact
+from meshlab.incident.report.episode.impact import SERVING_UNKNOWN, assess_episode_impact
 from meshlab.incident.report.episode.replay import NotSimulated, simulate_cause
 from meshlab.incident.report.from_logs.replicas import list_outages
 from meshlab.views.plots.lag import plot_lags
@@ -83,3 +83,15 @@ def test_only_the_failed_replica_is_replayed(tmp_path):
     simulation = simulate_cause(*load(tmp_path, write_geth()))
     assert [fault.machine for fault in simulation.setup.scenario.faults] == ["worker-2"]
     assert simulation.prediction.services["ethereum"].p50 < 60
+
+
+def test_written_impact_replaces_the_unknown_one(tmp_path):
+    incident, summary = load(tmp_path, "")
+
+    def is_called_unknown():
+        facts = collect_log_facts(incident, summary, NotSimulated("not tested here"))
+        return any(SERVING_UNKNOWN in statement.text for statement in facts.impact)
+
+    assert is_called_unknown()
+    summary["episodes"][summary["episode"]]["written"] = {"impact": "No client noticed."}
+    assert not is_called_unknown()

@@ -154,6 +154,7 @@ def _add_logs(summary: Summary, items: Sequence[_Item]) -> list[_Item]:
         for entry in (_shorten(entry, LOG_LENGTH) for entry in describe_log(digest)):
             if _get_words(entry) not in quoted:
                 added.append(_Item("log", entry, rank))
+                quoted.add(_get_words(entry))
     repeated = {_get_words(item.entry) for item in added if item.rank == _REQUIRED}
     return [*(item for item in items if item.rank <= 1 or _get_words(item.entry) not in repeated), *added]
 
@@ -182,8 +183,10 @@ def _list_impact(summary: Summary) -> Iterator[_Item]:
         texts += [outage.describe(summary) for outage in list_outages(summary)[:2]]
     if not texts and "object" in cause:
         texts.append("nothing else is seen to fail as a result")
-    elif not texts and cause and not _is_minor(summary) and selected(summary)["components"]:
-        texts.append(f"errors on {summarize_names(selected(summary)['components'])}")
+    elif not texts and cause and not _is_minor(summary):
+        chains = {name for one in summary.get("replicas", ()) for name in (one["workload"], one["replica"])}
+        if names := [name for name in selected(summary)["components"] if name not in chains]:
+            texts.append(f"errors on {summarize_names(names)}")
     for position, text in enumerate(texts):
         yield _Item("impact", _shorten(Entry(text)), 2 * position)
 

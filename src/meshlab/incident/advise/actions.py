@@ -5,12 +5,14 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from typing import Any
 
 from meshlab.incident.advise.adaptation import adapt_to_error, adapt_to_system, adapt_to_version
 from meshlab.incident.advise.confirmation import STATE_TESTS, is_confirmed
 from meshlab.incident.advise.roles import adapt_to_role
 from meshlab.incident.catalogue.interface import VARIABLE_PATTERN, FaultDefinition, fill_template
+from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.chains.nodes import identify_chain
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, get_fault_definition
@@ -87,6 +89,8 @@ def _get_adapted_fault(finding: IncidentFinding, capture: Capture | None) -> Fau
     fault = get_fault_definition(finding)
     if fault is None:
         return None
+    if fault.id in ("crash", "ended") and "replica" in finding.details:
+        fault = replace(fault, check=FAULTS["chain-stands"].check)
     if capture is not None:
         fault = adapt_to_system(fault, finding.details.get("node", finding.component), capture.snapshot)
     return adapt_to_error(fault, finding.text)

@@ -11,6 +11,7 @@ from meshlab.incident.detect.chains.replicas import ReplicaHistory
 from meshlab.incident.graph.interface import ObjectDiagnosis
 from meshlab.incident.graph.logs import MAX_TRACE_LINES, LogIndex, Message, ProgramLog, is_stack_frame
 from meshlab.incident.store.lines import SEVERITY_RANKS
+from meshlab.model.replica_states import ReplicaState
 
 MAX_LOGS = 12
 MIN_REPEATS = 3
@@ -30,6 +31,8 @@ def digest_failing_logs(
             since = _find_last_progress(history, file) if history else 0
             for log in logs.get_file_logs(file, source.name):
                 has_late_error = any(error.lines[-1] > since for error in logs.find_last_errors(log))
+                if log.exited and history and history.intervals[-1].state is not ReplicaState.DOWN:
+                    continue
                 if has_late_error or not (history and history.is_following):
                     selected[log] = source.name, True, since
     for cause in failing.causes:

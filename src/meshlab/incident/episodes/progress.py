@@ -41,7 +41,7 @@ def refute_by_progress(signal: Signal, replicas: Sequence[ReplicaHistory]) -> Si
         return signal
     has_followed = any(one.state is ReplicaState.FOLLOWING and one.start < start for one in replica.intervals)
     had_outage = sum(one.duration_s for one in outages) >= MIN_LIMIT_S and (has_followed or signal.serious)
-    background = signal.background if had_outage else "following"
+    background = signal.background if had_outage and not (signal.burst and is_warning) else "following"
     return replace(
         signal, resolved=True, resolution=f"{name} followed its chain afterwards", background=background
     )

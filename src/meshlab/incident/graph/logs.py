@@ -125,7 +125,7 @@ class LogIndex:
 
     def get_file_logs(self, file: str, pod: str) -> list[ProgramLog]:
         """Return a pod's sections of a cluster dump, or else the whole file, even if it has no owner."""
-        logs = self._by_file.get(file) or [ProgramLog(file, None)]
+        logs = self._by_file.get(file) or [ProgramLog(file, None, exited=bool(_EXITED_PATTERN.search(file)))]
         return [log for log in logs if not log.first_line or (log.owner and log.owner.name == pod)]
 
     def get_messages(self, log: ProgramLog) -> list[Message]:

@@ -25,8 +25,7 @@ SEVERITY_RANKS = {"fatal": 2, "critical": 2, "error": 2, "warning": 1}
 EVERY_LINE = Figure(
     "lines",
     "Log records on one timeline",
-    "Bars count each component's records: amber for warnings, red for errors. Drag over a period to"
-    " zoom in. `meshlab incident events` prints every line.",
+    "Bars count each component's records: amber for warnings, red for errors. Drag over a period to zoom in.",
 )
 
 

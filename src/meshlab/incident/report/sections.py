@@ -68,7 +68,7 @@ def list_log_sections(facts: ReportFacts) -> list[Section]:
         )
         for burst in fold_bursts(facts.log_rows)
     )
-    caption = "Repeats of a message share a row; `meshlab incident events` lists every line."
+    caption = "Repeats of a message share a row; the log explorer has single lines."
     table = build_table(caption, ("time", "component", "kind", "message"), rows, "rows.jsonl")
     return [
         Section("Log explorer", explorer, anchor="explorer"),

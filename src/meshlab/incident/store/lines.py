@@ -111,9 +111,9 @@ def _join_multiline_value(lines: list[str]) -> str:
 
 
 def _find_last_exception(lines: list[str]) -> str:
-    """Return the line of a stack trace that names its innermost cause, or an empty string."""
+    """Return the line of a stack trace that names its innermost cause or the JVM's fatal signal, or an empty string."""
     messages = map(strip_timestamp, reversed(lines))
-    return next(filter(EXCEPTION_PATTERN.match, messages), "")
+    return next((text for text in messages if EXCEPTION_PATTERN.match(text) or text.startswith("# SIG")), "")
 
 
 def _read_continuation(folder: Path, row: dict[str, Any]) -> list[str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby
 from statistics import median
@@ -46,11 +46,35 @@ def detect_outages(
     for finding in findings:
         history = by_file.get(finding.proof[0].rpartition(":")[0]) if finding.proof else None
         if history and get_fault_definition(finding):
-            finding = replace(finding, details={**finding.details, **_identify(history)})
-        named.append(finding)
+            finding = _assign(finding, history, by_file)
+        if not _is_explained_gap(finding, histories):
+            named.append(finding)
     # The findings of a recording already report what its probes saw.
     unprobed = (history for history in histories if not history.source.heads["probe"])
     return [*named, *(one for history in unprobed for one in _find_outages(history, histories, evidence))]
+
+
+def _assign(
+    finding: IncidentFinding, history: ReplicaHistory, by_file: Mapping[str, ReplicaHistory]
+) -> IncidentFinding:
+    """Limit a finding to one replica's lines. A lasting stall cannot begin before the replica's last block."""
+    proof = tuple(one for one in finding.proof if by_file.get(one.rpartition(":")[0], history) is history)
+    is_stall = finding.state is State.SYNCING and finding.end is None and not history.is_following
+    if is_stall and history.source.is_dated and finding.start[1] < history.progress_time:
+        finding = replace(finding, start=(history.progress_time, history.progress_time))
+    return replace(finding, proof=proof, details={**finding.details, **_identify(history)})
+
+
+def _is_explained_gap(finding: IncidentFinding, histories: Sequence[ReplicaHistory]) -> bool:
+    """Return whether a finding is a gap in the metrics of a replica that was down."""
+    return finding.kind == "observation-gap" and any(
+        one.state is ReplicaState.DOWN
+        and one.start <= (finding.end or finding.start)[1]
+        and finding.start[0] <= one.end
+        for history in histories
+        for one in history.intervals
+        if finding.component in (one.replica, one.machine, one.workload)
+    )
 
 
 def _identify(history: ReplicaHistory) -> dict[str, str]:
@@ -76,7 +100,7 @@ def _find_outages(
         main = max(faults, key=lambda one: one.duration_s) if after else outage[-1]
         if after and not has_followed and main.state is not ReplicaState.CATCHING_UP:
             min_duration_s = MAX_STARTUP_S
-        elif main.state is ReplicaState.DOWN:
+        elif main.state is ReplicaState.DOWN or (after and outage[0].state is ReplicaState.DOWN):
             min_duration_s = NORMAL_RESTART_S if after else MIN_LIMIT_S
         elif not after and main.state is ReplicaState.STALLED:
             min_duration_s = 0.0
@@ -176,7 +200,9 @@ def _explain_stall(
         refusals = [row for row in evidence.select("peer-lost") if "other_network" in row.keys]
         own = [row.evidence for row in refusals if row.source in history.source.files]
         # On a public network, a few peers always belong to another one.
-        if own and not any(one.state is ReplicaState.FOLLOWING for one in history.intervals):
+        earlier = [one.state for one in history.intervals if one.start < stall.start]
+        has_followed = any(one.state is ReplicaState.FOLLOWING for one in history.intervals)
+        if own and (not has_followed or earlier[-1:] == [ReplicaState.DOWN]):
             return "chain-network", "its peers refuse its handshake", [own[0], alone[-1].evidence]
         counts = [one.peers for one in history.readings if one.peers and one.time < alone[0].time]
         series = history.source.series.get("peers")

@@ -151,6 +151,8 @@ def _read_capture(
         ], False
     if last is None or last.is_sample or not 0 < now - last.time < MAX_SILENCE_S:
         return [], False
+    if not last.is_running and readings[-1].lacks and readings[-1].is_running:
+        return [], False  # It has started again.
     is_silent = now - readings[-1].time > MIN_LIMIT_S and not (pod and not pod.healthy)
     if pod and pod.healthy and (is_silent or not last.is_running):
         return [], False

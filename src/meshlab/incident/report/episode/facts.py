@@ -12,7 +12,12 @@ from meshlab.incident.record import Incident
 from meshlab.incident.report.actions import Action, arrange_actions, list_advice_actions
 from meshlab.incident.report.counterfactuals import list_preventive_actions
 from meshlab.incident.report.episode.details import list_detail_sections, select_plotted_replicas
-from meshlab.incident.report.episode.impact import Impact, assess_episode_impact, limit_to_episode
+from meshlab.incident.report.episode.impact import (
+    SERVING_UNKNOWN,
+    Impact,
+    assess_episode_impact,
+    limit_to_episode,
+)
 from meshlab.incident.report.episode.milestones import find_onset, get_first_errors, list_milestones
 from meshlab.incident.report.episode.replay import (
     CauseSimulation,
@@ -179,7 +184,9 @@ def _describe_period(summary: Summary, onset: float | None) -> str:
 
 
 def _describe_impact(summary: Summary, impacts: Sequence[Impact]) -> Iterator[Statement]:
-    known = [impact for impact in impacts if impact.is_known]
+    # What the operator wrote about the impact replaces the statements that it is unknown.
+    is_written = bool(selected(summary).get("written", {}).get("impact"))
+    known = [one for one in impacts if one.is_known and not (is_written and one.text == SERVING_UNKNOWN)]
     outages = list_outages(summary)
     yield from (Statement(f"{one.describe(summary)}.", one.states[0].evidence[:1]) for one in outages[:2])
     if len(outages) > 2:
@@ -196,7 +203,7 @@ def _describe_impact(summary: Summary, impacts: Sequence[Impact]) -> Iterator[St
                 duration = humanize_duration(round(seconds(summary["capture"]["at"]) - seconds(error["at"])))
                 text = f"{pod} logged errors during the last {duration} before capture."
                 yield Statement(text, (error["place"],))
-        elif selected(summary).get("written", {}).get("impact"):
+        elif is_written:
             return
         elif failing:
             yield Statement("The logs do not show for how long clients were affected.")

@@ -113,7 +113,7 @@ class Impact:
         longest = sorted(self.periods, key=lambda outage: (outage.has_ended, -outage.at_least_s))
         lines = [line for outage in longest for line in outage.proof]
         lines += [line for failure in self.client_failures for line in failure["proof"]]
-        lines = lines or [line for symptom in self.symptoms for line in symptom.proof[:1]]
+        lines = lines or [line for symptom in self.symptoms if not self.serving for line in symptom.proof[:1]]
         return tuple(dict.fromkeys(lines))[:MAX_CITATIONS]
 
     @property

@@ -58,7 +58,7 @@ def check_replay(
         for name, outlook in prediction.services.items()
         if outlook.p95 >= MIN_EFFECT_S
     ]
-    predicted = join_names(outages) or "no outage of a second or more"
+    predicted = join_names(outages) or "no service outage of a second or more"
     summary = Statement(f"Predicted within {humanize_duration(round(horizon_s))}: {predicted}.", (REPLAY,))
     if differences:
         return ReplayCheck(False, (*differences[:MAX_DIFFERENCES], summary))

@@ -52,7 +52,8 @@ def build_lanes(
             end = seconds(finding["ended"]) if finding["ended"] else max(last, start)
             state = State(finding["state"]) if finding["state"] else None
             mark = Mark(number, finding["text"], start, end, not finding["ended"], state)
-            marks_by_name.setdefault(finding["component"], []).append(mark)
+            name = finding.get("details", {}).get("replica") or finding["component"]
+            marks_by_name.setdefault(name, []).append(mark)
     members = [name for group in summary["members"] for name in (*group["voters"], *group["learners"])]
     for name in (*members, *summary["silent"]):
         marks_by_name.setdefault(name, [])

@@ -27,6 +27,7 @@ _LOG_LINE_PATTERN = lazy_regex(
     r"\((\w+\.java:\d+|\?:\?)\) ?(.*)",
     re.S,
 )
+_JVM_CRASH = "\n# A fatal error has been detected by the Java Runtime Environment"
 _CONTINUATION = lazy_regex(r"(?!\d\d:\d\d:\d\d\.\d{3} |\{|\$ |```)")
 _STACK_FRAME_PATTERN = lazy_regex(r"\n[ \t]+(?:at |\.\.\. \d+ (?:common frames|more))[^\n]*")
 _CAUSED_BY_PATTERN = lazy_regex(r"\nCaused by: ([^\n]+)")
@@ -47,7 +48,10 @@ class TronParser(LogParser):
         hours, minutes, seconds, fraction, level, _, _, location, message = match.groups()
         time_of_day_s = parse_time_of_day(hours, minutes, seconds, fraction)
         timestamp = make_dateless_timestamp(time_of_day_s, fraction)
-        if location.startswith(("PeerManager", "SyncPool")) and (
+        if _JVM_CRASH in message:  # The JVM prints this after any line.
+            text = message[message.index(_JVM_CRASH) :].strip()
+            record = LogRecord(text, timestamp, "critical", "tron", "", "crash", continuation=_CONTINUATION)
+        elif location.startswith(("PeerManager", "SyncPool")) and (
             peers := _PEER_STATS_PATTERN.search(message)
         ):
             record = _parse_peer_stats(timestamp, peers, message)
