@@ -54,8 +54,8 @@ def test_advice_omits_degenerate_risk_interval(meshlab: Callable[..., CliResult]
 
 def test_availability_omits_degenerate_interval(meshlab: Callable[..., CliResult]) -> None:
     output = meshlab("availability", str(SPEC), "--service", "sol").stdout
-    assert "79 (79 to 79)" not in output
-    assert " 79 " in output
+    assert "342 (342 to 342)" not in output
+    assert " 342 " in output
 
 
 def test_unroutable_request_has_zero_throughput(meshlab: Callable[..., CliResult]) -> None:

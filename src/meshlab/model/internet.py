@@ -51,7 +51,7 @@ class InternetRoutes:
         self.uplinks: dict[str, tuple[Uplink | Link, ...]] = {
             name: self.stated_uplinks[name] or self.assumed_links[name][:1] for name in sites
         }
-        self._transit_hops = {
+        self._transit_hops: dict[str, tuple[Hop, ...]] = {
             link.name: tuple(filter(None, map(self.stated_uplinks.get, sorted(ends))))
             for link, ends in self._link_sites.items()
             if len(ends) > 1 and not link.routed
