@@ -85,6 +85,8 @@ def _convert_fields(fields: Mapping[Any, Any], current: object) -> dict[str, Any
 
 
 def _convert_field(key: str, value: Any, current_value: object) -> Any:
+    if key == "max-requests-per-second" and isinstance(value, float) and not (value or current_value):
+        return None  # read from a workload without a limit; a spec refuses 0
     if key in _FREE_FORM_MAPPINGS and (isinstance(value, Mapping) or _is_pairs(value)):
         return dict(value) or None
     if key == "patches" and isinstance(value, list | tuple):  # their keys are those of Talos

@@ -109,7 +109,7 @@ def parse_with_unit(text: str | int | float, dimension: Dimension) -> float:
     if isinstance(text, (int, float)):
         if dimension == "share" or text == 0:
             return _require_finite(float(text), text)
-        raise UnitError(f"{text!r} has no unit; write for example {EXAMPLES[dimension]}")
+        raise UnitError(_describe_missing_unit(text, dimension))
     if dimension == "duration" and _COMPOUND_DURATION_PATTERN.fullmatch(text.strip()):
         return sum_duration(text.strip(), _DURATION_UNITS) or 0.0
     match = _NUMBER_WITH_UNIT_PATTERN.fullmatch(text)
@@ -123,7 +123,7 @@ def parse_with_unit(text: str | int | float, dimension: Dimension) -> float:
     if not unit:
         if number == 0:
             return 0.0
-        raise UnitError(f"{text!r} has no unit; write for example {EXAMPLES[dimension]}")
+        raise UnitError(_describe_missing_unit(text, dimension))
     actual_dimension = next((name for name, units in UNITS.items() if unit in units), None)
     if actual_dimension:
         raise UnitError(
@@ -134,6 +134,11 @@ def parse_with_unit(text: str | int | float, dimension: Dimension) -> float:
     raise UnitError(
         f"unknown unit {unit!r} in {text!r}; {hint}units of a {dimension}: {', '.join(filter(None, table))}"
     )
+
+
+def _describe_missing_unit(number: str | float, dimension: Dimension) -> str:
+    example = f"{str(number).strip()}/y" if dimension == "frequency" else EXAMPLES[dimension]
+    return f"{number!r} has no unit; write for example {example}"
 
 
 def _require_finite(value: float, text: object) -> float:

@@ -14,6 +14,7 @@ from meshlab.model.errors import Problem
 from meshlab.model.spec.placeholders import PlaceholderPaths
 from meshlab.model.spec.schema import Spec
 from meshlab.model.spec.source_map import KeyPath, YamlSourceMap
+from meshlab.model.spec.workload_checks import CHAIN_KEYS
 from meshlab.model.suggestions import suggest_names
 
 if TYPE_CHECKING:
@@ -87,7 +88,7 @@ class SchemaRecovery:
         parent = _get_at_path(self.data, path[:-1])
         key = str(path[-1])
         value = parent.pop(key)
-        suggestion = _suggest_key(key, path[:-1])
+        suggestion = None if _needs_role(path) else _suggest_key(key, path[:-1])
         if suggestion and suggestion in parent:
             self.placeholders.add((*path[:-1], suggestion))
         elif suggestion:
@@ -184,6 +185,12 @@ def explain_schema_error(detail: Any, path: KeyPath) -> tuple[str, str]:
     label = _format_path(path)
     value = _TruncatedValue(detail.get("input"))
     match detail["type"]:
+        case "extra_forbidden" if _needs_role(path):
+            owner = "a chain" if path[-1] in CHAIN_KEYS else "an entry of `workloads`"
+            return (
+                f"this application sets `{path[-1]}`, which only {owner} has",
+                "remove the key, or list it under `workloads` with a `role` and `machines`",
+            )
         case "extra_forbidden":
             suggestion = _suggest_key(str(path[-1]), path[:-1])
             valid_keys = ", ".join(_list_valid_keys(path[:-1]))
@@ -267,6 +274,11 @@ _KUBERNETES_KEYS = {
     "depends-on": "needs",
     "topologySpreadConstraints": "spread",
 }
+
+
+def _needs_role(path: KeyPath) -> bool:
+    """Return whether an application's unknown key is one that Vault or a chain has."""
+    return len(path) == 3 and path[0] == "applications" and path[-1] in _list_valid_keys(("workloads",))
 
 
 def _suggest_key(key: str, path: KeyPath) -> str | None:

@@ -15,7 +15,7 @@ from meshlab.model.spec.source_map import KeyPath
 from meshlab.model.spec.violation import SpecViolation
 from meshlab.model.suggestions import suggest_names
 
-_CHAIN_KEYS = (
+CHAIN_KEYS = (
     "files",
     "run-as-user",
     "expose",
@@ -105,14 +105,20 @@ def check_chain_settings(spec: Spec) -> Iterator[SpecViolation]:
     for i, workload in enumerate(spec.workloads):
         clients = CHAINS[workload.role].deployment.containers if workload.role in CHAINS else ()
         client_by_key = {"consensus-args" if client.image else "args": client for client in clients}
-        allowed = (*client_by_key, *_CHAIN_KEYS) if clients else ()
-        for key in ("args", "consensus-args", *_CHAIN_KEYS):
+        allowed = (*client_by_key, *CHAIN_KEYS) if clients else ()
+        for key in ("args", "consensus-args", *CHAIN_KEYS):
             field = key.replace("-", "_")
             if key not in allowed and getattr(workload, field) != type(workload).model_fields[field].default:
                 owner = "a chain with a consensus client" if key == "consensus-args" else "a chain"
                 message = f"{workload.name} sets `{key}`, which only {owner} has"
                 hint = "remove it" if workload.role else "add the chain's `role`, or remove it"
                 yield SpecViolation(("workloads", i, key), message, hint, (("workloads", i, "role"),))
+        if "max_requests_per_second" in workload.model_fields_set and not workload.max_requests_per_second:
+            yield SpecViolation(
+                ("workloads", i, "max-requests-per-second"),
+                f"`max-requests-per-second` of {workload.name} is 0, so no replica could serve a request",
+                "set one replica's measured limit, or remove the key if that is unknown",
+            )
         for key, client in client_by_key.items():
             reasons = {get_key(option): reason for option, reason in client.reserved_options.items()}
             if spec.monitoring and client.metrics:
