@@ -247,13 +247,17 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
     if isinstance(component, Machine) and "zone" in changes and not changes["zone"]:
         changes.setdefault("site", component.site)
     set_fields(entry, changes)
+    if isinstance(component, Application) and entry.get("role"):
+        spec["applications"].remove(entry)
+        spec.setdefault("workloads", []).append(entry)
     has_moved = isinstance(component, Machine) and (entry.get("zone") or entry.get("site")) != component.place
     if has_moved and "address" not in changes:
         entry.pop("address", None)
         _assign_address(topology, entry, context)
     if has_moved:
         _resolve_shared_site_gap(topology, spec, entry)
-    if component.kind == "workload" and isinstance(entry.get("machines"), list) and "machines" in changes:
+    has_role = component.kind == "workload" or (component.kind == "application" and "role" in entry)
+    if has_role and isinstance(entry.get("machines"), list) and "machines" in changes:
         entry["replicas"] = changes.get("replicas", len(entry["machines"]))
         if str(entry.get("group")) in topology:
             set_fields(_find_entry(spec, entry["group"]), {"voters": list(entry["machines"])})

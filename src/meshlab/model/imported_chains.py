@@ -6,9 +6,14 @@ from meshlab.model.profiles import CHAINS
 from meshlab.model.workload import Workload
 
 
-def describe_lost_role(reason: str, network: str) -> tuple[str, ...]:
-    """Return the gaps of a server that is imported without its profile. `network` is empty for mainnet."""
+def describe_lost_role(reason: str, network: str, role: str = "") -> tuple[str, ...]:
+    """Return the gaps of a server that is imported without its profile. `network` is empty for mainnet.
+
+    Pass `role` if the profile only lacks the machines.
+    """
     gap = f"role: {reason}; imported as an application"
+    if role in CHAINS and not network:
+        gap += f"; to make it a chain, move it to `workloads` with `role: {role}` and `machines`"
     return (gap, f"chain-network: its growth on {network} is unknown") if network else (gap,)
 
 

@@ -207,7 +207,7 @@ def map_nodes_to_machines(partial: PartialComponent, names: Mapping[str, str]) -
     gaps = (*partial.gaps, "machines: some pods run on nodes that are not in the spec")
     if partial.get("role") in CHAINS:
         gaps += describe_lost_role(
-            "the profile needs the node of every pod", partial.get("chain_network", "")
+            "the profile needs the node of every pod", partial.get("chain_network", ""), partial.get("role")
         )
     return replace(partial, kind=model.Application, fields=fields, gaps=gaps)
 

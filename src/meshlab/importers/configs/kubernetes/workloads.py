@@ -343,7 +343,7 @@ class _Converter:
                 fields["chain_network"] = network
             self.has_vault |= role == "vault"
             return
-        draft.gaps += describe_lost_role(reason, network)
+        draft.gaps += describe_lost_role(reason, network, role)
         if role == "vault":
             fields["min_ready"] = fields["replicas"] // 2 + 1
             draft.gaps.append("min-ready: assuming Raft storage, which needs a majority of the pods")
