@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.model import MeshlabError, RaftGroup, Service, Topology, Workload
-from meshlab.model.chain_load import build_chain_load, describe_unknown_loads
+from meshlab.model.chain_load import FULL, ChainLoad, build_chain_load, describe_unknown_loads
 from meshlab.model.serving import kubernetes_api
 from meshlab.planning.latency.notes import describe_unknown_cores
 from meshlab.planning.latency.state import Replica, SettledState
@@ -130,9 +130,30 @@ def _list_chain_stages(
         if serving := sum(bool(replica.current) for replica in replicas):
             share = len(replicas) / len(nodes) / serving
             stages[load.workload.name] = ReplicaStage(share, load.replica_limit, max(round(load.cores), 1))
+            trace.notes += _describe_load(load, serving, trace.options.load * share)
     if unknown := describe_unknown_loads(loads, only_limits=True):
         trace.notes.append(f"{unknown}. Until then, no request waits for a replica.")
     return stages
+
+
+def _describe_load(load: ChainLoad, serving: int, replica_rate: float) -> list[str]:
+    """Relate the rate at which each serving replica is asked to the chain's peak, and to the replica's limit."""
+    name = load.workload.name
+    notes = []
+    if load.is_overloaded(serving):
+        notes.append(f"{name} is overloaded at its peak: {load.describe(serving)}.")
+    if not (limit := load.replica_limit):
+        return notes
+    if not replica_rate:
+        peak = f"; its peak is {load.get_rate():,.0f} requests per second" if load.get_rate() else ""
+        notes.append(f"Without `load`, this is the latency of idle replicas of {name}{peak}.")
+    elif replica_rate * FULL >= limit:
+        notes.append(
+            f"From {limit:,.0f} requests per second on, a replica of {name} still answers at that rate, but its queue "
+            "grows without bound, so every request counts as failed. "
+            "`chains` and N+1 judge only the rate, and accept 100 %."
+        )
+    return notes
 
 
 REQUESTS: dict[str, Callable[[RequestTrace], None]] = {
