@@ -6,6 +6,7 @@ They cover Vault's placement, blockchain node replicas, switches, uplinks, worke
 from __future__ import annotations
 
 import math
+import re
 from dataclasses import replace
 from functools import lru_cache
 
@@ -43,6 +44,11 @@ def with_vault_on(topology: Topology, role: str) -> Topology:
             if workload.group == group.name:
                 variant = variant.with_component(replace(workload, machines=names))
     return variant
+
+
+def is_valid_replica_count(value: str) -> bool:
+    """Return whether the text is a number from 1 to 99."""
+    return bool(re.fullmatch(r"[1-9][0-9]?", value))
 
 
 def with_blockchain_replicas(topology: Topology, value: str) -> Topology:

@@ -139,6 +139,7 @@ DIMENSIONS = {
             _get_blockchain_replicas,
             data_centre.with_blockchain_replicas,
             "replicas of each chain node, one per machine",
+            accepts=data_centre.is_valid_replica_count,
         ),
         Dimension(
             "worker-memory",
