@@ -19,13 +19,15 @@ from meshlab.api.promise_text import (
     format_objective,
     get_miss_probability,
     list_leading_services,
+    list_overloaded_chains,
     list_promise_notes,
+    warn_of_overload,
 )
 from meshlab.api.result import Result, build_frame, format_name_list
 from meshlab.model import InputError, Topology
 from meshlab.model.scope import compute_scope
 from meshlab.planning.capacity.headroom import GROWTH
-from meshlab.planning.chains import HEADINGS, ChainSummary, summarize_chains
+from meshlab.planning.chains import HEADINGS, ChainSummary, list_replica_outages, summarize_chains
 from meshlab.planning.explore.measures import COMPARED_REQUEST_TYPES, list_summed_services
 from meshlab.planning.reference_date import today
 from meshlab.planning.report.chapters.redundancy import describe_status
@@ -173,7 +175,12 @@ class DesignComparison(Result):
     @property
     def title(self) -> str:
         if self.objective is not None:
-            return _summarize_promises(self._designs, self.objective)
+            overloaded = [
+                f"{name} ({design.label})"
+                for design in self._designs
+                for name in list_overloaded_chains(design.topology, design.promised_services)
+            ]
+            return warn_of_overload(overloaded) + _summarize_promises(self._designs, self.objective)
         period = span(self._designs[0].result.horizon)
         frame = self.to_frame()
         statuses = frame["n_plus_one"]
@@ -196,7 +203,11 @@ class DesignComparison(Result):
             notes_by_label[design.label][:0] = list_promise_notes(
                 design.topology, design.result.services, self.objective
             )
-        notes = []
+        notes = [
+            f"{design.label}: {text}"
+            for design in self._designs
+            for text in list_replica_outages(design.topology, self._day or today())
+        ]
         for note in dict.fromkeys(note for design_notes in notes_by_label.values() for note in design_notes):
             labels = [label for label, design_notes in notes_by_label.items() if note in design_notes]
             notes.append(note if len(labels) == len(notes_by_label) else f"{', '.join(labels)}: {note}")
@@ -298,12 +309,16 @@ class DesignComparison(Result):
         return pd.concat(frames, names=["design"])
 
     def _display_frame(self) -> pd.DataFrame:
+        return self._build_chain_frame() if any(self._chains) else self._summary_frame()
+
+    def _summary_frame(self) -> pd.DataFrame:
         import pandas as pd
 
-        if any(self._chains):
-            return self._build_chain_frame()
         labels = pd.Index([design.label for design in self._designs], name="design")
-        return pd.DataFrame(self._format_quantities(), index=labels)
+        frame = pd.DataFrame(self._format_quantities(), index=labels)
+        if any(self._chains):
+            frame.insert(1, "most load after a loss", [_format_worst_load(chains) for chains in self._chains])
+        return frame
 
     @cached_property
     def _chains(self) -> list[tuple[ChainSummary, ...]]:
@@ -374,7 +389,7 @@ def _summarize_promises(designs: Sequence[EvaluatedDesign], objective: float) ->
             (design.result.services[name] for name in design.promised_services), key=get_miss_probability
         )
         missed = f"{format_objective(objective)} in {format_miss(worst)} of months"
-        return f"With {design.label}, {worst.service} misses {missed}"
+        return f'In the design "{design.label}", {worst.service} misses {missed}'
 
     if best is first:
         return describe_worst(first) + (
@@ -410,6 +425,12 @@ def _format_number(value: float | None) -> str:
 
 def _format_status(design: EvaluatedDesign) -> str:
     return describe_status(design.result.headroom.first_limit) if design.result.headroom else "unknown"
+
+
+def _format_worst_load(chains: Sequence[ChainSummary]) -> str:
+    """Name the chain that a loss affects most. An unknown load ranks just below an overload."""
+    worst = max(chains, key=lambda chain: (chain.serving < 2, chain.load_after_loss or 1.0), default=None)
+    return f"{worst.workload.name}: {worst.format_load()}" if worst else ""
 
 
 def _format_worst_downtime(design: EvaluatedDesign) -> str:

@@ -10,6 +10,7 @@ from meshlab.availability.exact.promise import Promise, compute_budget
 from meshlab.availability.exact.services import ServiceAvailability
 from meshlab.model import Topology, Workload
 from meshlab.model.chain_load import build_chain_load
+from meshlab.model.serving_replicas import count_serving, is_always_overloaded
 
 SMALLEST_SHOWN = 1e-5
 
@@ -66,6 +67,19 @@ def describe_causes(service: ServiceAvailability, count: int = 1) -> str:
     return "; ".join(texts) or "none"
 
 
+def list_overloaded_chains(topology: Topology, names: Iterable[str]) -> list[str]:
+    """Return the chains among some services whose peak overloads them even without a failure."""
+    services = set(names)
+    return [w.name for w in topology.workloads if w.name in services and is_always_overloaded(topology, w)]
+
+
+def warn_of_overload(names: Sequence[str]) -> str:
+    """Return the sentence that opens a title if chains are always overloaded; empty if none is."""
+    if not names:
+        return ""
+    return f"Even without a failure, the peak overloads {format_name_list(names, 3)}. Apart from that: "
+
+
 def list_promise_notes(
     topology: Topology, services: Mapping[str, ServiceAvailability], objective: float
 ) -> list[str]:
@@ -87,12 +101,15 @@ def list_promise_notes(
 def _list_overload_notes(topology: Topology, chains: Sequence[Workload]) -> list[str]:
     """Return the notes on chains that count as up with too few replicas for their peak, or perhaps too few."""
     notes, unknown = [], []
-    for chain in (chain for chain in chains if chain.replicas > chain.min_ready):
+    for chain in chains:
         load = build_chain_load(topology, chain)
-        if not load.is_known:
+        serving = count_serving(topology, chain)
+        if is_always_overloaded(topology, chain):
+            notes.append(f"{chain.name} counts as up, although {load.describe(serving)}.")
+        elif serving <= chain.min_ready:
+            continue
+        elif not load.is_known:
             unknown.append(chain.name)
-        elif load.is_overloaded(chain.replicas):
-            notes.append(f"{chain.name} counts as up, although its peak overloads all of its replicas.")
         elif load.is_overloaded(chain.min_ready):
             needed = next(count for count in range(1, chain.replicas + 1) if not load.is_overloaded(count))
             notes.append(

@@ -67,9 +67,20 @@ class Result(ABC):
         """The rows and columns to display; override it where the whole frame is too wide."""
         return self.to_frame()
 
+    def _summary_frame(self) -> pd.DataFrame | None:
+        """A shorter table, which text shows in place of one that does not fit; None to leave out rows instead."""
+        return None
+
     def __repr__(self) -> str:
-        """Fill one screen with the title and the first notes, then with rows, and then with the other notes."""
-        frame = self._display_frame()
+        text, has_all_rows = self._render_text(self._display_frame())
+        summary = None if has_all_rows else self._summary_frame()
+        return text if summary is None else self._render_text(summary)[0]
+
+    def _render_text(self, frame: pd.DataFrame) -> tuple[str, bool]:
+        """Fill one screen with the title and the first notes, then with rows, and then with the other notes.
+
+        Also return whether every row fits.
+        """
         cells = _format_frame(frame.head(_MAX_REPR_ROWS))
         title = shorten(self._heading, _MAX_TEXT_LENGTH)
         notes = [f"Note: {shorten(note.strip(), _MAX_TEXT_LENGTH)}" for note in self.notes]
@@ -89,7 +100,7 @@ class Result(ABC):
             row_count -= 1
         while note_count < len(notes) and fits_repr(render(row_count, note_count + 1)):
             note_count += 1
-        return render(row_count, note_count)
+        return render(row_count, note_count), row_count == len(frame)
 
     def _repr_html_(self) -> str:
         from meshlab.reporting.html import keep_dates_whole, render_message

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import date
+from datetime import date, timedelta
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model import Topology, Workload
-from meshlab.model.chain_load import FULL, build_chain_load, compute_load_after_loss, describe_unknown_loads
+from meshlab.model.chain_load import FULL, build_chain_load, describe_unknown_loads
 from meshlab.model.imported_chains import find_chain_role
+from meshlab.model.serving_replicas import count_serving, count_survivors, describe_outages
 from meshlab.planning.capacity.dated_demand import without_planned
 from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.exhaustion import list_exhaustions
-from meshlab.planning.capacity.overloads import list_overloads
 from meshlab.planning.cost.allocation import allocate_bill
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
@@ -38,13 +38,16 @@ class Limit(NamedTuple):
 class ChainSummary:
     """The state of one chain on `day`. A value that the inputs do not determine is None.
 
-    `load_after_loss` is the peak load of the replicas that the worst single loss leaves: 1.0 is full, and it is
-    infinite if none is left. `limit` is what runs out first within `FORECAST_YEARS`.
+    `load` is the peak load of the replicas that are `serving` without a failure, and `load_after_loss` that of those
+    that the worst single loss leaves: 1.0 is full, and it is infinite if none is left.
+    `limit` is what runs out first within `FORECAST_YEARS`.
     `usd_per_month` is a lower bound unless `is_fully_priced`.
     """
 
     workload: Workload
     day: date
+    serving: int
+    load: float | None
     load_after_loss: float | None
     limit: Limit | None
     availability: ServiceAvailability | None
@@ -68,22 +71,28 @@ class ChainSummary:
         return f"{name} limit" if resource in RESOURCES else name
 
     @property
+    def is_overloaded(self) -> bool:
+        return bool(self.serving) and (self.load or 0.0) > FULL
+
+    @property
     def is_overloaded_by_a_loss(self) -> bool:
         return (self.load_after_loss or 0.0) > FULL
 
     def format_cells(self) -> tuple[str, ...]:
         """Return the text under each of `HEADINGS`."""
         is_fully_rated = not (self.availability and self.availability.unrated)
+        replicas = self.workload.replicas
         return (
-            str(self.workload.replicas),
-            self._format_load(),
+            str(replicas) if self.serving == replicas else f"✖ {self.serving} of {replicas}",
+            self.format_load(),
             self._format_limit(),
             _format_amount(self.downtime_min_per_year, is_fully_rated),
             _format_amount(self.usd_per_month, self.is_fully_priced),
         )
 
-    def _format_load(self) -> str:
-        if self.workload.replicas < 2:
+    def format_load(self) -> str:
+        """Return the load after a loss as text."""
+        if self.serving < 2:
             return "✖ no replica left"
         if self.load_after_loss is None:
             return "unknown"
@@ -100,6 +109,8 @@ class ChainSummary:
 def _format_amount(amount: float | None, is_complete: bool) -> str:
     if amount is None:
         return "unknown"
+    if 0 < amount < 0.01:
+        return "< 0.01" if is_complete else "at least 0"
     return ("" if is_complete else "at least ") + (f"{amount:,.0f}" if amount >= 10 else f"{amount:.2g}")
 
 
@@ -114,7 +125,6 @@ def find_first_limits(design: Topology, day: date, growth: float = 1.0) -> dict[
     """Return what each chain exhausts first: its request capacity, or a resource of its pods, machines or site."""
     last_day = 365 * FORECAST_YEARS
     exhaustions = list_exhaustions(design, day, last_day, growth, with_compute=True)
-    overload_dates = {item.workload: item.date for item in list_overloads(design, day, last_day, growth)}
     limits = {}
     for chain in list_chains(design):
         machines = {name: position for position, name in enumerate(chain.machines)}
@@ -123,8 +133,11 @@ def find_first_limits(design: Topology, day: date, growth: float = 1.0) -> dict[
             for item in exhaustions
             if item.date and (chain.name in item.users or item.subject in machines)
         ]
-        if overload_date := overload_dates.get(chain.name):
-            candidates.append(Limit(overload_date, chain.name, "request capacity"))
+        load = build_chain_load(design, chain, day, growth=growth)
+        if load.is_planned and chain.machines:
+            serving = (count_survivors if load.needs_spare else count_serving)(design, chain)
+            if (days := load.find_overload_day(serving, last_day)) is not None:
+                candidates.append(Limit(day + timedelta(days), chain.name, "request capacity"))
         if candidates:
             limits[chain.name] = min(
                 candidates, key=lambda limit: (limit.date, machines.get(limit.subject, -1))
@@ -151,11 +164,15 @@ def summarize_chains(
     for chain in chains:
         usd = allocation.nodes[chain.name] + allocation.volumes[chain.name]
         is_fully_priced = chain.name not in allocation.incomplete
+        load = build_chain_load(design, chain, day)
+        serving = count_serving(running, chain)
         summaries.append(
             ChainSummary(
                 chain,
                 day,
-                compute_load_after_loss(design, chain, day=day),
+                serving,
+                load.get_load(serving),
+                load.get_load(count_survivors(running, chain)) if load.is_known else None,
                 limits.get(chain.name),
                 services.get(chain.name),
                 usd if usd or is_fully_priced else None,
@@ -172,12 +189,23 @@ def _solve_availability(topology: Topology, chains: Iterable[Workload]) -> dict[
     return {name: availability(topology, name, top=1)[name] for name in names}
 
 
+def list_replica_outages(design: Topology, day: date) -> list[str]:
+    """Return why replicas do not serve on `day`, for each chain that has such replicas."""
+    running = without_planned(design, day)
+    return [text for chain in list_chains(running) if (text := describe_outages(running, chain))]
+
+
+def _describe_missing_role(chain: Workload) -> str:
+    return (
+        f"{chain.name} is an application, so it has no request rates. To state them, move it to `workloads` with "
+        f'`role` and one of `machines` for each replica: `update("{chain.name}", role="{find_chain_role(chain)}", '
+        "machines=[...])`. `plan` then deploys it"
+    )
+
+
 def list_unknown_inputs(design: Topology, summaries: Sequence[ChainSummary]) -> list[str]:
     """Return what to supply for each kind of value that is unknown or a lower bound."""
     chains_by_advice = {
-        "The load of {} is unknown: to state its request rates, move it to `workloads` with a `role`": [
-            row for row in summaries if not row.workload.is_blockchain
-        ],
         "The downtime of {} lacks failure rates: set `fails` and `repair`; `availability()` names the components": [
             row for row in summaries if not row.availability or row.availability.unrated
         ],
@@ -192,4 +220,5 @@ def list_unknown_inputs(design: Topology, summaries: Sequence[ChainSummary]) -> 
         for advice, rows in chains_by_advice.items()
         if rows
     ]
-    return [loads, *others] if loads else others
+    roles = [_describe_missing_role(row.workload) for row in summaries if not row.workload.is_blockchain]
+    return [*filter(None, [loads]), *roles, *others]

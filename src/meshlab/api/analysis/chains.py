@@ -10,7 +10,7 @@ from meshlab.api.result import Result, build_frame, format_name_list
 from meshlab.model import Topology
 from meshlab.model.scope import compute_scope
 from meshlab.planning.capacity.dated_demand import list_planned
-from meshlab.planning.chains import HEADINGS, list_unknown_inputs, summarize_chains
+from meshlab.planning.chains import HEADINGS, list_replica_outages, list_unknown_inputs, summarize_chains
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -33,14 +33,13 @@ class Chains(Result):
     def title(self) -> str:
         if not self._rows:
             return "The cluster runs no blockchain node"
+        redundant = [row for row in self._rows if row.serving > 1 and not row.is_overloaded]
         problems = {
-            "One loss stops": [row for row in self._rows if row.workload.replicas < 2],
-            "One loss overloads": [
-                row for row in self._rows if row.workload.replicas > 1 and row.is_overloaded_by_a_loss
-            ],
-            "The load after a loss is unknown for": [
-                row for row in self._rows if row.workload.replicas > 1 and row.load_after_loss is None
-            ],
+            "No replica serves": [row for row in self._rows if not row.serving],
+            "Even without a loss, the peak overloads": [row for row in self._rows if row.is_overloaded],
+            "One loss stops": [row for row in self._rows if row.serving == 1],
+            "One loss overloads": [row for row in redundant if row.is_overloaded_by_a_loss],
+            "The load after a loss is unknown for": [row for row in redundant if row.load_after_loss is None],
         }
         sentences = [
             f"{text} {format_name_list(row.workload.name for row in rows)}"
@@ -53,6 +52,7 @@ class Chains(Result):
     def notes(self) -> Sequence[str]:
         planned = [workload for workload in list_planned(self._design, self._day) if workload.is_blockchain]
         return (
+            *(f"{text}." for text in list_replica_outages(self._design, self._day)),
             *(f"{text}." for text in list_unknown_inputs(self._design, self._rows)),
             *(f"{chain.name} is left out until it starts on {chain.starts}." for chain in planned),
             *compute_scope(self._design).notes,

@@ -126,6 +126,7 @@ class SteadyState(Result):
         outages["overloaded at the peak"] = [
             workload.name for workload in self._workloads if workload.is_overloaded
         ]
+        degraded_names = [name for name in degraded_names if name not in outages["overloaded at the peak"]]
         phrases = [f"{format_name_list(names)} {label}" for label, names in outages.items() if names]
         outcome = "; ".join(filter(None, (self.worker_outage, *phrases)))
         if self.coverage.missing:

@@ -15,7 +15,9 @@ from meshlab.api.promise_text import (
     get_miss_probability,
     get_promise,
     list_leading_services,
+    list_overloaded_chains,
     list_promise_notes,
+    warn_of_overload,
 )
 from meshlab.api.result import build_frame
 from meshlab.model import Topology
@@ -52,6 +54,11 @@ class MonthlyAvailability(Availability):
 
     @property
     def title(self) -> str:
+        return (
+            warn_of_overload(list_overloaded_chains(self._topology, self.services)) + self._describe_worst()
+        )
+
+    def _describe_worst(self) -> str:
         name = self.rank_services()[0]
         worst = self.services[name]
         objective = format_objective(self.objective)

@@ -192,8 +192,9 @@ def _list_exhaustion_risks(results: Answers, sources: Sources) -> Iterator[Risk]
     for first, *others in by_resource.values():
         resource = first.resource
         name = f"{resource.subject}'s {resource.resource}"
+        verb = "run" if resource.resource == "cores" else "runs"
         problem = (
-            f"{name} runs out within {formatting.span(results.horizon)} with a probability of "
+            f"{name} {verb} out within {formatting.span(results.horizon)} with a probability of "
             f"{formatting.share(resource.within_horizon)}{_count_others(len(others))}; then {resource.consequence}"
         )
         action = f"Increase {name} within {formatting.years(first.p10)}"
