@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import date
 
@@ -10,6 +11,8 @@ import numpy as np
 
 from meshlab.model import Disk, Machine, Topology, Workload
 from meshlab.model.instances import find_smallest_aws_instance, instance_type
+from meshlab.model.scheduling import place
+from meshlab.model.scheduling.nodes import get_reserved_amount
 from meshlab.model.tables.clients import build_row_selector
 from meshlab.model.tables.loading import load_growth_table
 from meshlab.model.volume_layout import list_data_volumes
@@ -17,6 +20,7 @@ from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.demand import REQUESTS
 from meshlab.planning.capacity.requirements import RequirementCalculator, get_claim_bytes
 from meshlab.planning.capacity.volume_limits import resize_claim
+from meshlab.planning.cost.hardware import is_bare_metal
 from meshlab.planning.cost.line import GIB, get_billing_category
 from meshlab.planning.sampling import GrowthSampler
 from meshlab.planning.usage.summary import NEARLY_FULL_FRACTION
@@ -24,6 +28,8 @@ from meshlab.planning.usage.summary import NEARLY_FULL_FRACTION
 _SYSTEM_CORES = 1.0
 _SYSTEM_MEMORY_BYTES = 2 * GIB
 """The room for Talos and DaemonSets."""
+_MIN_SERVER_CORES, _MIN_SERVER_MEMORY_BYTES = 16, 64 * GIB
+"""No smaller server has a bundled price."""
 _TB = 1e12
 _GP3_MAX_IOPS = 16_000
 
@@ -69,8 +75,9 @@ def size_chain_machine(
     system_disk = next((d for d in template.disks if d.system), Disk("system", 100 * GIB, system=True))
     disks: tuple[Disk, ...] = (system_disk, data_disk)
     instance = None
-    if get_billing_category(template, topology) == "rack":  # no smaller server has a bundled price
-        needed_cores, needed_memory = max(needed_cores, 16), max(needed_memory, 64 * GIB)
+    if get_billing_category(template, topology) == "rack":
+        needed_cores = max(needed_cores, _MIN_SERVER_CORES)
+        needed_memory = max(needed_memory, _MIN_SERVER_MEMORY_BYTES)
     if get_billing_category(template, topology) == "aws":
         instance = instance_type(find_smallest_aws_instance(math.ceil(needed_cores), needed_memory))
         # A plan gives an EC2 instance only one EBS volume.
@@ -104,6 +111,25 @@ def size_chain_machine(
         ),
     )
     return replace(workload, cores=cores, memory=memory, tolerations=(*workload.tolerations, taint)), machine
+
+
+def find_smallest_size(topology: Topology, template: Machine, pod: Mapping[str, float]) -> tuple[int, float]:
+    """Return the cores and the memory, at most the template's, for one `pod` beside the template's DaemonSets."""
+    pods = map(topology.workload, place(topology).pods_on(template.name))
+    daemons = [workload for workload in pods if workload.controller == "daemonset"]
+    cores, memory = (
+        pod[resource]
+        + system
+        + get_reserved_amount(template, resource)
+        + sum(getattr(w, resource) for w in daemons)
+        for resource, system in (("cores", _SYSTEM_CORES), ("memory", _SYSTEM_MEMORY_BYTES))
+    )
+    if is_bare_metal(template, topology):
+        cores, memory = max(cores, _MIN_SERVER_CORES), max(memory, _MIN_SERVER_MEMORY_BYTES)
+    return (
+        min(_round_up_to_stock_size(cores), template.cores),
+        min(_round_up_to_stock_size(memory / GIB) * GIB, template.memory),
+    )
 
 
 def _round_up_to_stock_size(amount: float) -> int:

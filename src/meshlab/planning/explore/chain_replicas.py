@@ -11,24 +11,32 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import timedelta
+from functools import cache, partial
 
-from meshlab.model import InputError, Machine, Topology, Workload
+from meshlab.model import Firewall, InputError, Machine, Topology, Workload
 from meshlab.model.chain_load import ChainLoad, list_ready_machines
 from meshlab.model.chain_replicas import get_pod_limit
 from meshlab.model.scheduling import place
 from meshlab.model.scheduling.redundancy import DOMAINS
+from meshlab.planning.capacity.chain_machines import find_smallest_size
 from meshlab.planning.capacity.checks import ClusterDemand
+from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.exhaustion import list_exhaustions
+from meshlab.planning.capacity.fits import fits
 from meshlab.planning.capacity.overloads import find_planned_loss, iter_chain_loads
+from meshlab.planning.cost.hardware import OLD_PRICE_GAP, carry_cost, is_bare_metal
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore import workers
 from meshlab.planning.explore.fix_search import find_future_shortfall
+from meshlab.planning.explore.pod_limits import get_lasting_size
 from meshlab.planning.explore.upgrades import Upgrade, plan_upgrades
 from meshlab.planning.explore.worker_change import NewReplica, WorkerChange, price_changes
 from meshlab.planning.sampling import CONFIDENCE
 
 MAX_REPLICAS = 100
 """A chain that needs more gets no order."""
+_MIN_LASTING_DAYS = 731
+"""A smaller machine lasts at least for the default horizon of `check`."""
 DatedChanges = tuple[tuple[int, WorkerChange], ...]
 """Changes, each with the days until it is needed."""
 
@@ -75,10 +83,14 @@ class ReplicaSearch:
                 plans.append((((first_day, change),) if change != WorkerChange() else ()) + replicas)
         if len(plans) < 2:
             return next(iter(plans), ())
-        changes = (WorkerChange().followed_by(*(part for _, part in plan)) for plan in plans)
+        changes = [WorkerChange().followed_by(*(part for _, part in plan)) for plan in plans]
+        return plans[self._find_cheapest(design, changes)]
+
+    def _find_cheapest(self, design: Topology, changes: Sequence[WorkerChange]) -> int:
+        """Return the index of the cheapest change. Among equal or unknown prices, the fewest cores win."""
         priced = price_changes(design, changes, self._sampler)
         ranks = [(math.inf if c.monthly is None else round(c.monthly), c.cores) for c in priced]
-        return plans[ranks.index(min(ranks))]
+        return ranks.index(min(ranks))
 
     def _list_larger_pods(
         self, load: ChainLoad, start: Topology, fix: WorkerChange, serving: int, first_day: int
@@ -129,35 +141,59 @@ class ReplicaSearch:
             return None
         parts: list[tuple[int, WorkerChange]] = []
         name = load.workload.name
-        bought = set(design.workload(name).machines)
+        templates = set(design.workload(name).machines)
+        choose_size = cache(partial(self._choose_size, design, design.workload(name)))
         while (
             days := load.find_overload_day(find_planned_loss(design, load)[0], self._last_day)
         ) is not None:
             if len(parts) == MAX_REPLICAS:
                 return None
-            change = WorkerChange(replicas=(self._choose_machine(design, design.workload(name), bought),))
+            smallest, cheapest = choose_size(_choose_template(design, design.workload(name), templates))
+            spare = self._find_spare(design, smallest)
+            change = WorkerChange(replicas=(NewReplica(name, spare or cheapest, is_bought=not spare),))
             design = change.apply_to_machines(design)
             parts.append((days, change))
         return tuple(parts)
 
-    def _choose_machine(self, design: Topology, workload: Workload, templates: set[str]) -> NewReplica:
-        """Return an idle worker, or a copy of a replica's machine, in the zone and on the host with fewest replicas."""
-        machines = [
-            design.machine(name) for name in list_ready_machines(design, workload) or workload.machines
-        ]
-        counts = Counter(name for machine in machines for name in (machine.place, machine.host) if name)
-        template = min(
-            (machine for machine in machines if machine.name in templates),
-            key=lambda m: (counts[m.place], counts[m.host], m.role != "worker", m.cores, m.memory),
+    def _choose_size(self, design: Topology, workload: Workload, name: str) -> tuple[Machine, Machine]:
+        """Return the smallest version of a machine that suffices for a replica, and the cheaper of the two."""
+        machines = template, smallest = design.machine(name), self._shrink(design, workload, name)
+        if smallest == template:
+            return machines
+        changes = [WorkerChange(replicas=(NewReplica(workload.name, m, is_bought=True),)) for m in machines]
+        copy_shortages, shortages = (
+            sum(not fit.fits for fit in fits(change.apply_to_machines(design), self._demand.day))
+            for change in changes
         )
-        if not any(
-            application.mobility != "none" for application in design.applications
-        ):  # or it is their spare
-            # It must be large enough today, and the fix must not have resized it.
-            for worker in self._demand.design.workers:
-                if worker == design[worker.name] and _can_replace(design, worker, template):
-                    return NewReplica(workload.name, worker, is_bought=False)
-        return NewReplica(workload.name, template, is_bought=True)
+        if shortages > copy_shortages:
+            return template, template
+        return smallest, machines[self._find_cheapest(design, changes)]
+
+    def _shrink(self, design: Topology, workload: Workload, name: str) -> Machine:
+        """Return a machine with only the CPU and memory for one replica. A pod without limits uses all of it."""
+        template = design.machine(name)
+        if not (workers.has_known_size(template) and all(get_pod_limit(workload, r) for r in RESOURCES)):
+            return template
+        pod = get_lasting_size(self._demand, workload, max(self._last_day, _MIN_LASTING_DAYS))
+        cores, memory = find_smallest_size(design, template, pod)
+        if (cores, memory) == (template.cores, template.memory):
+            return template
+        if template.instance_type:
+            smaller = workers.shrink_instance(template, cores, memory)
+        else:
+            smaller = replace(template, cores=cores, memory=memory)
+        if is_bare_metal(template, design):  # The stated cost is that of another server.
+            return replace(
+                smaller, monthly_cost=None, gaps=tuple(g for g in smaller.gaps if g != OLD_PRICE_GAP)
+            )
+        return carry_cost(template, smaller, design, self._sampler)
+
+    def _find_spare(self, design: Topology, template: Machine) -> Machine | None:
+        """Return an idle worker that is large enough today, unless applications may need it or the fix resizes it."""
+        if any(application.mobility != "none" for application in design.applications):
+            return None
+        unchanged = (worker for worker in self._demand.design.workers if worker == design[worker.name])
+        return next((worker for worker in unchanged if _can_replace(design, worker, template)), None)
 
     def _with_links(self, fix: WorkerChange, first_day: int) -> WorkerChange:
         """Add the uplinks that the new replicas outgrow. Their machines are copies of those that the fix has sized."""
@@ -172,6 +208,16 @@ class ReplicaSearch:
             needed_by = min((max(new.needed_by, earliest), *(upgrade.needed_by for upgrade in old)))
             upgrades = [*(u for u in upgrades if u not in old), replace(new, needed_by=needed_by)]
         return replace(fix, upgrades=tuple(upgrades))
+
+
+def _choose_template(design: Topology, workload: Workload, templates: set[str]) -> str:
+    """Return the machine among `templates` in the zone, and on the host, with the fewest replicas."""
+    machines = [design.machine(name) for name in list_ready_machines(design, workload) or workload.machines]
+    counts = Counter(name for machine in machines for name in (machine.place, machine.host) if name)
+    return min(
+        (machine for machine in machines if machine.name in templates),
+        key=lambda m: (counts[m.place], counts[m.host], m.role != "worker", m.cores, m.memory),
+    ).name
 
 
 def _is_cpu_limit(upgrade: Upgrade, workload: str) -> bool:
@@ -206,7 +252,12 @@ def _can_replace(design: Topology, worker: Machine, template: Machine) -> bool:
         all(pod.controller in ("daemonset", "static") for pod in pods)
         and not (worker.not_ready or worker.unschedulable)
         and all(
-            getattr(worker, key) == getattr(template, key) for key in ("place", "host", "taints", "disks")
+            getattr(worker, key) == getattr(template, key)
+            for key in ("place", "host", "taints", "disks", "public_address")
+        )
+        and all(
+            (worker.name in firewall.machines) == (template.name in firewall.machines)
+            for firewall in design.get_components(Firewall)
         )
         and all(getattr(worker, key) >= getattr(template, key) for key in ("cores", "memory", "network_rate"))
     )

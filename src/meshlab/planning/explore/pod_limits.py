@@ -14,7 +14,7 @@ from meshlab.model.chain_replicas import get_pod_limit
 from meshlab.model.scheduling import place
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.dated_demand import count_days_until
-from meshlab.planning.capacity.demand import REQUESTS, RESOURCES
+from meshlab.planning.capacity.demand import MEASURED_USE, REQUESTS, RESOURCES
 from meshlab.planning.capacity.requirements import RequirementCalculator
 from meshlab.planning.explore.fix_search import find_future_shortfall
 from meshlab.planning.explore.upgrades import Upgrade, apply_upgrades
@@ -34,6 +34,15 @@ def _get_need(demand: ClusterDemand, workload: Workload, resource: str, days: in
     bases = (basis,) if basis else demand.get_growth(CONFIDENCE).bases
     needs = (demand.get_check().get_needs(basis, CONFIDENCE, days) for basis in bases)
     return max(float(getattr(sizes, resource)[index]) for sizes in needs)
+
+
+def get_lasting_size(demand: ClusterDemand, workload: Workload, days: int) -> dict[str, float]:
+    """Return the cores and the memory that a machine must have for one pod, for some days of fast growth."""
+    return {
+        resource: max(get_pod_limit(workload, resource), _get_need(demand, workload, resource, days))
+        / _USABLE_SHARE[resource]
+        for resource in RESOURCES
+    }
 
 
 def list_due_limits(demand: ClusterDemand, last_day: int) -> dict[tuple[str, str], int]:
@@ -56,11 +65,11 @@ def _find_first_day(
 ) -> int:
     limit = get_pod_limit(workload, resource) * _ROUNDING_MARGIN
     is_tabulated = calculator.for_workload(workload, resource).least > 0
-    shares = {
-        basis: calculator.get_used_share(workload, resource) if basis == REQUESTS else 1.0
-        for basis in demand.get_growth(CONFIDENCE).bases
-        if limit and (is_tabulated or basis != REQUESTS)
-    }
+    shares = {REQUESTS: calculator.get_used_share(workload, resource)} if limit and is_tabulated else {}
+    # Without its own series, a pod's "measured use" is the vendor's whole minimum, which is not what it uses.
+    measured = {(use.workload, use.resource) for use in demand.get_growth(CONFIDENCE).pod_use}
+    if limit and (workload.name, resource) in measured:
+        shares[MEASURED_USE] = 1.0
 
     def is_short(days: int) -> bool:
         return any(

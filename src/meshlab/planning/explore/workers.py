@@ -329,6 +329,15 @@ def resize_machine(machine: Machine, value: str) -> Machine:
     return replace(machine, **fields)
 
 
+def shrink_instance(machine: Machine, cores: float, memory: float) -> Machine:
+    """Return a machine as the smallest type of its series with these amounts; unchanged if its type is unknown."""
+    current_type = instance_type(machine.instance_type)
+    new_type = current_type and _find_scaled_type(
+        current_type, cores / machine.cores, memory / machine.memory
+    )
+    return resize_machine(machine, new_type.name) if new_type else machine
+
+
 def _derive_type_fields(
     machine: Machine, current_type: InstanceType, new_type: InstanceType
 ) -> dict[str, Any]:
