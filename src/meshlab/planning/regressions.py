@@ -121,6 +121,8 @@ def _is_new(finding: Finding, before: DesignResults, after: DesignResults) -> bo
     It is a warning that names an added machine             no   Else it would block every new worker
     Its rule has more findings than in the base             yes
     ======================================================  ===  ==========================================
+
+    A spare worker that gets its first replica counts as added, so that using it is no worse than buying another.
     """
     old, new = _list_as_severe(finding, before), _list_as_severe(finding, after)
     if finding.severity == "info" or finding in old:
@@ -129,13 +131,20 @@ def _is_new(finding: Finding, before: DesignResults, after: DesignResults) -> bo
         return True
     exempt = set()
     if finding.severity == "warning":
-        added_machines = {m.name for m in after.topology.machines if m.name not in before.topology}
-        exempt = added_machines.intersection(finding.components)
+        exempt = _find_added_machines(before.topology, after.topology).intersection(finding.components)
     if set(finding.components).difference(exempt, *(other.components for other in old)):
         return True
     if exempt:
         return False
     return len(new) > len(old)
+
+
+def _find_added_machines(before: Topology, after: Topology) -> set[str]:
+    """Return the new machines, and the unchanged spare workers that get a replica of a chain."""
+    used = {name for w in before.all_workloads if w.controller != "daemonset" for name in w.machines}
+    chain_machines = {name for w in after.workloads if w.is_blockchain for name in w.machines}
+    spares = {m.name for m in before.workers if m.name in chain_machines - used and m == after[m.name]}
+    return spares | {m.name for m in after.machines if m.name not in before}
 
 
 def _list_as_severe(finding: Finding, results: DesignResults) -> list[Finding]:
