@@ -37,7 +37,7 @@ COUNTERS = {
 }
 """The quantity of each counter, of node_exporter and of geth 1.17."""
 _RATE_PATTERNS = {
-    "requests": r"\b(rps|qps)\b|\b(requests?|req|calls)\b.*(/ ?s|per sec)",
+    "requests": r"\b(rps|qps)\b|\b(requests?|req|calls)\b.*(/ ?s|per[ -]sec)",
     "writes": r"\b(writes?|written)\b",
     "traffic": r"\b(traffic|transmit(ted)?|egress|sent)\b",
 }
