@@ -8,7 +8,7 @@ from meshlab.model.sanitize import format_count
 from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
 from meshlab.views.text_table import text_table
 
-_MIN_ROWS = 4
+MIN_ROWS = 4
 
 
 def format_screen(
@@ -52,7 +52,7 @@ def format_screen(
         text = render(row_count, note_count)
         if count_screen_lines(text) + reserved_lines <= SCREEN_LINES or not (row_count or note_count):
             return text
-        if row_count > _MIN_ROWS or not note_count:
+        if row_count > MIN_ROWS or not note_count:
             row_count -= 1
         else:
             note_count -= 1

@@ -39,7 +39,7 @@ from meshlab.commands.output import (
     report_write_errors,
     table,
 )
-from meshlab.commands.screen import format_screen
+from meshlab.commands.screen import MIN_ROWS, format_screen
 from meshlab.model.errors import InputError
 from meshlab.model.units import humanize_bytes, humanize_duration
 
@@ -200,11 +200,10 @@ def _format_answer(forecast: Document, is_partial: bool, verbose: bool) -> str:
     headroom = forecast["headroom"]
     schedule = forecast["schedule"] or {"orders": [], "notes": [], "next_order": ""}
     step, *advice = forecast["advice"] or [""]
-    answer = list(
-        dict.fromkeys(
-            filter(None, (forecast["answer"][0], headroom["summary"], schedule["next_order"] or step))
-        )
+    next_step = (
+        _refer_to_row(schedule["next_order"], schedule["orders"][: None if verbose else MIN_ROWS]) or step
     )
+    answer = list(dict.fromkeys(filter(None, (forecast["answer"][0], headroom["summary"], next_step))))
     scarce = forecast["below_recommendation"]
     mentioned = " ".join(forecast["answer"])
     findings = [
@@ -223,14 +222,15 @@ def _format_answer(forecast: Document, is_partial: bool, verbose: bool) -> str:
     ]
     rows = [
         [
+            str(number),
             order["order_by"],
             order["needed_by"],
             order["change"],
             "unknown" if order["usd_per_month"] is None else f"{order['usd_per_month']:,.0f}",
         ]
-        for order in schedule["orders"]
+        for number, order in enumerate(schedule["orders"], 1)
     ]
-    columns = ["order by", "needed by (p90 growth)", "change", "new total (USD/month)"]
+    columns = ["order", "order by", "needed by (p90 growth)", "change", "new total (USD/month)"]
     notes = [to_sentence(text) for text in findings if text and text not in answer]
     if answer[0].startswith("Does not fit") and not step:
         answer.append("Next: use a larger machine, or move or resize the workloads that do not fit")
@@ -244,6 +244,13 @@ def _format_answer(forecast: Document, is_partial: bool, verbose: bool) -> str:
         verbose=verbose,
         more="each pool, loss and disk",
     )
+
+
+def _refer_to_row(next_order: str, shown_orders: list[Document]) -> str:
+    """Replace the description of the next order with its number, if the table has it."""
+    for number, order in enumerate(shown_orders, 1):
+        next_order = next_order.replace(f": {order['change']} (", f": order {number} (")
+    return next_order
 
 
 def _list_pool_rows(forecast: Document) -> list[list[str]]:
