@@ -57,6 +57,8 @@ class ChainLoad:
         The measured CPU for the requests of all replicas, that for following the chain in each, and each one's limit.
     steps
         The day and the factor of each demand step.
+    peak_cores
+        The measured CPU of all replicas together, even if it does not show what the requests need.
     """
 
     workload: Workload
@@ -67,6 +69,7 @@ class ChainLoad:
     cores: float = 0.0
     steps: tuple[tuple[int, float], ...] = ()
     start_day: int = 0
+    peak_cores: float = 0.0
 
     @property
     def is_known(self) -> bool:
@@ -161,7 +164,8 @@ def build_chain_load(
     day = day or today()
     machine_cores = (topology.machine(name).cores for name in workload.machines)
     cores = get_pod_limit(workload, "cores") or min(machine_cores, default=0)
-    serving, following = _split_cpu_use(topology, workload, day, quantile) if cores else (Ramp(), Ramp())
+    series = _list_cpu_series(topology, workload) if cores and topology.inputs.measurements else []
+    serving, following = _split_cpu_use(series, day, quantile)
     rate, relative_growth = workload.requests_per_second, 0.0
     if workload.max_requests_per_second or serving.level or topology.inputs.tables:
         # A stored design may have lost its tables. `ChainShortages` reports that, and capacity plans raise it.
@@ -181,6 +185,7 @@ def build_chain_load(
         cores,
         tuple(steps),
         _count_days(day, workload.starts),
+        sum(measurement.trend.level for measurement in series),
     )
 
 
@@ -209,9 +214,8 @@ def _read_rate(topology: Topology, workload: Workload, day: date, quantile: floa
     return max(workload.requests_per_second, measured), relative_growth
 
 
-def _split_cpu_use(topology: Topology, workload: Workload, day: date, quantile: float) -> tuple[Ramp, Ramp]:
+def _split_cpu_use(series: Sequence[Measurement], day: date, quantile: float) -> tuple[Ramp, Ramp]:
     """Return the cores that serve all requests at the peak, and those with which one replica follows the chain."""
-    series = _list_cpu_series(topology, workload) if topology.inputs.measurements else []
     peak = sum(measurement.trend.level for measurement in series)
     serving_share = 1 - sum(measurement.trough for measurement in series) / peak if peak else 0.0
     if serving_share < _MIN_SERVING_SHARE:

@@ -8,7 +8,7 @@ from datetime import date as Date
 from datetime import timedelta
 
 from meshlab.model import Topology
-from meshlab.model.chain_load import ChainLoad, build_chain_load, find_worst_loss, list_ready_machines
+from meshlab.model.chain_load import FULL, ChainLoad, build_chain_load, find_worst_loss, list_ready_machines
 from meshlab.model.scheduling.redundancy import DOMAINS
 
 REQUEST_LOAD = "request load"
@@ -44,6 +44,22 @@ def find_planned_loss(
     if load.needs_spare:
         return find_worst_loss(design, workload, domains)
     return len(list_ready_machines(design, workload)), "", ""
+
+
+def describe_possible_overloads(
+    design: Topology, loads: Sequence[ChainLoad], domains: Sequence[str] = DOMAINS
+) -> dict[str, str]:
+    """Return a warning for each chain of unknown load whose whole measured CPU use would not fit after a loss."""
+    warnings = {}
+    for load in (load for load in loads if load.peak_cores and not load.is_known):
+        serving, kind, lost = find_worst_loss(design, load.workload, domains)
+        if lost and serving and load.peak_cores / serving > load.cores * FULL:
+            warnings[load.workload.name] = (
+                f"if {kind} {lost} is lost, a remaining replica of {load.workload.name} may need up to "
+                f"{load.peak_cores / serving:.3g} of its {load.cores:.3g} cores; "
+                "its CPU use is too steady to show how much of it serves requests"
+            )
+    return warnings
 
 
 def list_overloads(

@@ -28,7 +28,7 @@ from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
 from meshlab.planning.capacity.demand import MEASURED_USE, REQUESTS, RESOURCES, DemandSources, SizeProjection
 from meshlab.planning.capacity.end_dates import EndDateSearch, EndDays, describe_shortfall
 from meshlab.planning.capacity.headroom import ExceptedPods, Headroom, PoolHeadroom
-from meshlab.planning.capacity.overloads import REQUEST_LOAD, list_overloads
+from meshlab.planning.capacity.overloads import REQUEST_LOAD, describe_possible_overloads, list_overloads
 from meshlab.planning.progress import Progress, StepCounter
 from meshlab.planning.reference_date import today
 
@@ -127,7 +127,14 @@ class _HeadroomBuilder:
         self._growing_chains = {load.workload.name for load in demand.chain_loads if load.grows}
         self._growing_workloads |= demand.dated.workloads | self._growing_chains
         self._overloads = list_overloads(demand.design, demand.day, last_day, demand.growth_factor, domains)
-        self._unknown_reason = self._explain_unknown() or self._explain_unknown_limit(domains, last_day)
+        self._load_warnings = list(
+            describe_possible_overloads(demand.design, demand.chain_loads, domains).values()
+        )
+        self._unknown_reason = (
+            self._explain_unknown()
+            or self._explain_unknown_limit(domains, last_day)
+            or next(iter(self._load_warnings), "")
+        )
 
     def _list_unmeasured_nodes(self) -> tuple[str, ...]:
         """Return the nodes that run ordinary pods and lack a series that another such node has."""
@@ -402,6 +409,7 @@ class _HeadroomBuilder:
             yield f"etcd does not survive the loss of {first_few(headroom.quorum_lost)}"
         if not headroom.date:
             yield headroom.answer
+        yield from (text[0].upper() + text[1:] for text in self._load_warnings if text not in headroom.answer)
         if names := [name for name in headroom.unavailable if name not in self._demand.rules.tied_nodes]:
             yield f"Regardless of capacity, a single loss takes down {first_few(names)}"
         if names := [pods.workload for pods in headroom.exceptions if pods.kind == IRREPLACEABLE]:

@@ -21,7 +21,12 @@ from meshlab.planning.capacity.dated_demand import count_days_until, without_wor
 from meshlab.planning.capacity.end_dates import describe_shortfall
 from meshlab.planning.capacity.exhaustion import find_first_limit, list_exhaustions
 from meshlab.planning.capacity.headroom import GROWTH, Headroom, PoolHeadroom
-from meshlab.planning.capacity.overloads import REQUEST_LOAD, find_planned_loss, iter_chain_loads
+from meshlab.planning.capacity.overloads import (
+    REQUEST_LOAD,
+    describe_possible_overloads,
+    find_planned_loss,
+    iter_chain_loads,
+)
 from meshlab.planning.capacity.projection import NETWORK, SINGLE_NODE, count_horizon_days
 from meshlab.planning.capacity.shortfalls import Shortfall
 from meshlab.planning.cost.price_sampling import PriceSampler
@@ -131,8 +136,9 @@ class Sizing:
             loss += f" outside pool {first_few(names)}"
         if self.headroom.coverage and self.headroom.coverage.missing:
             loss += ", for the imported workloads only,"
-        if self._unserved_chains:
-            loss += f", except for the requests to {first_few(self._unserved_chains)},"
+        unproven_chains = describe_possible_overloads(self.demand.design, self.demand.chain_loads)
+        if names := [*self._unserved_chains, *unproven_chains]:
+            loss += f", except for the requests to {first_few(names)},"
         if self.fix and self.fix.has_larger_parts:
             room = f"enough storage and bandwidth through {self.end}"
             if not self.domains or self.headroom.missing_input:
