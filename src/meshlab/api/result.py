@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, overload
 
 from meshlab.api import arguments, saving
 from meshlab.model.guesses import suggest_by_meaning
+from meshlab.model.sanitize import format_count
 from meshlab.views.terminal import SCREEN_LINES, SCREEN_WIDTH, count_screen_lines
 from meshlab.views.text_table import text_table
 
@@ -22,12 +23,16 @@ if TYPE_CHECKING:
 MAX_REPR_LENGTH = 1_900
 MAX_HTML_ROWS = 40
 _MAX_REPR_ROWS = 20
-_MIN_REPR_NOTES = 3
 _MAX_TEXT_LENGTH = 300
 
 
 class Result(ABC):
     """The answer to one question. A notebook shows its title, its table and its notes."""
+
+    _rows_method = "to_frame"
+    """The method that returns all of the displayed rows."""
+    _min_repr_notes = 3
+    """How many notes take precedence over rows."""
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
@@ -88,14 +93,16 @@ class Result(ABC):
         def render(row_count: int, note_count: int) -> str:
             lines = [title, *([_format_table(cells.head(row_count))] if row_count else [])]
             if row_count < len(frame):
-                lines.append(f"({len(frame) - row_count} more rows in .to_frame())")
+                lines.append(
+                    f"({format_count(len(frame) - row_count, 'more row')} in .{self._rows_method}())"
+                )
             lines += notes[:note_count]
             if note_count < len(notes):
                 lines.append(f"({len(notes) - note_count} more in .notes)")
             return "\n".join(lines)
 
         row_count = len(cells)
-        note_count = _MIN_REPR_NOTES
+        note_count = self._min_repr_notes
         while row_count and not fits_repr(render(row_count, note_count)):
             row_count -= 1
         while note_count < len(notes) and fits_repr(render(row_count, note_count + 1)):
@@ -114,7 +121,7 @@ class Result(ABC):
 
         frame = self._display_frame()
         if len(frame) > MAX_HTML_ROWS:
-            notes = [f"{len(frame) - MAX_HTML_ROWS} more rows are in .to_frame().", *notes]
+            notes = [f"{len(frame) - MAX_HTML_ROWS} more rows are in .{self._rows_method}().", *notes]
         cells = _format_frame(frame.head(MAX_HTML_ROWS))
         if cells.index.nlevels > 1:
             cells = cells.reset_index(list(range(1, cells.index.nlevels)))

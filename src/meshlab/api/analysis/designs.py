@@ -230,6 +230,9 @@ class WorkerSizing(Table):
         All bills and purchases until the horizon; a lower bound if an item has no price.
     """
 
+    _rows_method = "schedule"
+    _min_repr_notes = 1
+
     def __init__(self, cluster: Topology, horizon: float, day: date, budget: float | None = None) -> None:
         with NotebookProgressBar("Finding the N+1 date") as bar:
             demand = ClusterDemand(cluster, day)
