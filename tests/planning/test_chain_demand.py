@@ -10,9 +10,11 @@ from datetime import timedelta
 import numpy as np
 import pandas as pd
 import pytest
+from typer.testing import CliRunner
 
 import meshlab
 from fakes.fake_operations import make_fast_target
+from meshlab.cli import app
 from meshlab.model import InputError, State
 from meshlab.model.chain_load import build_chain_load, compute_load_after_loss
 from meshlab.model.clock import today
@@ -159,6 +161,81 @@ def test_an_idle_worker_is_used_before_one_is_bought(pair):
     assert (fixed.workload("ethereum").machines, fixed.workers) == ((*MACHINES, "spare"), cluster.workers)
 
 
+def with_large_servers(cluster, **fields):
+    for name in MACHINES:
+        cluster = cluster.update(name, cores=128, memory="1TiB", **fields)
+    return with_requests(cluster, 5000)
+
+
+@pytest.mark.parametrize(("cost", "size"), [(None, (16, 64)), (3000, (16, 64)), (100, (128, 1024))])
+def test_a_replica_gets_the_smallest_server_if_that_is_cheaper(pair, cost, size):
+    cluster = with_large_servers(pair, monthly_cost=cost)
+    fixed = cluster.size_workers("3mo").fixed
+    assert (fixed.workers[-1].cores, fixed.workers[-1].memory / 2**30) == size
+    assert fixed.check(against=cluster).passed and fixed.size_workers("3mo").fixed is None
+
+
+def test_a_replica_gets_the_smallest_instance_of_its_series(pair):
+    disks = [{"name": "xvda", "size": "8TB", "medium": "gp3", "iops": 16_000, "system": True}]
+    size = {"instance_type": "m6i.32xlarge", "cores": 128, "memory": "512GiB", "disks": disks}
+    for name in ("cloud-1", "cloud-2"):
+        pair = pair.add_machine(name, like="master-1", role="worker", **size)
+    cluster = with_requests(pair.update("ethereum", machines=["cloud-1", "cloud-2"]).remove(*MACHINES), 5000)
+    assert cluster.size_workers("3mo").fixed.workers[-1].instance_type == "m6i.4xlarge"
+
+
+def test_a_spare_need_only_suffice_for_the_replica(pair):
+    cluster = with_large_servers(pair.add_machine("spare", like="worker-2"))
+    assert cluster.size_workers("3mo").fixed.workload("ethereum").machines == (*MACHINES, "spare")
+
+
+def test_the_order_headroom_and_check_agree_on_a_spare_with_a_known_warning(pair):
+    disks = [{"name": "sda", "size": "480GB", "system": True}, {"name": "nvme0n1", "size": "7.68TB"}]
+    for name in MACHINES:
+        pair = pair.update(name, disks=disks)
+    cluster = with_requests(pair.add_machine("spare", like="worker-2"), 5000)
+    fixed = cluster.size_workers("3mo").fixed
+    assert ("disk-endurance-unknown", ("ethereum", "spare")) in {
+        (f.rule, f.components) for f in review(fixed)
+    }
+    assert fixed.check(against=cluster).passed
+    assert cluster.headroom("ethereum").to_frame().loc["ethereum", "replicas"] == 1
+
+
+def test_a_spare_without_a_public_address_takes_no_replica(pair):
+    cluster = with_requests(pair.add_machine("spare", like="worker-2", public_address=False), 5000)
+    assert "spare" not in cluster.size_workers("3mo").fixed.workload("ethereum").machines
+
+
+@pytest.mark.parametrize("column", ["ethereum cpu (cores)", "solana memory (GiB)"])
+def test_a_series_does_not_make_an_unmeasured_limit_due(column):
+    assert with_columns(meshlab.load("hardened"), {column: 4.0}).size_workers("12mo").fixed is None
+
+
+@pytest.mark.parametrize(
+    ("cores", "limit", "status"), [(14, 0, "unknown"), (8, 0, "holds"), (14, 4000, "holds")]
+)
+def test_steady_cpu_use_that_may_not_fit_on_the_survivor_leaves_n_plus_one_unknown(
+    pair, cores, limit, status
+):
+    cluster = with_columns(with_requests(pair, 3000, limit), {"ethereum cpu (cores)": float(cores)})
+    sizing = cluster.size_workers("3mo")
+    assert sizing.status == status
+    assert ("14 of its 8 cores" in sizing.title) == (status == "unknown")
+
+
+def test_the_command_describes_an_order_once(pair, tmp_path):
+    with_requests(pair, 5000).save(tmp_path / "cluster.yaml")
+    output = CliRunner().invoke(app, ["capacity", str(tmp_path / "cluster.yaml"), "--horizon", "3mo"]).output
+    assert output.count("add a replica") == 1 and "order 1 (" in output
+
+
+def test_hidden_orders_are_said_to_be_in_the_schedule(pair):
+    growth = [{"workload": "ethereum", "quantity": "requests-growth", "value": "1500 %/year"}]
+    text = repr(with_requests(pair, 4000).with_inputs(growth=growth).size_workers("12mo"))
+    assert "in .schedule()" in text and ".to_frame()" not in text
+
+
 def test_an_absurd_demand_gets_no_order(pair):
     sizing = size_workers(with_requests(pair, 1e9), horizon=YEAR_S / 12)
     assert sizing.headroom.status == "lost" and not sizing.request_changes
@@ -263,7 +340,13 @@ def test_writes_traffic_and_requests_are_read_from_counters(pair, tmp_path):
 
 
 @pytest.mark.parametrize(
-    "name", ["ethereum requests (req/s)", "ethereum rps", "Ethereum requests per second"]
+    "name",
+    [
+        "ethereum requests (req/s)",
+        "ethereum rps",
+        "Ethereum requests per second",
+        "ethereum requests-per-second",
+    ],
 )
 def test_the_growth_of_measured_requests_dates_the_overload(pair, name):
     rate = 3000 + 10 * (HOURS - HOURS[-1]) / pd.Timedelta(days=1)
