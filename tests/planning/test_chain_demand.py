@@ -213,7 +213,7 @@ def test_a_series_does_not_make_an_unmeasured_limit_due(column):
 
 
 @pytest.mark.parametrize(
-    ("cores", "limit", "status"), [(14, 0, "unknown"), (8, 0, "holds"), (14, 4000, "holds")]
+    ("cores", "limit", "status"), [(14, None, "unknown"), (8, None, "holds"), (14, 4000, "holds")]
 )
 def test_steady_cpu_use_that_may_not_fit_on_the_survivor_leaves_n_plus_one_unknown(
     pair, cores, limit, status
