@@ -132,3 +132,9 @@ def test_an_imported_mainnet_node_gets_the_forecast_of_its_chain(tmp_path, image
     exhaustions = list_exhaustions(cluster, date(2027, 1, 1), 730, 1.0)
     assert any(item.date and "node" in item.users for item in exhaustions) == fills_disk
     assert list(cluster.chains().to_frame().index) == (["node"] if fills_disk else [])
+
+
+def test_the_claim_of_an_imported_node_can_run_out_before_its_disk(tmp_path):
+    cluster = import_node(tmp_path, "ghcr.io/dysnix/docker-agave:v4.4.0", "--ledger=/d")
+    chains = cluster.update("worker-1", disks=list_disks("15.36TB")).chains().to_frame()
+    assert chains.loc["node", "limited_by"] == "volume"

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from meshlab.model.profiles import CHAINS
 from meshlab.model.workload import Workload
+
+if TYPE_CHECKING:
+    from meshlab.model.topology import Topology
 
 
 def describe_lost_role(reason: str, network: str, role: str = "") -> tuple[str, ...]:
@@ -27,3 +32,10 @@ def find_chain_role(workload: Workload) -> str:
         return ""
     image = workload.image.partition("@")[0].rpartition("/")[2].partition(":")[0]
     return next((role for role, profile in CHAINS.items() if image in profile.images), "")
+
+
+def list_chains(topology: Topology) -> list[Workload]:
+    """Return the blockchain workloads, including those that were imported as applications."""
+    return [
+        workload for workload in topology.all_workloads if workload.is_blockchain or find_chain_role(workload)
+    ]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model import Topology, Workload
 from meshlab.model.chain_load import FULL, build_chain_load, describe_unknown_loads
-from meshlab.model.imported_chains import find_chain_role
+from meshlab.model.imported_chains import find_chain_role, list_chains
 from meshlab.model.serving_replicas import count_serving, count_survivors, describe_outages
 from meshlab.planning.capacity.dated_demand import without_planned
 from meshlab.planning.capacity.demand import RESOURCES
@@ -112,13 +112,6 @@ def _format_amount(amount: float | None, is_complete: bool) -> str:
     if 0 < amount < 0.01:
         return "< 0.01" if is_complete else "at least 0"
     return ("" if is_complete else "at least ") + (f"{amount:,.0f}" if amount >= 10 else f"{amount:.2g}")
-
-
-def list_chains(topology: Topology) -> list[Workload]:
-    """Return the blockchain workloads, including those that were imported as applications."""
-    return [
-        workload for workload in topology.all_workloads if workload.is_blockchain or find_chain_role(workload)
-    ]
 
 
 def find_first_limits(design: Topology, day: date, growth: float = 1.0) -> dict[str, Limit]:

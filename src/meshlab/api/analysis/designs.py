@@ -18,9 +18,9 @@ from meshlab.api.arguments import Duration
 from meshlab.api.orders import build_order_frame
 from meshlab.api.result import Result, Table, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, Topology, UnknownComponent
+from meshlab.model.imported_chains import list_chains
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.exhaustion import find_first_limit
-from meshlab.planning.chains import list_chains
 from meshlab.planning.explore import Exploration, explore, formatting, parse_limits, voter_table
 from meshlab.planning.explore.measures import DAYS_PER_MONTH
 from meshlab.planning.explore.pool_totals import PoolTotals, compute_pool_totals

@@ -13,6 +13,7 @@ from meshlab.model import Topology
 from meshlab.model.chain_load import describe_unknown_loads
 from meshlab.model.components import is_specified
 from meshlab.model.disks import find_volume_disk
+from meshlab.model.imported_chains import list_chains
 from meshlab.model.loads import format_in_unit
 from meshlab.model.scheduling.redundancy import first_few
 from meshlab.model.shortages import get_chain_shortages
@@ -129,6 +130,7 @@ def list_exhaustions(
     sampler = GrowthSampler(load_growth_table(design), DEFAULT_SAMPLE_COUNT, 0, day)
     traffic_sampler = PriceSampler(DEFAULT_SAMPLE_COUNT, 0, topology=design) if with_compute else None
     starts = {0, *(count_days_until(workload.starts, day) for workload in design.all_workloads)}
+    chains = {chain.name for chain in list_chains(design)}
     found: dict[tuple[str, str], Exhaustion] = {}
     for start in sorted(start for start in starts if start <= last_day):
         topology = without_planned(design, day + timedelta(start))
@@ -141,7 +143,7 @@ def list_exhaustions(
             minimum = shortages.pop(key).needed if key in shortages else 0.0
             scaled = replace(consumption, daily=growth * consumption.daily)
             item = _find_exhaustion(scaled, minimum, day, start, last_day)
-            if item and not _is_generic(consumption):
+            if item and (consumption.subject in chains or not _is_generic(consumption)):
                 found[key] = _merge(found.get(key, item), item)
         for key, shortage in shortages.items():
             found[key] = _merge(found.get(key, shortage), shortage)

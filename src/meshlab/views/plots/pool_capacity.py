@@ -9,12 +9,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 from meshlab.model.chain_load import build_chain_load
+from meshlab.model.imported_chains import list_chains
 from meshlab.model.units import is_decimal_size
 from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.exhaustion import list_exhaustions
 from meshlab.planning.capacity.headroom import Exhaustion
 from meshlab.planning.capacity.overloads import REQUEST_LOAD, Overload, find_planned_loss
-from meshlab.planning.chains import find_first_limits, list_chains
+from meshlab.planning.chains import find_first_limits
 from meshlab.planning.usage.sample import SAMPLE_USAGE_NOTE
 from meshlab.views import style
 
