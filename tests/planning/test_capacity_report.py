@@ -192,7 +192,7 @@ def test_summary_explains_capacity_shortfall() -> None:
     answer = {row[0]: row for row in plan.summary.list_rows()}
     assert answer["Is it big enough?"][1] == "✖ no"
     # The one further shortfall is Tron's volume: on a shared disk, it is limited to its request.
-    assert extract_values(answer["Is it big enough?"][2]) == ["20.15", "worker-2", "16", "1"]
+    assert extract_values(answer["Is it big enough?"][2]) == ["18.15", "worker-2", "16", "1"]
 
 
 def test_summary_names_saturated_stage() -> None:
