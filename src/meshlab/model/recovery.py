@@ -91,9 +91,15 @@ class ChainRecovery:
 
     def describe_first_sync(self) -> str:
         """Return the 90 % interval and the method of an unattended sync, as the object of "takes"."""
-        times = dict.fromkeys(humanize_duration(self.unattended.quantile(p)) for p in (0.05, 0.95))
+        times = dict.fromkeys(_format_roughly(self.unattended.quantile(p)) for p in (0.05, 0.95))
         text = f"{' to '.join(times)}, {self.method}"
         return f"an unknown time {self.unknown}; a mainnet node takes {text}" if self.unknown else text
+
+
+def _format_roughly(seconds: float) -> str:
+    """Format a duration in whole minutes, hours or days."""
+    unit_s = 60 if seconds < 3_600 else 3_600 if seconds < 2 * 86_400 else 86_400
+    return humanize_duration(max(round(seconds / unit_s), 1) * unit_s)
 
 
 def estimate_recovery(
