@@ -83,7 +83,7 @@ def warn_of_overload(names: Sequence[str]) -> str:
 def list_promise_notes(
     topology: Topology, services: Mapping[str, ServiceAvailability], objective: float
 ) -> list[str]:
-    """Return what the probabilities assume."""
+    """Return the assumptions behind the probabilities."""
     notes = [
         f"{format_objective(objective)} allows {compute_budget(objective) / 60:,.3g} minutes of downtime in a month. "
         "Failures and planned restarts come at random, independent times, and repairs follow the spec's distributions."

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class SyncTime:
-    """The seconds that a sync takes: what the `client` needs, but no less than the network allows."""
+    """The duration of a sync in seconds: the `client`'s time, or the network's minimum if that is longer."""
 
     client: Distribution
     minimum_s: float = 0.0

@@ -61,7 +61,7 @@ class ChainSummary:
 
     @property
     def limit_name(self) -> str:
-        """What runs out first, such as ``memory limit`` or ``disk space of worker-3``; empty if nothing does."""
+        """The resource that runs out first, such as ``memory limit`` or ``disk space of worker-3``, or ""."""
         if self.limit is None:
             return ""
         _, subject, resource = self.limit
@@ -115,7 +115,7 @@ def _format_amount(amount: float | None, is_complete: bool) -> str:
 
 
 def find_first_limits(design: Topology, day: date, growth: float = 1.0) -> dict[str, Limit]:
-    """Return what each chain exhausts first: its request capacity, or a resource of its pods, machines or site."""
+    """Return each chain's first limit: its request capacity, or a resource of its pods, machines or site."""
     last_day = 365 * FORECAST_YEARS
     exhaustions = list_exhaustions(design, day, last_day, growth, with_compute=True)
     limits = {}
@@ -197,7 +197,7 @@ def _describe_missing_role(chain: Workload) -> str:
 
 
 def list_unknown_inputs(design: Topology, summaries: Sequence[ChainSummary]) -> list[str]:
-    """Return what to supply for each kind of value that is unknown or a lower bound."""
+    """Return the inputs to supply for each kind of value that is unknown or a lower bound."""
     chains_by_advice = {
         "The downtime of {} lacks failure rates: set `fails` and `repair`; `availability()` names the components": [
             row for row in summaries if not row.availability or row.availability.unrated

@@ -194,7 +194,7 @@ class DesignCheck(Result):
 
 
 class ChangeChecker:
-    """Judges changes of one design as `Cluster.check` does, so that no analysis offers what it would reject."""
+    """Applies the rules of `Cluster.check` to changes of one design, so that analyses suggest only valid ones."""
 
     def __init__(self, base: Topology, day: date, horizon: float) -> None:
         self._base = base

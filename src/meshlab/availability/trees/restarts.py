@@ -30,7 +30,7 @@ def is_restart(event: str) -> bool:
 
 
 def list_restart_suffixes(topology: Topology) -> list[str]:
-    """Return what follows a machine's name in the names of its restart events."""
+    """Return the suffixes that turn a machine's name into the names of its restart events."""
     return [restart_event("", chain).strip() for chain in topology.workloads if chain.planned_restarts]
 
 

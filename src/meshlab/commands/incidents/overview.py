@@ -141,7 +141,7 @@ def _list_cause(summary: Summary) -> Iterator[_Item]:
 
 
 def _add_logs(summary: Summary, items: Sequence[_Item]) -> list[_Item]:
-    """Add what failing programs repeat and log last, those of the first cause first. No line is quoted twice."""
+    """Add the repeated and last lines of failing programs, starting with the first cause. No line is quoted twice."""
     cause: Summary = next(iter(summary["ranking"]["causes"]), {})
     digests = summary.get("failing_logs", [])
     own = [digest for digest in digests if digest["name"] in cause.get("name", "")] or digests[:1]

@@ -38,7 +38,7 @@ def describe_replicas(summary: Summary) -> list[Entry]:
 
 
 def describe_log(digest: Summary) -> Iterator[Entry]:
-    """Yield what a failing program's log repeats, its last error and its last line."""
+    """Yield a failing program's most repeated message, its last error and its last line."""
     for line in digest["lines"]:
         text = f"repeats ({line['count']:,} times)" if line["count"] > 1 else "logged"
         if line["is_last"]:

@@ -1,4 +1,4 @@
-"""What the log of a failing program repeats and how it ends, whatever the level or class of its lines."""
+"""Select the repeated and last lines of a failing program's log, at any level."""
 
 from __future__ import annotations
 

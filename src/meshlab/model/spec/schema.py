@@ -418,7 +418,7 @@ class WorkloadSpec(ApplicationSpec):
         None, description="Archive from which an empty replica starts."
     )
     requests_per_second: RequestRate = Field(0.0, description="Peak for all replicas of a chain.")
-    max_requests_per_second: RequestRate = Field(0.0, description="What one chain replica can serve.")
+    max_requests_per_second: RequestRate = Field(0.0, description="Limit of one chain replica, if known.")
     planned_restarts: Frequency = Field(
         0.0, description="How often each chain replica restarts, such as 12/y."
     )

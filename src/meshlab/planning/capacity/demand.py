@@ -135,7 +135,7 @@ class DemandSources:
                 yield from self._iter_measured_replicas(workload, uses, quantile)
 
     def _without_request_growth(self, chain: Workload, use: PodUse, quantile: float) -> PodUse:
-        """Keep only the growth of what following the chain needs, because more requests may go to more replicas."""
+        """Keep only the growth of the CPU for following the chain. Further requests can go to further replicas."""
         load = build_chain_load(self._topology, chain, self._day, quantile)
         if load.is_planned and load.serving_cores.level:
             return use._replace(daily_growth=load.following_cores.daily_growth)

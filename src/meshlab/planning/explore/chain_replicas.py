@@ -1,4 +1,4 @@
-"""Give each chain the replicas, or the CPU, with which it serves its requests after any single loss.
+"""Add replicas or CPU until each chain can serve its requests after any single loss.
 
 A stated limit holds for replicas of today's size, so only more replicas raise it. Where CPU was measured, larger pods
 and servers help too, and the cheaper change is chosen.

@@ -137,7 +137,7 @@ def _list_chain_stages(
 
 
 def _describe_load(load: ChainLoad, serving: int, replica_rate: float) -> list[str]:
-    """Relate the rate at which each serving replica is asked to the chain's peak, and to the replica's limit."""
+    """Compare each serving replica's request rate with the chain's peak and with the replica's limit."""
     name = load.workload.name
     notes = []
     if load.is_overloaded(serving):

@@ -184,7 +184,7 @@ def _describe_period(summary: Summary, onset: float | None) -> str:
 
 
 def _describe_impact(summary: Summary, impacts: Sequence[Impact]) -> Iterator[Statement]:
-    # What the operator wrote about the impact replaces the statements that it is unknown.
+    # The operator's description of the impact replaces the statements that it is unknown.
     is_written = bool(selected(summary).get("written", {}).get("impact"))
     known = [one for one in impacts if one.is_known and not (is_written and one.text == SERVING_UNKNOWN)]
     outages = list_outages(summary)
