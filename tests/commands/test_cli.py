@@ -340,6 +340,7 @@ def test_report_names_the_limit_behind_each_rejection(
         "load vault-write",
         "max-latency etcd-put",
         "budget",
+        "check",
     }
     assert verdicts["min-availability etcd"] == verdicts["load etcd-put"] == "met by all designs"
     rejections = {
@@ -349,7 +350,7 @@ def test_report_names_the_limit_behind_each_rejection(
     assert rejections["today"] == "load vault-write"
     assert rejections["masters=5, vault=workers"] == "budget"
     assert rejections["zones=regions, vault=workers"] == "max-latency etcd-put"
-    assert "vault=workers" not in rejections
+    assert rejections["vault=workers"] == "check"  # all voters would share one site
 
 
 def _extract_table_rows(text: str) -> list[str]:

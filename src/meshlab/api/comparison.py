@@ -199,10 +199,10 @@ class DesignComparison(Result):
     @property
     def notes(self) -> Sequence[str]:
         notes_by_label = {design.label: _list_notes(design) for design in self._designs}
-        for design in self._designs if self.objective else ():
-            notes_by_label[design.label][:0] = list_promise_notes(
-                design.topology, design.result.services, self.objective
-            )
+        if self.objective:
+            for design in self._designs:
+                promise_notes = list_promise_notes(design.topology, design.result.services, self.objective)
+                notes_by_label[design.label][:0] = promise_notes
         notes = [
             f"{design.label}: {text}"
             for design in self._designs

@@ -40,12 +40,12 @@ def format_promise_summary(result: MonthlyAvailability, notes: Sequence[str]) ->
         "Next: change a copy of the spec, and compare both: `meshlab availability SPEC COPY --objective SHARE`."
     ]
     if len(names) == 1 and (causes := result.miss_causes().head(_MAX_CAUSES)).size:
+        misses = zip(
+            causes.index.get_level_values("components"), causes["monthly_miss_probability"], strict=True
+        )
         closing[:0] = [
             "The share of months that each failure misses on its own:",
-            *(
-                f"  {events}: {format_chance(miss)}"
-                for (_, events), miss in causes["monthly_miss_probability"].items()
-            ),
+            *(f"  {events}: {format_chance(miss)}" for events, miss in misses),
         ]
     columns, rows = _tabulate(result, names)
     more = "nines and outages per year"

@@ -39,7 +39,7 @@ def digest_failing_logs(
         name = cause.lead.check.name
         for log in logs.get_logs(cause.lead.record) if cause.lead.record else ():
             selected.setdefault(log, (name, bool(POD_PATTERN.fullmatch(name)), 0))
-    digests = [
+    digests: list[dict[str, Any]] = [
         {"name": name, "is_replica": is_replica, "lines": lines}
         for log, (name, is_replica, since) in list(selected.items())[:MAX_LOGS]
         if (lines := _select_lines(logs, log, since))
