@@ -192,7 +192,9 @@ class FixSearch:
             if any(self.topology.machine(name).instance_type for name in names):
                 continue
             for smaller in workers.list_smaller_factors(size):
-                first, *others = [*change.resizes[:index], (smaller, names), *change.resizes[index + 1 :]]
+                resizes = list(change.resizes)
+                resizes[index] = smaller, names
+                first, *others = resizes
                 trial = replace(change, size=first[0], resized=first[1], other_sizes=tuple(others))
                 if self.find_failure(trial, goal) is None:
                     return self._shrink(trial, goal)
