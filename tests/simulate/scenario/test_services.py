@@ -135,11 +135,11 @@ def test_webhook_outage_affects_only_deleted_pods() -> None:
 
 
 def test_rewound_node_replays_lost_blocks() -> None:
-    """Four days are 28,800 blocks of 12 s, replayed at 5-50 per second. The other random draws are identical."""
+    """Four days are 28,800 blocks of 12 s, replayed at 2-6 per second. The other random draws are identical."""
     rewinds = simulate_timelines("{at: 1m, rewind: ethereum, by: 4d}")
     restarts = simulate_timelines("{at: 1m, restart: ethereum, machine: worker-2}")
     for rewound, restarted in zip(rewinds, restarts, strict=True):
-        assert 28_800 / 50 < rewound.downtime("ethereum") - restarted.downtime("ethereum") < 28_800 / 4.9
+        assert 28_800 / 6 < rewound.downtime("ethereum") - restarted.downtime("ethereum") < 28_800 / 1.9
 
 
 @pytest.mark.parametrize(
