@@ -1,4 +1,4 @@
-"""What `chains`, `compare`, the promise and `latency` say about chains that cannot carry their load."""
+"""The answers of `chains`, `compare`, the promise and `latency` for chains that cannot carry their load."""
 
 from __future__ import annotations
 

@@ -203,7 +203,7 @@ class _RateReader:
     def _select_disk(
         self, machine: Machine, workload: Workload, pairs: Sequence[tuple[Series, Samples]]
     ) -> Sequence[tuple[Series, Samples]]:
-        """Return the series of the data volume's disk, or else all that name no other disk of the spec."""
+        """Return the series of the data volume's disk, or else all series except those of other known disks."""
         disk = find_volume_disk(self._topology, machine, workload)
         other_disks = {other.name for other in machine.disks if other is not disk}
         pairs = [pair for pair in pairs if pair[0].labels.get("device") not in other_disks]
