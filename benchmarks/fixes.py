@@ -24,7 +24,7 @@ from kube_scheduler.servers import ControlPlane, control_plane, wait_for
 
 import meshlab
 from meshlab.model import Machine, Topology, Workload
-from meshlab.model.instances import get_instance_size
+from meshlab.model.hardware.instances import get_instance_size
 from meshlab.model.scheduling import allocatable, n_plus_one, place, survives
 from meshlab.model.scheduling.nodes import node_labels
 from meshlab.model.scheduling.redundancy import DOMAINS

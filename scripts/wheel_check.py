@@ -65,7 +65,10 @@ SMOKE_COMMANDS: dict[str, list[list[str]]] = {
     ],
 }
 """The commands that exercise each extra."""
-SUGGESTED = "from meshlab.model.extras import install_command; import os; assert not os.system(install_command('dask'))"
+SUGGESTED = (
+    "from meshlab.model.environment.extras import install_command; import os; "
+    "assert not os.system(install_command('dask'))"
+)
 FINDS_FIX = "import meshlab; assert meshlab.starter().size_workers().fixed; meshlab.starter().widget()"
 FINDS_CAUSE = "import meshlab; assert 'disk' in str(meshlab.load_incident('slow-disk').causes().iloc[0])"
 CHECKS = {

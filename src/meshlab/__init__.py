@@ -110,7 +110,7 @@ __all__ = [
 def __getattr__(name: str) -> Any:
     if name in _HOME:
         return getattr(import_module(_HOME[name]), name)
-    from meshlab.model.guesses import suggest_by_meaning
+    from meshlab.model.messages.guesses import suggest_by_meaning
 
     near = [
         f"cluster.{answer}()" if answer in _METHODS else answer

@@ -32,9 +32,9 @@ from meshlab.commands.incidents import group as incidents
 from meshlab.commands.output import print_error, print_notice
 from meshlab.commands.system_errors import to_user_error
 from meshlab.commands.validation import calibration, validation
-from meshlab.model.call_log import enable_call_log
+from meshlab.model.environment.extras import to_missing_extra_error
 from meshlab.model.errors import MeshlabError
-from meshlab.model.extras import to_missing_extra_error
+from meshlab.model.messages.call_log import enable_call_log
 from meshlab.model.parsing import LIMITS_ENV_VAR, Limits
 
 app = typer.Typer(

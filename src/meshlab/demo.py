@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model.extras import require_posix
+from meshlab.model.environment.extras import require_posix
 from meshlab.model.spec import data_file, load
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ import meshlab
 import meshlab.api
 from meshlab.api.incidents.drill import drill
 from meshlab.keywords import OMITTED
-from meshlab.model.spec import schema
+from meshlab.model.spec.schemas import cluster as schema
 from meshlab.planning.explore.dimensions import list_applicable_dimensions
 from meshlab.planning.latency import latency, request_latencies
 from meshlab.views.panels.components.panel import Panel

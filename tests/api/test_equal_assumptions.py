@@ -8,7 +8,7 @@ from datetime import date
 import pytest
 
 import meshlab
-from meshlab.model.internet import get_internet_routes
+from meshlab.model.network.internet import get_internet_routes
 from meshlab.planning.capacity.exhaustion import list_exhaustions
 from meshlab.planning.explore import Limits, explore
 from meshlab.planning.explore.regions import spread_over_regions

@@ -15,7 +15,7 @@ from meshlab.api.design import get_topology_fields
 from meshlab.model import Distribution
 from meshlab.model.parsing import parse_yaml, strip_positions
 from meshlab.model.spec import parse
-from meshlab.model.spec.schema import Spec
+from meshlab.model.spec.schemas.cluster import Spec
 from meshlab.simulate import parse_scenario
 
 SPEC = """

@@ -10,8 +10,8 @@ import pytest
 import meshlab
 from meshlab.availability import availability
 from meshlab.availability.exact.services import DowntimeSampler
+from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.components import Uplink
-from meshlab.model.recovery import estimate_recovery
 from meshlab.parameters import Parameters
 from support.workload_clusters import YEAR_S
 

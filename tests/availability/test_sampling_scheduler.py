@@ -18,7 +18,7 @@ from meshlab.availability.sampling import (
 )
 from meshlab.availability.trees.formula import Works, at_least, to_failure_circuit
 from meshlab.model import InputError
-from meshlab.model.extras import MissingExtra
+from meshlab.model.environment.extras import MissingExtra
 from meshlab.model.spec import data_file, reference
 from meshlab.simulate import load_scenario, simulate
 from support import needs

@@ -17,7 +17,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 import meshlab
-from meshlab.model.chain_replicas import list_replicas
+from meshlab.model.chains.replicas import list_replicas
 from support.clock import until
 from support.real_cluster import programs, sandbox
 from support.real_cluster.node import GATEWAY

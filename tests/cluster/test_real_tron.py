@@ -15,7 +15,7 @@ import pytest
 
 import meshlab
 from meshlab.model import LiveError
-from meshlab.model.chain_replicas import list_replicas
+from meshlab.model.chains.replicas import list_replicas
 from meshlab.model.profiles.deployment import FILES_PATH
 from meshlab.provision.manifests import initial_data
 from support.archive_server import format_checksum, serve_archive

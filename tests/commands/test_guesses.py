@@ -17,7 +17,7 @@ from meshlab import cli
 from meshlab.api.analysis.check import DesignCheck
 from meshlab.commands.simulate import fail
 from meshlab.emulate import lifecycle, running
-from meshlab.model.guesses import GUESSES_BY_ANSWER
+from meshlab.model.messages.guesses import GUESSES_BY_ANSWER
 from meshlab.provision.plan.field_diff import FieldDiff
 
 

@@ -18,7 +18,7 @@ from meshlab import starter
 from meshlab.commands import getting_started
 from meshlab.importers import import_design
 from meshlab.model.spec import data_file, dump, load
-from meshlab.model.spec.write import to_spec_dict
+from meshlab.model.spec.writing.write import to_spec_dict
 from meshlab.planning.usage.sample import SAMPLE_USAGE_NOTE
 from meshlab.review import review
 from meshlab.review.interface import is_specified

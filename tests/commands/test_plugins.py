@@ -13,7 +13,7 @@ from hatchling.builders.wheel import WheelBuilder
 
 from meshlab import load, load_incident, starter
 from meshlab.extend import Disk, Machine, PartialComponent, PartialSpec
-from meshlab.model.plugins import load_plugins
+from meshlab.model.environment.plugins import load_plugins
 
 pytestmark = pytest.mark.long
 Run = Callable[..., CliResult]

@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 from meshlab.model import Topology, Workload
-from meshlab.model.chain_replicas import list_replicas
+from meshlab.model.chains.replicas import list_replicas
 from meshlab.provision.manifests import chains
 
 STORAGE_CLASS = {

@@ -9,7 +9,7 @@ from meshlab.importers import import_design
 from meshlab.importers.condensed import dump_condensed_spec
 from meshlab.importers.summary import summarize_import
 from meshlab.model.spec import parse, reference
-from meshlab.model.spec.write import to_spec_dict
+from meshlab.model.spec.writing.write import to_spec_dict
 from meshlab.review.interface import is_specified
 
 DRAWING = """flowchart TD

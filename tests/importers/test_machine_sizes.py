@@ -8,7 +8,7 @@ import pytest
 
 from meshlab.importers import import_design
 from meshlab.model import InputError, Machine, Topology
-from meshlab.model.instances import GIB, get_instance_size
+from meshlab.model.hardware.instances import GIB, get_instance_size
 
 PROXMOX = """
 locals { nodes = yamldecode(file("${path.module}/nodes.yaml")) }

@@ -10,7 +10,7 @@ import yaml
 
 from meshlab.importers import import_design
 from meshlab.model import InputError, Topology
-from meshlab.model.scope import compute_scope
+from meshlab.model.assumptions.scope import compute_scope
 
 FLUX = "kustomize.toolkit.fluxcd.io/v1"
 TALCONFIG = "clusterName: lab\nnodes:\n- {hostname: a, ipAddress: 10.0.0.5, controlPlane: true}\n"

@@ -18,9 +18,9 @@ from meshlab.importers.condensed import dump_condensed_spec
 from meshlab.importers.from_snapshot import topology_of, with_node_states, with_workloads
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, Topology
-from meshlab.model.observed import without_observed_values
+from meshlab.model.assumptions.observed import without_observed_values
+from meshlab.model.assumptions.scope import compute_scope
 from meshlab.model.scheduling import n_plus_one, survives
-from meshlab.model.scope import compute_scope
 from meshlab.model.snapshot import Coverage, Outcome, Snapshot, kubernetes_record
 from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
 from meshlab.model.snapshot.storage import save_snapshot

@@ -11,7 +11,7 @@ import pytest
 import meshlab
 from meshlab.emulate.pods.command_validation import check_arguments
 from meshlab.model import MeshlabError, Workload
-from meshlab.model.chain_settings import UnsupportedChainSettings, configure_node
+from meshlab.model.chains.settings import UnsupportedChainSettings, configure_node
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.options import parse_options
 from meshlab.provision.bringup import plan_bringup

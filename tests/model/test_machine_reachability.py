@@ -11,7 +11,7 @@ from fakes.fake_operations import make_fast_target
 from meshlab.availability import availability
 from meshlab.model import InputError, Machine, Topology
 from meshlab.model.components import FirewallRule
-from meshlab.model.reachability import can_never_connect, find_closed_port
+from meshlab.model.network.reachability import can_never_connect, find_closed_port
 from meshlab.model.spec import reference
 from meshlab.planning.explore import explore
 from meshlab.planning.latency import latency

@@ -12,7 +12,7 @@ from meshlab.model.data_files import data_file
 from meshlab.model.platform.profiles import PlatformProfile, load_bundled_profiles
 from meshlab.model.spec import dump, parse
 from meshlab.model.spec.profile_file import read_profiles
-from meshlab.model.spec.profile_schema import ProfileSpec
+from meshlab.model.spec.schemas.profiles import ProfileSpec
 from meshlab.simulate import compute_steady_state
 
 PROFILES = """profiles:

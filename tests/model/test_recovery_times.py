@@ -8,8 +8,8 @@ import pytest
 
 import meshlab
 from meshlab.model import Distribution
+from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.inputs import Inputs, Measurement, Trend
-from meshlab.model.recovery import estimate_recovery
 from meshlab.planning.capacity import recoveries
 from meshlab.planning.inputs import with_inputs
 

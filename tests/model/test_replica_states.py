@@ -4,7 +4,7 @@ from itertools import accumulate
 
 import pytest
 
-from meshlab.model.replica_states import (
+from meshlab.model.chains.states import (
     Reading,
     StateInterval,
     compare_heights,

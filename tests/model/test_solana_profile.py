@@ -9,8 +9,8 @@ import pytest
 import meshlab
 from meshlab.emulate.pods.command_validation import check_arguments
 from meshlab.model import InputError
-from meshlab.model.chain_replicas import list_replicas
-from meshlab.model.chain_settings import UnsupportedChainSettings
+from meshlab.model.chains.replicas import list_replicas
+from meshlab.model.chains.settings import UnsupportedChainSettings
 from meshlab.model.data_files import read_bundled_csv
 from meshlab.model.parsing.table import parse_table
 from meshlab.model.profiles import CHAINS

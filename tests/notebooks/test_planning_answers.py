@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from meshlab.model.recovery import estimate_recovery
+from meshlab.model.chains.recovery import estimate_recovery
 from support.missed_months import get_missed_share, sample_chain
 
 pytestmark = pytest.mark.long

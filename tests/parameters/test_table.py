@@ -102,7 +102,7 @@ def test_parse_distribution() -> None:
 def test_gamma_moments_quantiles_and_round_trip() -> None:
     import numpy as np
 
-    from meshlab.model.spec.values import parse_duration_distribution
+    from meshlab.model.spec.schemas.values import parse_duration_distribution
     from meshlab.parameters.table import format_distribution
 
     gamma = Distribution.gamma(4.0, 2.0)

@@ -16,9 +16,9 @@ import meshlab
 from fakes.fake_operations import make_fast_target
 from meshlab.cli import app
 from meshlab.model import InputError, State
-from meshlab.model.chain_load import build_chain_load, compute_load_after_loss
-from meshlab.model.clock import today
-from meshlab.model.recovery import estimate_recovery
+from meshlab.model.chains.load import build_chain_load, compute_load_after_loss
+from meshlab.model.chains.recovery import estimate_recovery
+from meshlab.model.environment.clock import today
 from meshlab.planning.capacity.exhaustion import list_exhaustions
 from meshlab.planning.explore.sizing import size_workers
 from meshlab.planning.purchasing.schedule import build_schedule

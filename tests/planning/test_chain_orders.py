@@ -8,7 +8,7 @@ import yaml
 import meshlab
 from fakes.fake_operations import make_fast_target
 from fakes.priced_clusters import DAY
-from meshlab.model.chain_replicas import list_replicas
+from meshlab.model.chains.replicas import list_replicas
 from meshlab.planning.capacity import fits, forecast
 from meshlab.planning.capacity.dated_demand import without_planned
 from meshlab.planning.explore.sizing import size_workers

@@ -12,7 +12,7 @@ import pytest
 import meshlab
 from fakes.priced_clusters import DAY, make_busy_reference, make_cloud, make_lab
 from meshlab.api.editor.purchases import render_purchases
-from meshlab.model.instances import find_smallest_aws_instance, instance_types
+from meshlab.model.hardware.instances import find_smallest_aws_instance, instance_types
 from meshlab.planning.capacity import fits, forecast
 from meshlab.planning.cost import monthly_cost
 from meshlab.planning.cost.price_sampling import PriceSampler

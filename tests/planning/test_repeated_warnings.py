@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import meshlab
-from meshlab.model.instances import instance_types
+from meshlab.model.hardware.instances import instance_types
 from meshlab.planning.cost.price_notes import list_bill_notes
 from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.review import review

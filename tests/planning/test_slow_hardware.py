@@ -8,7 +8,7 @@ import pytest
 
 import meshlab
 from meshlab import Cluster
-from meshlab.model.loads import list_loads
+from meshlab.model.health.loads import list_loads
 from meshlab.model.omissions import list_omissions
 from meshlab.planning import fits
 from meshlab.review import review

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from meshlab.live.target import Target
-from meshlab.model.user_cache import get_user_cache_dir
+from meshlab.model.environment.user_cache import get_user_cache_dir
 from meshlab.provision.state.workspace import get_keys_root
 from support import isolation
 

@@ -7,7 +7,7 @@ import re
 
 import meshlab
 from meshlab.live.target import Target
-from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.provision.bringup import plan_bringup
 
 

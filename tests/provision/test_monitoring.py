@@ -13,8 +13,8 @@ from meshlab.api.live.cluster_status import ClusterStatus
 from meshlab.live import yaml_text
 from meshlab.live.target import Target
 from meshlab.model import InputError, LiveError
-from meshlab.model.chain_replicas import list_replicas
-from meshlab.model.chain_settings import UnsupportedChainSettings
+from meshlab.model.chains.replicas import list_replicas
+from meshlab.model.chains.settings import UnsupportedChainSettings
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.records import kubernetes_record
 from meshlab.model.spec import dump, parse

@@ -9,10 +9,10 @@ import pytest
 import yaml
 
 import meshlab
+from meshlab.model.assumptions.gaps import drop_stale_gaps
 from meshlab.model.components import is_specified
-from meshlab.model.gaps import drop_stale_gaps
 from meshlab.model.spec import dump, parse
-from meshlab.model.spec.write import to_spec_dict
+from meshlab.model.spec.writing.write import to_spec_dict
 from meshlab.review import review
 
 NEW = meshlab.new_cluster("x", workers=2)

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import numpy as np
 
+from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.components import Uplink
-from meshlab.model.recovery import estimate_recovery
 from meshlab.parameters import Parameters
 
 YEAR_S = 31_557_600

@@ -15,10 +15,10 @@ from typing import Any, ParamSpec, TypeVar
 
 from meshlab.keywords import OMITTED
 from meshlab.model import Component, InputError, MeshlabError, Topology
+from meshlab.model.environment.extras import require_modules, to_missing_extra_error
 from meshlab.model.errors import CallError
-from meshlab.model.extras import require_modules, to_missing_extra_error
-from meshlab.model.guesses import suggest_by_meaning
-from meshlab.model.internet import expand_uplink_name
+from meshlab.model.messages.guesses import suggest_by_meaning
+from meshlab.model.network.internet import expand_uplink_name
 from meshlab.model.parsing.files import reject_content
 from meshlab.model.units import UnitError, parse_with_unit
 

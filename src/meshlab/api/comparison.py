@@ -25,7 +25,7 @@ from meshlab.api.promise_text import (
 )
 from meshlab.api.result import Result, build_frame, format_name_list
 from meshlab.model import InputError, Topology
-from meshlab.model.scope import compute_scope
+from meshlab.model.assumptions.scope import compute_scope
 from meshlab.planning.capacity.headroom import GROWTH
 from meshlab.planning.chains import HEADINGS, ChainSummary, list_replica_outages, summarize_chains
 from meshlab.planning.explore.measures import COMPARED_REQUEST_TYPES, list_summed_services

@@ -16,8 +16,8 @@ from meshlab.api.listings import Components, Records
 from meshlab.api.result import finish_plot, format_name_list, raise_missing_attribute, shorten
 from meshlab.keywords import accepts_spec_keys
 from meshlab.model import Component, InputError, Topology, UnknownComponent
-from meshlab.model.spec import schema
-from meshlab.model.spec.base import SpecModel
+from meshlab.model.spec.schemas import cluster as schema
+from meshlab.model.spec.schemas.base import SpecModel
 from meshlab.model.spec.talos_options import save_private_patches, without_private_patches
 from meshlab.model.tables.loading import find_table_files
 from meshlab.model.topology import C

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.api import arguments
 from meshlab.api.result import MAX_REPR_LENGTH, Result, shorten
 from meshlab.model import InputError, Topology
-from meshlab.model.sanitize import sanitize_text
+from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.changes.comparison import STATE, SnapshotComparison
 from meshlab.model.snapshot.changes.fields import Difference

@@ -20,18 +20,18 @@ from urllib.parse import urlsplit
 
 from meshlab.api.spec_values import to_yaml_value as to_yaml_value
 from meshlab.model import InputError, Link, Machine, Topology, UnknownComponent, Zone
-from meshlab.model.chain_replicas import get_files_folder
+from meshlab.model.assumptions.gaps import get_gap_value, record_assumed_values
+from meshlab.model.chains.replicas import get_files_folder
 from meshlab.model.components import Application, Uplink
-from meshlab.model.gaps import get_gap_value, record_assumed_values
-from meshlab.model.instances import get_instance_size
+from meshlab.model.hardware.instances import get_instance_size
 from meshlab.model.spec import build
-from meshlab.model.spec.checks import run_spec_checks
 from meshlab.model.spec.profile_file import read_profiles
-from meshlab.model.spec.repair import SchemaRecovery
-from meshlab.model.spec.schema import ApplicationSpec, WorkloadSpec
-from meshlab.model.spec.source_map import YamlSourceMap
+from meshlab.model.spec.schemas.cluster import ApplicationSpec, WorkloadSpec
 from meshlab.model.spec.talos_options import relocate_patch_paths
-from meshlab.model.spec.write import to_spec_dict
+from meshlab.model.spec.validation.checks import run_spec_checks
+from meshlab.model.spec.validation.repair import SchemaRecovery
+from meshlab.model.spec.validation.source_map import YamlSourceMap
+from meshlab.model.spec.writing.write import to_spec_dict
 from meshlab.model.tables.loading import find_table_files
 from meshlab.planning.reference_date import resolve_date
 from meshlab.planning.relocation import find_site, move_machine, needs_conversion, relocate

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
 from meshlab.model import MeshlabError, Topology
-from meshlab.model.extras import require_modules
+from meshlab.model.environment.extras import require_modules
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target

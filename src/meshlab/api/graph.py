@@ -13,8 +13,8 @@ import networkx as nx
 from meshlab.model import Component, InputError, Link, Machine, Topology, Zone
 from meshlab.model.components import Uplink
 from meshlab.model.dependencies.edges import list_dependencies, list_dependency_notes
-from meshlab.model.internet import get_internet_routes, list_chain_sites
-from meshlab.model.reachability import path_components
+from meshlab.model.network.internet import get_internet_routes, list_chain_sites
+from meshlab.model.network.reachability import path_components
 from meshlab.planning.latency.all_pairs import NEIGHBOUR
 from meshlab.planning.latency.network import WIREGUARD_DELAY
 

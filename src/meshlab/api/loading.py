@@ -16,7 +16,7 @@ from meshlab.api.listings import Records
 from meshlab.keywords import accepts_spec_keys
 from meshlab.model import InputError, Machine, Topology, spec
 from meshlab.model.snapshot import Snapshot
-from meshlab.model.spec.schema import MachineSpec
+from meshlab.model.spec.schemas.cluster import MachineSpec
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ from meshlab.api.result import format_name_list
 from meshlab.availability.exact.promise import Promise, compute_budget
 from meshlab.availability.exact.services import ServiceAvailability
 from meshlab.model import Topology, Workload
-from meshlab.model.chain_load import build_chain_load
-from meshlab.model.serving_replicas import count_serving, is_always_overloaded
+from meshlab.model.chains.load import build_chain_load
+from meshlab.model.chains.serving import count_serving, is_always_overloaded
 
 SMALLEST_SHOWN = 1e-5
 

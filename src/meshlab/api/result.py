@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, overload
 
 from meshlab.api import arguments, saving
-from meshlab.model.guesses import suggest_by_meaning
-from meshlab.model.sanitize import format_count
+from meshlab.model.messages.guesses import suggest_by_meaning
+from meshlab.model.messages.sanitize import format_count
 from meshlab.views.terminal import SCREEN_LINES, SCREEN_WIDTH, count_screen_lines
 from meshlab.views.text_table import text_table
 

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING
 from meshlab.importers import detect_format, import_design
 from meshlab.importers.condensed import assumed_fields, dump_condensed_spec
 from meshlab.importers.format_hints import is_spec
+from meshlab.model.environment.extras import find_remote_url
+from meshlab.model.environment.package_data import bundled_path
 from meshlab.model.errors import InputError, MeshlabError
-from meshlab.model.extras import find_remote_url
-from meshlab.model.package_data import bundled_path
 from meshlab.model.parsing import JSON_LIMITS, read_text
 from meshlab.model.snapshot.files import is_snapshot_source
 from meshlab.model.spec import data_file, parse, spec_file

@@ -13,7 +13,7 @@ from meshlab.api import arguments
 from meshlab.api.live.coverage import describe_coverage_gaps
 from meshlab.api.result import Result, build_frame
 from meshlab.model import InputError, snapshot
-from meshlab.model.sanitize import sanitize_text
+from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 
 if TYPE_CHECKING:

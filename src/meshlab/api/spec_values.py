@@ -12,7 +12,7 @@ from typing import Any
 from meshlab.model import Component, Distribution
 from meshlab.model.components import Reliability, Zone
 from meshlab.model.platform.profiles import PlatformProfile
-from meshlab.model.spec.write import dump_fields, dump_profile, dump_reliability, dump_value
+from meshlab.model.spec.writing.write import dump_fields, dump_profile, dump_reliability, dump_value
 from meshlab.model.units import UNITS
 
 _FREE_FORM_MAPPINGS = (

@@ -25,7 +25,7 @@ from meshlab.commands.output import (
 )
 from meshlab.commands.screen import format_screen
 from meshlab.model.errors import CheckFailed, InputError
-from meshlab.model.sanitize import format_count, join_truncated
+from meshlab.model.messages.sanitize import format_count, join_truncated
 from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
 
 if TYPE_CHECKING:
@@ -179,7 +179,7 @@ def _count_components(topology: Topology) -> str:
 
 def _format_overview(topology: Topology) -> str:
     """Describe the machines and what runs on them."""
-    from meshlab.model.scope import compute_scope
+    from meshlab.model.assumptions.scope import compute_scope
     from meshlab.model.units import humanize_bytes
 
     rows = [

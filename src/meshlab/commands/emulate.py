@@ -14,7 +14,7 @@ from meshlab.commands.helptext import Group
 from meshlab.commands.output import Json, Verbose, print_notice, print_result
 from meshlab.commands.screen import format_screen
 from meshlab.model.errors import InputError
-from meshlab.model.sanitize import format_count
+from meshlab.model.messages.sanitize import format_count
 from meshlab.model.units import UnitError, parse_with_unit
 
 app = typer.Typer(

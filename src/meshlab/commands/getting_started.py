@@ -22,9 +22,9 @@ from meshlab.commands.output import (
     print_result,
     update_status_line,
 )
+from meshlab.model.environment.extras import require_modules
+from meshlab.model.environment.user_cache import get_user_cache_dir
 from meshlab.model.errors import CheckFailed, MeshlabError
-from meshlab.model.extras import require_modules
-from meshlab.model.user_cache import get_user_cache_dir
 
 OFFLINE_OPTIONS = (
     "--LabApp.check_for_updates_class=jupyterlab.NeverCheckForUpdate",

@@ -9,8 +9,8 @@ from typing import Any
 from typer import BadParameter
 from typer.core import TyperCommand, TyperGroup
 
-from meshlab.model.call_log import enable_call_log
-from meshlab.model.guesses import find_by_meaning, suggest_by_meaning
+from meshlab.model.messages.call_log import enable_call_log
+from meshlab.model.messages.guesses import find_by_meaning, suggest_by_meaning
 
 FORMER_OPTIONS = {
     "--wipe-ephemeral": "--make-room",

@@ -22,9 +22,9 @@ from meshlab.commands.snapshot import (
     describe_failed_reads,
     parse_timeout,
 )
+from meshlab.model.environment.extras import find_remote_url, install_command
 from meshlab.model.errors import InputError
-from meshlab.model.extras import find_remote_url, install_command
-from meshlab.model.sanitize import format_count
+from meshlab.model.messages.sanitize import format_count
 
 if TYPE_CHECKING:
     from meshlab.api.live.discovery import DiscoveredCluster
@@ -122,7 +122,7 @@ def _discover(
 
 def format_summary(project: Project, verbose: bool = False) -> str:
     """Summarize the files written, the scenarios skipped and the values assumed."""
-    from meshlab.model.scope import compute_scope
+    from meshlab.model.assumptions.scope import compute_scope
 
     cluster = project.topology
     lines = [

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from meshlab.model.environment.extras import MissingExtra
 from meshlab.model.errors import InputError, MeshlabError
-from meshlab.model.extras import MissingExtra
-from meshlab.model.sanitize import sanitize_text
+from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.views.terminal import format_for_terminal, get_terminal_width
 from meshlab.views.text_table import text_table
 

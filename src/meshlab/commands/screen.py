@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from meshlab.model.sanitize import format_count
+from meshlab.model.messages.sanitize import format_count
 from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
 from meshlab.views.text_table import text_table
 

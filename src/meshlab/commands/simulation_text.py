@@ -9,7 +9,7 @@ from meshlab.api.analysis.simulation import Simulation, format_seconds
 from meshlab.commands.output import table
 from meshlab.commands.screen import format_screen
 from meshlab.model import Topology
-from meshlab.model.sanitize import format_count, join_truncated
+from meshlab.model.messages.sanitize import format_count, join_truncated
 from meshlab.simulate.layers.objectives import ServiceOutlook
 from meshlab.simulate.run.maintenance_outlook import MaintenanceOutlook
 from meshlab.views.shortlist import get_simulated_impact, most_affected

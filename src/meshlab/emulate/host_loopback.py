@@ -12,7 +12,8 @@ from collections.abc import Iterable
 
 from meshlab.emulate.network.addresses import find_private_range, loopback
 from meshlab.emulate.pods.pod_spec import PodAddresses
-from meshlab.model import MeshlabError, Topology, Workload, chain_replicas
+from meshlab.model import MeshlabError, Topology, Workload
+from meshlab.model.chains import replicas as chain_replicas
 from meshlab.provision.manifests import vault
 
 

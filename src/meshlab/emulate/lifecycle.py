@@ -28,7 +28,7 @@ from meshlab.emulate.running import Emulator, EmulatorConflict
 from meshlab.emulate.running import supervisor_pid as supervisor_pid
 from meshlab.live.target import Target
 from meshlab.model import LiveError, MeshlabError, Topology
-from meshlab.model.extras import require_posix
+from meshlab.model.environment.extras import require_posix
 from meshlab.model.spec import dump, load
 from meshlab.version import __version__
 

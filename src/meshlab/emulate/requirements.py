@@ -15,7 +15,7 @@ from meshlab.emulate.image_catalog import (
 from meshlab.emulate.network.addresses import PRIVATE_RANGES, find_private_range, loopback
 from meshlab.live.talos.config_schema.minors import MINORS, get_nearest_minor
 from meshlab.model import LiveError, Topology
-from meshlab.model.suggestions import suggest_names
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.review.compatibility import parse_version
 
 _PRIVATE_RANGES_TEXT = f"{', '.join(PRIVATE_RANGES[:-1])} or {PRIVATE_RANGES[-1]}"

@@ -14,8 +14,8 @@ from pathlib import Path
 
 from meshlab.live.target import NoTarget, Target, state_root
 from meshlab.model import MeshlabError, Topology
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.spec import load
-from meshlab.model.suggestions import suggest_names
 from meshlab.version import __version__
 
 SUPERVISOR_FILE = "supervisor.json"

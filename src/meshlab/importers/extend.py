@@ -13,15 +13,15 @@ from typing import Any
 from meshlab.importers.defaults.machines import drop_implied_labels
 from meshlab.importers.defaults.services import PROFILE_FIELDS, map_nodes_to_machines, rename_inferred_needs
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec, match_machines, merge_node_metadata
+from meshlab.model.assumptions.gaps import record_assumed_values
+from meshlab.model.assumptions.observed import HARDWARE, without_observed_values
+from meshlab.model.assumptions.scope import ASSUMED, GAP_KEYS, NODE_STATES, NODES
 from meshlab.model.components import Application, Component, Machine, Workload, is_specified
 from meshlab.model.errors import InputError
-from meshlab.model.gaps import record_assumed_values
 from meshlab.model.imported_chains import describe_lost_role
-from meshlab.model.observed import HARDWARE, without_observed_values
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.platform.profiles import UNKNOWN_STATEFUL
-from meshlab.model.sanitize import join_truncated
-from meshlab.model.scope import ASSUMED, GAP_KEYS, NODE_STATES, NODES
-from meshlab.model.spec.topology_checks import find_spec_violations
+from meshlab.model.spec.validation.topology_checks import find_spec_violations
 from meshlab.model.topology import Topology
 
 _USER_FIELDS = ("optional_needs", "min_ready", "startup", "starts", "reliability", "source")
@@ -126,7 +126,7 @@ def _coverage_gaps(base: Topology, partial_spec: PartialSpec, matched: set[str])
 
 
 def with_workload_gaps(topology: Topology, gaps: Iterable[str]) -> Topology:
-    """Record on the API service what was not read; see `meshlab.model.scope`. Other gaps are ignored."""
+    """Record on the API service what was not read; see `meshlab.model.assumptions.scope`. Other gaps are ignored."""
     gap_owner = next(
         (service for service in topology.services if service.role == "api"), topology.components[0]
     )

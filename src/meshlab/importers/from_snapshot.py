@@ -10,9 +10,9 @@ from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.extend import extend_topology, without_gaps
 from meshlab.importers.partial_spec import check_machine_limit, merge
 from meshlab.importers.valid_topology import build_valid_topology
+from meshlab.model.assumptions.scope import NODE_STATES
 from meshlab.model.components import Machine
 from meshlab.model.errors import InputError
-from meshlab.model.scope import NODE_STATES
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.topology import Topology
 

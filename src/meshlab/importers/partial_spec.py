@@ -12,8 +12,8 @@ from functools import cached_property
 from itertools import accumulate
 from typing import Any
 
+from meshlab.model.assumptions.observed import build_observed_markers, desired_labels, desired_taints
 from meshlab.model.components import Component, Disk, DrawnEdge, Machine
-from meshlab.model.observed import build_observed_markers, desired_labels, desired_taints
 from meshlab.model.parsing import YAML_LIMITS, make_limit_error
 from meshlab.model.units import humanize_bytes
 

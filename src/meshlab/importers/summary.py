@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from meshlab.importers.defaults.components import FROM_REFERENCE
 from meshlab.importers.interface import Gap, Imported
-from meshlab.model.scope import GAP_KEYS, compute_scope
+from meshlab.model.assumptions.scope import GAP_KEYS, compute_scope
 
 _MAX_LISTED_NAMES = 4
 

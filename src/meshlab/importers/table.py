@@ -50,18 +50,18 @@ from meshlab.importers.partial_spec import PartialSpec, check_machine_limit, mer
 from meshlab.importers.plugins import find_plugin_importer
 from meshlab.importers.to_mermaid import to_mermaid
 from meshlab.importers.valid_topology import build_valid_topology
+from meshlab.model.assumptions.scope import WORKLOADS
 from meshlab.model.components import Application, Machine, Workload
 from meshlab.model.errors import InputError
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.parsing import JSON_LIMITS, Limits, make_limit_error, read_bytes, read_text
 from meshlab.model.parsing.table import decode_table
-from meshlab.model.sanitize import join_truncated
-from meshlab.model.scope import WORKLOADS
 from meshlab.model.snapshot import Record
 from meshlab.model.snapshot.files import is_snapshot_source, read_snapshot, snapshot_from_exports
 from meshlab.model.snapshot.files.export import Export
 from meshlab.model.snapshot.files.kubectl import HELM_HINT
 from meshlab.model.spec.load import parse
-from meshlab.model.spec.write import dump
+from meshlab.model.spec.writing.write import dump
 from meshlab.model.topology import Topology
 
 IMPORTERS: tuple[Importer, ...] = (

@@ -11,11 +11,11 @@ from typing import Any
 
 from meshlab.importers.defaults import complete
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
+from meshlab.model.assumptions.gaps import record_assumed_values
 from meshlab.model.components import RaftGroup
 from meshlab.model.errors import InputError
-from meshlab.model.gaps import record_assumed_values
-from meshlab.model.spec.topology_checks import find_spec_violations
-from meshlab.model.spec.violation import SpecViolation
+from meshlab.model.spec.validation.topology_checks import find_spec_violations
+from meshlab.model.spec.validation.violation import SpecViolation
 from meshlab.model.topology import Topology
 
 _RAFT_SETTINGS = {"heartbeat", "election", "quota"}

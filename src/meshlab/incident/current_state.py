@@ -31,7 +31,7 @@ from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.record import SAMPLES_FILE
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.model import State, Timeline, Topology
-from meshlab.model.replica_states import StateInterval
+from meshlab.model.chains.states import StateInterval
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target

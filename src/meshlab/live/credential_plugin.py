@@ -13,7 +13,7 @@ from typing import Any
 
 from meshlab.live.kubernetes_transport import KubernetesError
 from meshlab.live.secret import Secret
-from meshlab.model.call_log import log_call
+from meshlab.model.messages.call_log import log_call
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
 from meshlab.model.snapshot.health import unix_time
 

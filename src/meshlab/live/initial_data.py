@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.errors import LiveError
 from meshlab.model.parsing.coercion import dig
 from meshlab.model.units import humanize_bytes, humanize_duration

@@ -23,8 +23,8 @@ from meshlab.live.kubernetes_transport import (
     parse_api_error,
 )
 from meshlab.live.secret import Secret
-from meshlab.model.call_log import log_call
 from meshlab.model.errors import LiveError
+from meshlab.model.messages.call_log import log_call
 
 if TYPE_CHECKING:
     from kubernetes.client import ApiClient

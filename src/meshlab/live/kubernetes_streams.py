@@ -19,7 +19,7 @@ from urllib.parse import quote, urlencode, urlsplit
 from meshlab.live import permission
 from meshlab.live.kubernetes import KubernetesApi
 from meshlab.live.kubernetes_transport import KubernetesError, parse_api_error
-from meshlab.model.call_log import log_call
+from meshlab.model.messages.call_log import log_call
 
 _PROTOCOL = "v4.channel.k8s.io"
 _STDOUT_CHANNEL = 1

@@ -15,8 +15,8 @@ from urllib.parse import urlencode, urlsplit
 from meshlab.live import permission
 from meshlab.live.circuit_breaker import CircuitBreaker
 from meshlab.live.kubeconfig import Kubeconfig
-from meshlab.model.call_log import log_call
 from meshlab.model.errors import LiveError
+from meshlab.model.messages.call_log import log_call
 
 if TYPE_CHECKING:
     from urllib3 import BaseHTTPResponse, PoolManager

@@ -19,8 +19,8 @@ from meshlab.live.registry_auth import (
     normalize_registry_host,
 )
 from meshlab.live.secret import Secret
-from meshlab.model.call_log import log_call
 from meshlab.model.errors import LiveError
+from meshlab.model.messages.call_log import log_call
 
 _ACCEPTED_MEDIA_TYPES = (
     "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json,"

@@ -20,8 +20,8 @@ from urllib.parse import urlsplit
 from meshlab.keywords import accepts_keywords
 from meshlab.live.clients import Clients
 from meshlab.live.state_location import StateLocation
+from meshlab.model.environment.extras import UnsupportedPlatform
 from meshlab.model.errors import InputError, LiveError, MeshlabError
-from meshlab.model.extras import UnsupportedPlatform
 from meshlab.model.formats import check_document, make_format_marker
 from meshlab.model.parsing import read_json
 

@@ -1,7 +1,8 @@
 """The cluster model that every other package builds on, and the parsers that load it.
 
 Start with `components` and `topology` (a cluster's structure) and `timeline` (its history). `spec` reads and
-writes the YAML spec, `snapshot` holds the state of a running cluster, and `scheduling` places pods.
+writes the YAML spec, `chains` describes chain replicas, `snapshot` holds the state of a running cluster, and
+`scheduling` places pods.
 """
 
 from __future__ import annotations

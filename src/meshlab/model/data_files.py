@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import cache
 from pathlib import Path
 
+from meshlab.model.environment.package_data import bundled_path
 from meshlab.model.errors import InputError
-from meshlab.model.package_data import bundled_path
 from meshlab.model.profiles import CHAINS
 
 

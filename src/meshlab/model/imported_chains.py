@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from meshlab.model.components.workload import Workload
 from meshlab.model.profiles import CHAINS
-from meshlab.model.workload import Workload
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology

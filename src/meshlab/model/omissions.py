@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from typing import Literal
 
 from meshlab.model.components import Firewall, Link, Uplink
-from meshlab.model.reachability import assumes_private_route, find_pairs
-from meshlab.model.sanitize import join_truncated
-from meshlab.model.settings import VXLAN_OVERHEAD_BYTES
-from meshlab.model.shortages import get_chain_shortages
+from meshlab.model.components.settings import VXLAN_OVERHEAD_BYTES
+from meshlab.model.health.shortages import get_chain_shortages
+from meshlab.model.messages.sanitize import join_truncated
+from meshlab.model.network.reachability import assumes_private_route, find_pairs
 from meshlab.model.topology import Topology
 
 Analysis = Literal["fail", "simulate", "availability"]

@@ -32,11 +32,11 @@ from meshlab.model.components import (
     Workload,
     Zone,
 )
+from meshlab.model.components.settings import AcceptedRisk, DemandStep, Monitoring
 from meshlab.model.errors import MeshlabError
 from meshlab.model.inputs import Inputs
 from meshlab.model.platform.platform import Platform
 from meshlab.model.platform.profiles import PlatformProfile
-from meshlab.model.settings import AcceptedRisk, DemandStep, Monitoring
 
 if TYPE_CHECKING:
     import networkx as nx

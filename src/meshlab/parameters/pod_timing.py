@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from meshlab.model.chain_replicas import get_grace_s
+from meshlab.model.chains.replicas import get_grace_s
 from meshlab.model.components import Workload
 from meshlab.model.distribution import Distribution
 from meshlab.model.profiles import PROFILES

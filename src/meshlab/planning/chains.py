@@ -8,9 +8,9 @@ from datetime import date, timedelta
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model import Topology, Workload
-from meshlab.model.chain_load import FULL, build_chain_load, describe_unknown_loads
+from meshlab.model.chains.load import FULL, build_chain_load, describe_unknown_loads
+from meshlab.model.chains.serving import count_serving, count_survivors, describe_outages
 from meshlab.model.imported_chains import find_chain_role, list_chains
-from meshlab.model.serving_replicas import count_serving, count_survivors, describe_outages
 from meshlab.planning.capacity.dated_demand import without_planned
 from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.exhaustion import list_exhaustions

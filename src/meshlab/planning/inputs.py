@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from meshlab.model import Topology
 from meshlab.model.errors import InputError
-from meshlab.model.instances import instance_type
+from meshlab.model.hardware.instances import instance_type
+from meshlab.model.messages.sanitize import join_truncated
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.parsing.table import CsvTable, parse_table, read_table, table_from_rows
-from meshlab.model.sanitize import join_truncated
-from meshlab.model.suggestions import suggest_names
 from meshlab.model.tables import loading as tables
 from meshlab.model.tables.clients import RowSelector, build_row_selector
 from meshlab.model.tables.validation import COLUMNS, REQUIRED_COLUMNS, is_exchange_rate

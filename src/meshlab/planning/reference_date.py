@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from datetime import date, timedelta
 
-from meshlab.model.clock import today as today
+from meshlab.model.environment.clock import today as today
 from meshlab.model.errors import InputError
 from meshlab.model.units import UnitError, parse_with_unit
 

@@ -14,7 +14,7 @@ from datetime import date
 from meshlab.availability import availability, tolerance
 from meshlab.model import Topology
 from meshlab.model.components import LoadBalancer
-from meshlab.model.sanitize import format_count
+from meshlab.model.messages.sanitize import format_count
 from meshlab.planning.capacity import fits
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.dated_demand import without_planned

@@ -11,15 +11,15 @@ from dataclasses import replace
 from string import ascii_lowercase
 
 from meshlab.model import Firewall, Machine, MachineGroup, Site, Topology, Zone
+from meshlab.model.assumptions.observed import build_observed_markers
 from meshlab.model.components import Disk, LoadBalancer
-from meshlab.model.instances import (
+from meshlab.model.hardware.instances import (
     InstanceType,
     find_smallest_aws_instance,
     get_instance_size,
     instance_type,
     instance_types,
 )
-from meshlab.model.observed import build_observed_markers
 from meshlab.model.spec import reference
 
 _PROVIDER_LABEL_PREFIXES = (

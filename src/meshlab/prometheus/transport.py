@@ -13,8 +13,8 @@ from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import BaseHandler, HTTPRedirectHandler, HTTPSHandler, Request, build_opener
 
-from meshlab.model.call_log import log_call
 from meshlab.model.errors import LiveError
+from meshlab.model.messages.call_log import log_call
 from meshlab.model.parsing import JSON_LIMITS
 
 Transport = Callable[[str, Mapping[str, str], float], tuple[int, bytes]]

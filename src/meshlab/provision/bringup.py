@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from meshlab.live.aws.errors import ErrorKind
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
-from meshlab.model.reachability import cannot_join_cluster, describe_obstacle
+from meshlab.model.network.reachability import cannot_join_cluster, describe_obstacle
 from meshlab.provision import workloads
 from meshlab.provision.adopt import (
     add_adopted_cluster_steps,

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.model import Topology
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 
 if TYPE_CHECKING:
     from meshlab.provision.plan.plan import Plan

@@ -7,10 +7,10 @@ from contextlib import suppress
 from dataclasses import fields
 
 from meshlab.model import Component, MeshlabError, Topology, Workload
-from meshlab.model.chain_replicas import as_designed, list_replicas
-from meshlab.model.observed import without_observed_values
+from meshlab.model.assumptions.observed import without_observed_values
+from meshlab.model.chains.replicas import as_designed, list_replicas
+from meshlab.model.hardware.volume_layout import list_client_volumes
 from meshlab.model.platform.budgets import VAULT_BUDGET
-from meshlab.model.volume_layout import list_client_volumes
 from meshlab.provision.systems.talos.node_metadata import select_labels, select_taints
 from meshlab.provision.systems.talos.sizes import format_size_notices
 

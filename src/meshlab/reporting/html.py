@@ -13,7 +13,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from meshlab.model import sanitize
+from meshlab.model.messages import sanitize
 from meshlab.reporting.blocks import CODE_SPAN_PATTERN, Document, Text, get_fragments, to_plain_text
 
 if TYPE_CHECKING:

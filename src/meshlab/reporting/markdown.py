@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import count, groupby
 from urllib.parse import quote
 
-from meshlab.model import sanitize
+from meshlab.model.messages import sanitize
 from meshlab.reporting import blocks
 
 _SPECIAL_CHAR_PATTERN = re.compile(r"([\\`*_{}\[\]<>|#!&~])")

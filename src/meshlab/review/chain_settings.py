@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from meshlab.model.chain_files import require_deployable
-from meshlab.model.chain_replicas import list_replicas
-from meshlab.model.chain_settings import UnsupportedChainSettings, UnsupportedClient
+from meshlab.model.chains.files import require_deployable
+from meshlab.model.chains.replicas import list_replicas
+from meshlab.model.chains.settings import UnsupportedChainSettings, UnsupportedClient
 from meshlab.model.errors import InputError
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, review_rule

@@ -6,13 +6,13 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 
+from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.components import Workload
-from meshlab.model.disks import find_volume_disk
+from meshlab.model.hardware.disks import find_volume_disk
+from meshlab.model.hardware.volume_layout import DATA_VOLUME, list_client_volumes
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import LOST_NODE_TAINTS
-from meshlab.model.recovery import estimate_recovery
 from meshlab.model.topology import Topology
-from meshlab.model.volume_layout import DATA_VOLUME, list_client_volumes
 from meshlab.review.interface import Finding, is_specified, join_names, review_rule
 
 MAX_USER_VOLUME_NAME_LENGTH = 34

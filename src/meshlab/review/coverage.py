@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from meshlab.model.assumptions.scope import compute_scope
 from meshlab.model.components import LoadBalancer
-from meshlab.model.scope import compute_scope
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, join_names, review_rule
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from meshlab.model.components import Firewall, Machine
 from meshlab.model.dependencies.firewalls import VXLAN_PORTS, is_internet, opens_port
-from meshlab.model.reachability import find_closed_port, find_pairs, has_private_route, lacks_route
+from meshlab.model.network.reachability import find_closed_port, find_pairs, has_private_route, lacks_route
 from meshlab.model.topology import Topology
 from meshlab.review.ingress import (
     TALOS_AWS_GUIDE,

@@ -10,9 +10,9 @@ from dataclasses import asdict, dataclass, replace
 from dataclasses import field as dataclass_field
 from typing import Any, Literal, Protocol, Self
 
-from meshlab.model import sanitize
 from meshlab.model.components import Component, Machine
 from meshlab.model.components import is_specified as is_specified
+from meshlab.model.messages import sanitize
 from meshlab.model.topology import Topology
 
 Severity = Literal["error", "warning", "info"]

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from meshlab.model.components import Component, Site, Workload
-from meshlab.model.internet import get_internet_routes, list_chain_sites
-from meshlab.model.serving import BooleanConditions, workload_available
+from meshlab.model.health.serving import BooleanConditions, workload_available
+from meshlab.model.network.internet import get_internet_routes, list_chain_sites
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, join_names, review_rule
 

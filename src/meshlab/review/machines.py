@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from meshlab.model.components import Machine
-from meshlab.model.instances import InstanceType, get_instance_size, instance_type
+from meshlab.model.hardware.instances import InstanceType, get_instance_size, instance_type
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.profiles import CHAINS
-from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
 from meshlab.model.units import humanize_bytes, humanize_duration
 from meshlab.review.endpoint_host import find_machine_by_host

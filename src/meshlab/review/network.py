@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import combinations
 
-from meshlab.model.reachability import (
+from meshlab.model.components.settings import VXLAN_OVERHEAD_BYTES
+from meshlab.model.network.reachability import (
     can_connect_directly,
     exceeds_mtu,
     find_pairs,
     is_publicly_reachable,
     lacks_route,
 )
-from meshlab.model.settings import VXLAN_OVERHEAD_BYTES
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, is_specified, join_names, list_location_fields, review_rule
 

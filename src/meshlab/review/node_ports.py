@@ -8,7 +8,7 @@ from typing import Literal
 
 from meshlab.model.components import Machine
 from meshlab.model.dependencies.firewalls import VXLAN_PORTS
-from meshlab.model.reachability import admits, can_connect_directly
+from meshlab.model.network.reachability import admits, can_connect_directly
 from meshlab.model.topology import Topology
 from meshlab.review.ingress import find_firewalls
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from meshlab.model.components import is_specified
 from meshlab.model.errors import InputError
-from meshlab.model.loads import Load, list_loads, list_slow_uplinks
+from meshlab.model.health.loads import Load, list_loads, list_slow_uplinks
 from meshlab.model.topology import Topology
 from meshlab.model.units import humanize_bandwidth
 from meshlab.review.interface import Finding, join_names, review_rule

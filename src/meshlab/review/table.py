@@ -6,8 +6,8 @@ from dataclasses import replace
 from difflib import get_close_matches
 from types import ModuleType
 
+from meshlab.model.assumptions.gaps import drop_stale_gaps
 from meshlab.model.errors import InputError
-from meshlab.model.gaps import drop_stale_gaps
 from meshlab.model.topology import Topology
 from meshlab.review import (
     addresses,

@@ -7,10 +7,10 @@ from collections import Counter
 from collections.abc import Iterator
 
 from meshlab.model.constraints import DisruptionBudget
+from meshlab.model.health.serving import HealthyCluster
+from meshlab.model.messages.sanitize import format_count
+from meshlab.model.network.reachability import describe_missing_path
 from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
-from meshlab.model.reachability import describe_missing_path
-from meshlab.model.sanitize import format_count
-from meshlab.model.serving import HealthyCluster
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, is_specified, join_names, review_rule
 
@@ -258,7 +258,7 @@ def check_webhook_blocks_recovery(topology: Topology) -> Iterator[Finding]:
 )
 def check_dependency_paths(topology: Topology) -> Iterator[Finding]:
     """Flag pods that have no network path to what they need, even when nothing has failed."""
-    from meshlab.model.failover import initial_placement
+    from meshlab.model.scheduling.failover import initial_placement
 
     if HealthyCluster(topology, {}).network_is_intact:
         return

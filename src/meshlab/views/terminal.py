@@ -9,7 +9,7 @@ import sys
 from textwrap import wrap
 from typing import IO
 
-from meshlab.model.sanitize import sanitize_text
+from meshlab.model.messages.sanitize import sanitize_text
 
 PIPED_WIDTH = 140
 """Line width when output is redirected and COLUMNS is unset."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from meshlab.availability.exact.services import MINUTES_PER_YEAR
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.planning.capacity import Resource, summarise_capacity
 from meshlab.planning.chains import HEADINGS, ChainSummary
 from meshlab.planning.explore.formatting import format_failure_share

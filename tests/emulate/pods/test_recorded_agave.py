@@ -11,7 +11,7 @@ import meshlab
 from meshlab.emulate.pods.chain.head import SyncState
 from meshlab.emulate.pods.chain.table import CLIENT_BY_PROGRAM, EMULATED_CHAINS, handle_request
 from meshlab.emulate.pods.command_validation import parse_command
-from meshlab.model.chain_replicas import list_replicas
+from meshlab.model.chains.replicas import list_replicas
 from meshlab.model.profiles import CHAINS
 
 RECORDINGS = Path(__file__).parents[2] / "data/real-chains/solana"

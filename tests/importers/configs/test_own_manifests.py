@@ -11,7 +11,7 @@ import yaml
 import meshlab
 from fakes.fake_operations import make_fast_target
 from meshlab.importers import import_design
-from meshlab.model.chain_replicas import get_pod_limit, list_containers, list_replicas
+from meshlab.model.chains.replicas import get_pod_limit, list_containers, list_replicas
 from meshlab.model.platform.budgets import find_budget
 from meshlab.model.spec import dump, parse
 from meshlab.provision.export.files import KUBERNETES_FILE, OMNI_TEMPLATE_FILE, export_files

@@ -18,8 +18,8 @@ from ruamel.yaml import YAML
 from meshlab.model import InputError, Topology
 from meshlab.model.parsing import parse_yaml, strip_positions
 from meshlab.model.spec import data_file, dump, load, parse, reference
-from meshlab.model.spec.block_layout import iter_block_lines
-from meshlab.model.spec.schema import json_schema
+from meshlab.model.spec.schemas.cluster import json_schema
+from meshlab.model.spec.writing.block_layout import iter_block_lines
 from support import needs
 
 PROJECT = Path(__file__).parents[3]
@@ -93,7 +93,9 @@ def test_endpoint_filter_must_be_cidr() -> None:
 def test_published_schema_is_up_to_date() -> None:
     published = json.loads((PROJECT / "docs" / "spec.schema.json").read_text(encoding="utf-8"))
 
-    assert published == json_schema(), "run `python -m meshlab.model.spec.schema > docs/spec.schema.json`"
+    assert published == json_schema(), (
+        "run `python -m meshlab.model.spec.schemas.cluster > docs/spec.schema.json`"
+    )
 
 
 def schema_errors(text: str) -> list[str]:
@@ -156,8 +158,8 @@ def _load_reference_data() -> Any:
 @settings(max_examples=30, deadline=None)
 @given(st.data())
 def test_schema_recovery_handles_mutated_values(data: st.DataObject) -> None:
-    from meshlab.model.spec.repair import SchemaRecovery
-    from meshlab.model.spec.source_map import YamlSourceMap
+    from meshlab.model.spec.validation.repair import SchemaRecovery
+    from meshlab.model.spec.validation.source_map import YamlSourceMap
 
     root: Any = deepcopy(_load_reference_data())
     for _ in range(data.draw(st.integers(1, 4))):

@@ -12,7 +12,7 @@ import pytest
 from meshlab.model import InputError
 from meshlab.model.spec import dump, parse
 from meshlab.model.spec.talos_options import relocate_patch_paths, resolve_talos_options, without_patches
-from meshlab.model.spec.write import to_spec_dict
+from meshlab.model.spec.writing.write import to_spec_dict
 
 SPEC = """\
 meshlab: v1

@@ -120,7 +120,7 @@ def test_previews_work_and_a_run_is_refused_before_it_writes(tmp_path: Path) -> 
     code = """
 import meshlab, pytest
 from meshlab.live.target import Target, state_root
-from meshlab.model import extras
+from meshlab.model.environment import extras
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.run.attach import start_or_attach
 

@@ -16,7 +16,12 @@ import typer
 
 from fakes.probe_samples import write_leader_failure
 from meshlab import cli
-from meshlab.model.extras import MissingExtra, install_command, require_modules, to_missing_extra_error
+from meshlab.model.environment.extras import (
+    MissingExtra,
+    install_command,
+    require_modules,
+    to_missing_extra_error,
+)
 
 pytestmark = pytest.mark.long
 

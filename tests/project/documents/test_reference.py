@@ -13,7 +13,7 @@ import pytest
 from command_tree import GLOBAL_OPTIONS, get_option_defaults, get_root_command, list_commands, parse
 
 import meshlab
-from meshlab.model.spec.schema import json_schema
+from meshlab.model.spec.schemas.cluster import json_schema
 from meshlab.simulate.scenario.kinds.table import KINDS
 from support.doc_snippets import ROOT, iter_inline_code
 

@@ -21,8 +21,8 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model import components as c
 from meshlab.model.components import MachineGroup
+from meshlab.model.components.workload import Exposure, InitialData
 from meshlab.model.spec.inline_patch import InlinePatch
-from meshlab.model.workload import Exposure, InitialData
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.manifests import vault
 from meshlab.provision.plan.builder import CannotPlan

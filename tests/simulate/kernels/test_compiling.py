@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.model.user_cache import get_user_cache_dir
+from meshlab.model.environment.user_cache import get_user_cache_dir
 
 KERNEL = """
 import sys

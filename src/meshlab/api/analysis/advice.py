@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.api.result import Result, build_frame, format_name_list
 from meshlab.incident.advise.condition import ClusterCondition, advise_on_condition, find_responders
 from meshlab.model import Topology
-from meshlab.model.sanitize import join_names
+from meshlab.model.messages.sanitize import join_names
 from meshlab.planning.advise import Advice
 from meshlab.planning.advise.workloads import advise_workloads
 

@@ -18,16 +18,16 @@ from meshlab.availability.exact.services import (
 from meshlab.availability.trees.chain_recovery import list_needed_chains
 from meshlab.availability.trees.restarts import is_restart
 from meshlab.model import Topology
-from meshlab.model.components import Uplink
-from meshlab.model.failover import failover_assumptions
-from meshlab.model.internet import list_uplink_assumptions
-from meshlab.model.omissions import list_omissions
-from meshlab.model.reachability import cannot_join_cluster
-from meshlab.model.recovery import estimate_recovery
-from meshlab.model.scope import (
+from meshlab.model.assumptions.scope import (
     PARTIAL_RESULT,
     compute_scope,
 )
+from meshlab.model.chains.recovery import estimate_recovery
+from meshlab.model.components import Uplink
+from meshlab.model.network.internet import list_uplink_assumptions
+from meshlab.model.network.reachability import cannot_join_cluster
+from meshlab.model.omissions import list_omissions
+from meshlab.model.scheduling.failover import failover_assumptions
 from meshlab.planning.assumptions import describe_assumed_fields
 from meshlab.review.interface import join_names
 from meshlab.views.shortlist import most_affected

@@ -20,8 +20,8 @@ from meshlab.api.design import Design, get_topology_fields
 from meshlab.api.orders import build_order_frame
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import Topology
+from meshlab.model.assumptions.scope import compute_scope
 from meshlab.model.scheduling.excepted_pods import PINNED
-from meshlab.model.scope import compute_scope
 from meshlab.model.topology import UnknownComponent
 from meshlab.planning.capacity import fits, list_workload_sizes, recoveries, summarise_capacity
 from meshlab.planning.capacity.checks import ClusterDemand

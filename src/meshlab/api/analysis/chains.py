@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.api.result import Result, build_frame, format_name_list
 from meshlab.model import Topology
-from meshlab.model.scope import compute_scope
+from meshlab.model.assumptions.scope import compute_scope
 from meshlab.planning.capacity.dated_demand import list_planned
 from meshlab.planning.chains import HEADINGS, list_replica_outages, list_unknown_inputs, summarize_chains
 

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 from meshlab.api import arguments
 from meshlab.api.result import Result, build_frame
 from meshlab.model import Topology
-from meshlab.model.sanitize import format_count, join_names, join_truncated
-from meshlab.model.scope import compute_scope
+from meshlab.model.assumptions.scope import compute_scope
+from meshlab.model.messages.sanitize import format_count, join_names, join_truncated
 from meshlab.model.spec.talos_options import resolve_talos_options
 from meshlab.planning.capacity.volume_limits import describe_small_requests
 from meshlab.planning.cost.line import USER_PRICES_LABEL

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from meshlab.api import arguments
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, Topology
+from meshlab.model.assumptions.scope import compute_scope
 from meshlab.model.errors import LiveError
-from meshlab.model.scope import compute_scope
 from meshlab.planning.capacity.dated_demand import without_planned
 from meshlab.planning.cost import CostItem, monthly_cost
 from meshlab.planning.cost.allocation import allocate_bill

@@ -11,18 +11,18 @@ from meshlab.api import arguments
 from meshlab.api.arguments import Names
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, State, Topology
-from meshlab.model.chain_load import build_chain_load, describe_unknown_loads
+from meshlab.model.assumptions.scope import compute_scope
+from meshlab.model.chains.load import build_chain_load, describe_unknown_loads
 from meshlab.model.dependencies.edges import (
     describe_unknown_dependencies,
     has_inferred_needs,
     list_dependency_notes,
     without_inferred_needs,
 )
-from meshlab.model.failover import failover_assumptions
-from meshlab.model.internet import list_uplink_assumptions
+from meshlab.model.health.serving import NO_SERVICES
+from meshlab.model.network.internet import list_uplink_assumptions
 from meshlab.model.omissions import list_omissions
-from meshlab.model.scope import compute_scope
-from meshlab.model.serving import NO_SERVICES
+from meshlab.model.scheduling.failover import failover_assumptions
 from meshlab.simulate.run.steady_state import (
     WorkloadState,
     compute_service_and_workload_states,

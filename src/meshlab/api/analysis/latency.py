@@ -13,7 +13,7 @@ from meshlab.api.analysis.failures import SteadyState, resolve_failure_targets
 from meshlab.api.arguments import Duration, Names
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, Topology, UnknownComponent, units
-from meshlab.model.scope import compute_scope
+from meshlab.model.assumptions.scope import compute_scope
 from meshlab.planning.assumptions import describe_assumed_fields
 from meshlab.planning.latency import REQUESTS, Latency, NoSuchRequest
 from meshlab.planning.latency.hops import replace_infinities

@@ -21,7 +21,7 @@ from meshlab.api.promise_text import (
 )
 from meshlab.api.result import build_frame
 from meshlab.model import Topology
-from meshlab.model.scope import PARTIAL_RESULT
+from meshlab.model.assumptions.scope import PARTIAL_RESULT
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.api.result import Result, build_frame
 from meshlab.model import Topology
-from meshlab.model.sanitize import format_count
-from meshlab.model.scope import compute_scope
+from meshlab.model.assumptions.scope import compute_scope
+from meshlab.model.messages.sanitize import format_count
 from meshlab.review import Finding, review
 from meshlab.review.interface import SEVERITY_ORDER
 from meshlab.review.summary import summarise_findings

@@ -13,8 +13,8 @@ from meshlab.api import arguments
 from meshlab.api.analysis.check import ChangeChecker
 from meshlab.api.result import Table, build_frame, format_name_list
 from meshlab.model import InputError, Topology
-from meshlab.model.sanitize import format_count
-from meshlab.model.scope import compute_scope
+from meshlab.model.assumptions.scope import compute_scope
+from meshlab.model.messages.sanitize import format_count
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.dated_demand import scales_by_replicas
 from meshlab.planning.capacity.spare_replicas import (

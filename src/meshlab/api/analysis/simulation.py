@@ -15,13 +15,13 @@ from meshlab.api.analysis.failures import INCOMPLETE_IMPORT_OUTCOME, resolve_fai
 from meshlab.api.arguments import Duration, Names
 from meshlab.api.result import Result, Table, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, Topology, units
+from meshlab.model.assumptions.scope import compute_scope
 from meshlab.model.dependencies.edges import (
     describe_unknown_dependencies,
     has_inferred_needs,
     without_inferred_needs,
 )
-from meshlab.model.sanitize import format_count
-from meshlab.model.scope import compute_scope
+from meshlab.model.messages.sanitize import format_count
 from meshlab.parameters import Parameters
 from meshlab.parameters.overrides import load_parameters
 from meshlab.simulate import Fault, Scenario, simulate

@@ -22,7 +22,7 @@ from meshlab.model.components import is_specified
 from meshlab.model.data_files import data_file
 from meshlab.model.imported_chains import list_chains
 from meshlab.model.inputs import Inputs
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.planning.chains import summarize_chains
 from meshlab.planning.reference_date import today
 from meshlab.planning.whatif import Change, WhatIfEvaluator, WhatIfResult, apply_change

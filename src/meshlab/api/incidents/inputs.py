@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import cast
 
 from meshlab.model import InputError
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.parsing import suggest_path
 from meshlab.model.parsing.files import reject_content
 from meshlab.model.spec import data_file
-from meshlab.model.suggestions import suggest_names
 
 PathArgument = str | os.PathLike[str]
 TimeArgument = str | datetime | None

@@ -27,11 +27,12 @@ from meshlab.live.clients import SYSTEMS, Clients
 from meshlab.live.state_location import StateLocation
 from meshlab.live.target import NoTarget, Target, state_root
 from meshlab.live.target_lookup import target_for
-from meshlab.model import LiveError, MeshlabError, Topology, extras
+from meshlab.model import LiveError, MeshlabError, Topology
+from meshlab.model.environment import extras
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.parsing.files import reject_content
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.kinds import IMPORT_KINDS, KUBERNETES_KINDS
-from meshlab.model.suggestions import suggest_names
 from meshlab.provision.plan.builder import Mode
 from meshlab.provision.run.handover import try_download_state
 from meshlab.provision.state.shared.sync import require_own_directory

@@ -12,7 +12,7 @@ from meshlab.api.live.managed_state import ManagedState
 from meshlab.api.live.readings import SERVING_STATES, UNKNOWN, HealthReading
 from meshlab.api.live.status import Status
 from meshlab.api.live.status_warnings import format_warnings
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.topology import Topology
 from meshlab.provision.notices import UNCHECKED_REVISION_MESSAGE

@@ -18,8 +18,8 @@ from meshlab.live.chains import Pod, index_replica_pods
 from meshlab.live.initial_data import read_download
 from meshlab.live.target import Target
 from meshlab.model import Machine, MeshlabError, Topology
-from meshlab.model.chain_replicas import NAMESPACE
-from meshlab.model.replica_states import ReplicaState
+from meshlab.model.chains.replicas import NAMESPACE
+from meshlab.model.chains.states import ReplicaState
 from meshlab.model.snapshot import Snapshot
 from meshlab.provision.run.handover import catch_up
 from meshlab.provision.run.remote_runs import describe_remote_run

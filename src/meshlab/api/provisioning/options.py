@@ -10,7 +10,7 @@ from typing import Any
 
 from meshlab.api.arguments import resolve_names
 from meshlab.model import InputError, Topology
-from meshlab.model.suggestions import suggest_names
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.provision.request import OPTION_NAMES, PlanRequest
 
 _REQUEST_DEFAULTS = {field.name: field.default for field in fields(PlanRequest)}

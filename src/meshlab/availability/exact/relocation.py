@@ -26,9 +26,9 @@ from meshlab.availability.trees.formula import (
 from meshlab.availability.trees.restarts import is_restart
 from meshlab.model import Topology, Workload
 from meshlab.model.components import Uplink
+from meshlab.model.health.serving import list_dependency_edges, node_ready, services_available
+from meshlab.model.network.reachability import network_classes
 from meshlab.model.platform.pod_replacement import find_failover_blocker
-from meshlab.model.reachability import network_classes
-from meshlab.model.serving import list_dependency_edges, node_ready, services_available
 from meshlab.simulate.run.steady_state import PermanentFailures
 
 

@@ -48,8 +48,8 @@ from meshlab.availability.trees.rates import (
 from meshlab.availability.trees.restarts import is_restart, list_restart_suffixes
 from meshlab.model import InputError, Link, Reliability, Topology, UnknownComponent
 from meshlab.model.components import Uplink
-from meshlab.model.sanitize import join_truncated
-from meshlab.model.serving import NO_SERVICES
+from meshlab.model.health.serving import NO_SERVICES
+from meshlab.model.messages.sanitize import join_truncated
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray

@@ -27,8 +27,8 @@ from meshlab.availability.exact.counting import (
 from meshlab.availability.exact.importance import Importance, compute_importance
 from meshlab.availability.trees.circuit import Circuit
 from meshlab.availability.trees.fault_tree import FaultTree
+from meshlab.model.environment.extras import install_command
 from meshlab.model.errors import MeshlabError
-from meshlab.model.extras import install_command
 
 DEFAULT_TIMEOUT_S = 60.0
 _BDD_TIME_FRACTION = 0.5

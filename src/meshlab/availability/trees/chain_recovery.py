@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from meshlab.model import Component, Distribution, Machine, MachineGroup, Reliability, Topology, Workload
-from meshlab.model.internet import get_internet_routes
-from meshlab.model.recovery import ChainRecovery, SyncTime, estimate_recovery
-from meshlab.model.serving import control_plane_available, list_dependency_edges, node_ready
-from meshlab.model.shortages import get_chain_shortages
+from meshlab.model.chains.recovery import ChainRecovery, SyncTime, estimate_recovery
+from meshlab.model.health.serving import control_plane_available, list_dependency_edges, node_ready
+from meshlab.model.health.shortages import get_chain_shortages
+from meshlab.model.network.internet import get_internet_routes
 from meshlab.model.units import UNITS
 from meshlab.parameters import Parameters
 from meshlab.simulate.run.steady_state import PermanentFailures

@@ -18,8 +18,8 @@ from meshlab.commands.output import (
     show_activity,
 )
 from meshlab.commands.screen import format_screen
+from meshlab.model.environment.extras import require_modules
 from meshlab.model.errors import CheckFailed, LiveError
-from meshlab.model.extras import require_modules
 
 if TYPE_CHECKING:
     from meshlab.provision.doctor.checklist import Checklist

@@ -22,9 +22,9 @@ from meshlab.commands.output import (
 )
 from meshlab.commands.screen import format_screen
 from meshlab.commands.snapshot import FromCluster, Kubeconfig, read_state
+from meshlab.model.environment.extras import require_modules
 from meshlab.model.errors import CheckFailed, LiveError
-from meshlab.model.extras import require_modules
-from meshlab.model.sanitize import format_count, join_truncated
+from meshlab.model.messages.sanitize import format_count, join_truncated
 
 if TYPE_CHECKING:
     from meshlab.api.live.drift import DriftReport

@@ -10,7 +10,7 @@ import typer
 from meshlab.commands.bringup import options
 from meshlab.commands.bringup.plans import _execute_plan
 from meshlab.commands.output import Json, Spec, TargetName, load_topology, print_result, resolve_target
-from meshlab.model.extras import require_modules
+from meshlab.model.environment.extras import require_modules
 
 
 def media(

@@ -33,7 +33,7 @@ from meshlab.commands.output import (
     write_output,
 )
 from meshlab.model.errors import InputError, MeshlabError
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target

@@ -27,8 +27,8 @@ from meshlab.commands.output import (
 )
 from meshlab.commands.screen import format_screen
 from meshlab.commands.snapshot import FromCluster, Kubeconfig, read_state
+from meshlab.model.environment.extras import require_modules
 from meshlab.model.errors import InputError
-from meshlab.model.extras import require_modules
 from meshlab.views.text_table import text_table as table
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from meshlab.api.analysis.availability import Availability, format_minutes
 from meshlab.availability import ServiceAvailability
 from meshlab.commands.output import table
 from meshlab.commands.screen import format_screen
-from meshlab.model.sanitize import format_count, join_truncated
+from meshlab.model.messages.sanitize import format_count, join_truncated
 from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
 
 TableFormatter = Callable[[Sequence[str]], str]

@@ -21,7 +21,7 @@ from meshlab.commands.output import (
 )
 from meshlab.commands.screen import format_screen
 from meshlab.model import InputError, Topology
-from meshlab.model.suggestions import suggest_names
+from meshlab.model.messages.suggestions import suggest_names
 
 if TYPE_CHECKING:
     from meshlab.api.analysis.advice import RecoveryOptions

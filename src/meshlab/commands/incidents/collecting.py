@@ -25,9 +25,9 @@ from meshlab.commands.output import (
 )
 from meshlab.commands.screen import format_screen
 from meshlab.model import InputError
+from meshlab.model.environment.extras import require_modules
 from meshlab.model.errors import LiveError
-from meshlab.model.extras import require_modules
-from meshlab.model.sanitize import format_count, join_truncated
+from meshlab.model.messages.sanitize import format_count, join_truncated
 from meshlab.model.units import humanize_bytes
 
 if TYPE_CHECKING:

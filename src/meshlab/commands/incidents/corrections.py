@@ -10,7 +10,7 @@ import typer
 from meshlab.commands.incidents.evidence import Episode, Folder
 from meshlab.commands.output import Json, errors_as_options, print_result
 from meshlab.model import InputError
-from meshlab.model.sanitize import sanitize_text
+from meshlab.model.messages.sanitize import sanitize_text
 
 if TYPE_CHECKING:
     from meshlab.api.incidents.incident import Incident

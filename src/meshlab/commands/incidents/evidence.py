@@ -20,7 +20,7 @@ from meshlab.commands.incidents.times import parse_time_option, parse_time_windo
 from meshlab.commands.output import Json, ensure_writable, load_topology, print_notice, progress_bar
 from meshlab.commands.snapshot import FromCluster, Kubeconfig, Timeout, bind_context, parse_timeout
 from meshlab.model import InputError
-from meshlab.model.sanitize import sanitize_text
+from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.views.terminal import count_screen_lines
 
 if TYPE_CHECKING:

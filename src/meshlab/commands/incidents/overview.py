@@ -20,7 +20,7 @@ from meshlab.incident.report.from_logs.client_failures import describe_client_fa
 from meshlab.incident.report.from_logs.content import Entry, Quote, excerpt, limited
 from meshlab.incident.report.from_logs.replicas import list_outages
 from meshlab.incident.report.from_logs.summary import Summary, cause_line, covered, missing, selected
-from meshlab.model.sanitize import sanitize_text
+from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.views.terminal import get_terminal_width
 
 MAX_LINES, MAX_WIDTH = 25, 120

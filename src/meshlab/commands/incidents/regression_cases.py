@@ -11,7 +11,7 @@ import typer
 from meshlab.commands.incidents.evidence import Folder
 from meshlab.commands.output import Json, print_result, progress_bar, table
 from meshlab.model import CheckFailed, InputError
-from meshlab.model.sanitize import format_count
+from meshlab.model.messages.sanitize import format_count
 
 if TYPE_CHECKING:
     from meshlab.incident.cases import CaseResult

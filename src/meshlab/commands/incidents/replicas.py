@@ -9,7 +9,7 @@ from meshlab.incident.report.from_logs.content import Entry, Quote, excerpt
 from meshlab.incident.report.from_logs.replicas import format_time, list_chain_pods, list_histories
 from meshlab.incident.report.from_logs.summary import Summary, Times
 from meshlab.incident.report.log_lines import format_log_line
-from meshlab.model.replica_states import ReplicaState
+from meshlab.model.chains.states import ReplicaState
 
 
 def describe_replicas(summary: Summary) -> list[Entry]:

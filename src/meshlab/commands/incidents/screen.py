@@ -28,7 +28,7 @@ from meshlab.incident.report.from_logs.summary import (
     read,
     selected,
 )
-from meshlab.model.sanitize import sanitize_text
+from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.views.terminal import format_for_terminal, get_terminal_width
 
 MAX_ENTRIES_PER_LABEL = 12

@@ -11,7 +11,7 @@ import typer
 from meshlab.commands import ctrl_c
 from meshlab.commands.output import ensure_writable, print_notice
 from meshlab.model import InputError
-from meshlab.model.extras import require_modules, require_posix
+from meshlab.model.environment.extras import require_modules, require_posix
 
 if TYPE_CHECKING:
     from meshlab.emulate.saved_cluster import SavedCluster

@@ -28,8 +28,8 @@ from meshlab.commands.output import (
     resolve_target,
 )
 from meshlab.commands.screen import format_screen
-from meshlab.model.extras import require_modules
-from meshlab.model.sanitize import format_count, join_truncated
+from meshlab.model.environment.extras import require_modules
+from meshlab.model.messages.sanitize import format_count, join_truncated
 from meshlab.model.units import humanize_duration
 
 if TYPE_CHECKING:

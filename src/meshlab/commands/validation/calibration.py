@@ -19,7 +19,7 @@ from meshlab.commands.output import (
 )
 from meshlab.commands.screen import format_screen
 from meshlab.model.errors import InputError
-from meshlab.model.sanitize import format_count
+from meshlab.model.messages.sanitize import format_count
 
 if TYPE_CHECKING:
     from meshlab.parameters import Parameter

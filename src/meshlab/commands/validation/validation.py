@@ -22,7 +22,7 @@ from meshlab.commands.output import (
     write_output,
 )
 from meshlab.commands.screen import format_screen
-from meshlab.model.extras import require_posix
+from meshlab.model.environment.extras import require_posix
 
 if TYPE_CHECKING:
     from meshlab.validation.experiment import Experiment

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.model import InputError
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.spec import reference
-from meshlab.model.suggestions import suggest_names
 
 
 def recipe(fault: str, machine: str | None = None) -> tuple[list[list[str]], str]:

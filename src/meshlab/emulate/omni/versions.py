@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from meshlab.emulate.image_catalog import list_releases
 from meshlab.live.talos.config_schema.minors import MINORS, explain_version_mismatch
-from meshlab.model.settings import Versions
+from meshlab.model.components.settings import Versions
 from meshlab.review.compatibility import Version, format_version, load_compatibility_ranges, parse_version
 
 DEFAULT_OMNI_VERSION = "v1.10.4"

@@ -18,7 +18,7 @@ from meshlab.importers.configs.roles import EACH_VALUE_KEY, is_outside_cluster, 
 from meshlab.importers.defaults.places import DATACENTRE
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Disk, Machine, Site
-from meshlab.model.instances import GIB, instance_type
+from meshlab.model.hardware.instances import GIB, instance_type
 from meshlab.model.parsing.coercion import as_mapping, as_number, as_string
 
 _MIB = 2.0**20

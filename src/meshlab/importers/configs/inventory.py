@@ -16,10 +16,10 @@ from meshlab.model.components import Disk, Machine
 from meshlab.model.constraints import parse_taint
 from meshlab.model.distribution import Distribution
 from meshlab.model.errors import InputError, Problem
-from meshlab.model.instances import GIB, instance_type
+from meshlab.model.hardware.instances import GIB, instance_type
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.parsing.cells import parse_amount, parse_size_unit
 from meshlab.model.parsing.table import CsvTable, TableRow, parse_table, raise_problems
-from meshlab.model.suggestions import suggest_names
 
 HDD_FSYNC = Distribution.lognormal(0.006, 0.8, "etcd on a hard disk: p99 fsync of 39 ms, etcd-io/etcd#12027")
 SUFFIXES = (".csv", ".tsv")

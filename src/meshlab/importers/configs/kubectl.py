@@ -17,8 +17,8 @@ from meshlab.importers.configs.kubernetes.webhooks import has_webhook_configurat
 from meshlab.importers.configs.kubernetes.workloads import import_workloads
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.partial_spec import PartialSpec
+from meshlab.model.assumptions.scope import ADMISSION, ASSUMED, WORKLOADS
 from meshlab.model.errors import InputError
-from meshlab.model.scope import ADMISSION, ASSUMED, WORKLOADS
 from meshlab.model.snapshot import Outcome, Record, Snapshot
 from meshlab.model.snapshot.files import snapshot_from_exports
 from meshlab.model.snapshot.files.export import Export

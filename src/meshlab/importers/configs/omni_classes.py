@@ -10,7 +10,7 @@ from meshlab.importers.configs.document import parse_documents
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Disk, MachineGroup
-from meshlab.model.instances import GIB
+from meshlab.model.hardware.instances import GIB
 from meshlab.model.parsing import parse_json_documents
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number, as_string, as_strings
 

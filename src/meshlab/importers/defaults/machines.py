@@ -12,10 +12,10 @@ from typing import Any
 from meshlab.importers.defaults.components import FROM_REFERENCE, NO_RATES, FieldDefault, build_component
 from meshlab.importers.defaults.places import MachineLocation, SiteAssignments
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec, merge_duplicates
+from meshlab.model.assumptions.observed import build_observed_markers
 from meshlab.model.components import Disk, Host, Machine, MachineGroup, Workload, Zone
 from meshlab.model.constraints import TOPOLOGY_KEYS
-from meshlab.model.instances import find_smallest_aws_instance, instance_type
-from meshlab.model.observed import build_observed_markers
+from meshlab.model.hardware.instances import find_smallest_aws_instance, instance_type
 from meshlab.model.profiles import CHAINS
 from meshlab.model.topology import Topology
 

@@ -24,8 +24,8 @@ from meshlab.incident.catalogue.interface import (
     Signature,
 )
 from meshlab.model.errors import Problem
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.parsing import parse_yaml, read_text
-from meshlab.model.suggestions import suggest_names
 
 _ID_PATTERN = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 _CHOICES = {

@@ -9,9 +9,9 @@ from datetime import UTC, datetime
 
 from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.store.rows import EvidenceRow
-from meshlab.model.sanitize import format_count as format_count
-from meshlab.model.sanitize import join_names as join_names
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import format_count as format_count
+from meshlab.model.messages.sanitize import join_names as join_names
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.units import humanize_duration
 
 MAX_UNCERTAINTY_S = 30.0

@@ -15,8 +15,8 @@ from meshlab.incident.store.events import format_rfc3339, iter_events_at, requir
 from meshlab.incident.store.lines import read_original_lines
 from meshlab.incident.store.store import ENTRIES_FILE, is_in, read_columns
 from meshlab.model import InputError
-from meshlab.model.sanitize import join_truncated
-from meshlab.model.suggestions import suggest_names
+from meshlab.model.messages.sanitize import join_truncated
+from meshlab.model.messages.suggestions import suggest_names
 
 MAX_CITED_LINES = 200
 _REFERENCE_PATTERN = re.compile(r"(?P<file>.+):(?P<first>[0-9]{1,12})(?:-(?P<last>[0-9]{1,12}))?")

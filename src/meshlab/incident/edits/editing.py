@@ -28,8 +28,8 @@ from meshlab.incident.report.from_logs.content import citation
 from meshlab.incident.report.from_logs.summary import Summary
 from meshlab.model import InputError
 from meshlab.model.masking.text import mask_text
-from meshlab.model.sanitize import sanitize_text
-from meshlab.model.suggestions import suggest_names
+from meshlab.model.messages.sanitize import sanitize_text
+from meshlab.model.messages.suggestions import suggest_names
 
 MAX_TEXT_LENGTH, MAX_PARAGRAPH_LENGTH = 500, 2_000
 FALSE_ALARM = "a false alarm"

@@ -9,7 +9,7 @@ from typing import Any
 
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.model import InputError
-from meshlab.model.suggestions import suggest_names
+from meshlab.model.messages.suggestions import suggest_names
 
 NO_FAULT = "nothing"
 """The fault id that marks a false alarm."""

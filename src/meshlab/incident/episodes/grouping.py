@@ -17,7 +17,7 @@ from meshlab.incident.episodes.baseline import GAP_S, SURGE_FACTOR, SURGE_LINES,
 from meshlab.incident.episodes.consequences import Consequences
 from meshlab.incident.episodes.signals import RETRY_S, Signal
 from meshlab.incident.graph.objects import guess_workload_name
-from meshlab.model.replica_states import ReplicaState
+from meshlab.model.chains.states import ReplicaState
 
 _SEVERITY = {"critical": 6.0, "major": 4.0, "minor": 1.5}
 _ROLE = {"cause": 1.0, "intermediate": 0.8, "symptom": 0.5}

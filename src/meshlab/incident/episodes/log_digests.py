@@ -11,7 +11,7 @@ from meshlab.incident.detect.chains.replicas import ReplicaHistory
 from meshlab.incident.graph.interface import ObjectDiagnosis
 from meshlab.incident.graph.logs import MAX_TRACE_LINES, LogIndex, Message, ProgramLog, is_stack_frame
 from meshlab.incident.store.lines import SEVERITY_RANKS
-from meshlab.model.replica_states import ReplicaState
+from meshlab.model.chains.states import ReplicaState
 
 MAX_LOGS = 12
 MIN_REPEATS = 3

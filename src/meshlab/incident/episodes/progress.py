@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from meshlab.incident.detect.chains.replicas import ReplicaHistory
 from meshlab.incident.episodes.signals import Signal
-from meshlab.model.replica_states import MIN_LIMIT_S, ReplicaState
+from meshlab.model.chains.states import MIN_LIMIT_S, ReplicaState
 
 
 def refute_by_progress(signal: Signal, replicas: Sequence[ReplicaHistory]) -> Signal:

@@ -12,11 +12,11 @@ from meshlab.incident.graph.focus import Focus
 from meshlab.incident.graph.objects import guess_workload_name
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.model import InputError
-from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.masking.text import mask_text
+from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.model.parsing import read_json
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
-from meshlab.model.sanitize import sanitize_text
 from meshlab.model.snapshot.health import unix_time
 
 _HINT = (

@@ -8,7 +8,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from meshlab.incident.report.blocks import SIMULATIONS, Page
-from meshlab.model.sanitize import sanitize_text
+from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.reporting.blocks import Document, Heading, Link, Section, Sentence
 from meshlab.reporting.markdown import markdown_report
 

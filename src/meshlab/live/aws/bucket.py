@@ -15,7 +15,7 @@ from meshlab.live.aws.session import AwsSession
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import LiveError
-from meshlab.model.call_log import log_call
+from meshlab.model.messages.call_log import log_call
 
 RETRY_DELAYS_S = (0.0, 0.5, 2.0)
 """The pause before each attempt of a write."""

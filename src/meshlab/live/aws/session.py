@@ -23,8 +23,8 @@ from meshlab.live.aws.credentials import DUMMY_CREDENTIALS, AwsCredentials
 from meshlab.live.aws.errors import AwsError, ErrorKind, classify
 from meshlab.live.clients import Clients, describe_client_error, describe_unbound
 from meshlab.live.target import Target
-from meshlab.model.call_log import log_call
 from meshlab.model.errors import LiveError
+from meshlab.model.messages.call_log import log_call
 from meshlab.single_flight import SingleFlightCache
 
 _READ_PREFIXES = ("describe_", "get_", "list_", "lookup_", "search_", "simulate_")

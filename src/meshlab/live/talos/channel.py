@@ -12,8 +12,8 @@ from meshlab.live import permission, rpc
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.talos.tls_tunnel import TlsTunnel, tls_context
-from meshlab.model.call_log import log_call
 from meshlab.model.errors import LiveError
+from meshlab.model.messages.call_log import log_call
 
 TALOS_PORT = 50000
 

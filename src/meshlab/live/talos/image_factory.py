@@ -11,7 +11,7 @@ import re
 from collections.abc import Sequence
 
 from meshlab.live.talos.extensions import EMPTY_SCHEMATIC
-from meshlab.model.call_log import log_call
+from meshlab.model.messages.call_log import log_call
 
 PUBLIC_HOST = "factory.talos.dev"
 SCHEMATICS_URL = f"https://{PUBLIC_HOST}/schematics"

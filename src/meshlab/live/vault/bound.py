@@ -11,7 +11,7 @@ import requests
 from meshlab.live.clients import describe_client_error, without_userinfo
 from meshlab.live.secret import Secret
 from meshlab.live.vault.client import Health, VaultClient, VaultError
-from meshlab.model.call_log import log_call
+from meshlab.model.messages.call_log import log_call
 
 
 class BoundVaultClient(VaultClient):

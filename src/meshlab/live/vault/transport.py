@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from meshlab.live.kubernetes_transport import KubernetesError
-from meshlab.model.call_log import log_call
+from meshlab.model.messages.call_log import log_call
 
 T = TypeVar("T")
 Dial = Callable[[bool], ssl.SSLSocket]

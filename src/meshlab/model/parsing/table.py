@@ -12,10 +12,10 @@ from itertools import islice
 from pathlib import Path
 
 from meshlab.model.errors import InputError, Problem
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.parsing.cells import detect_decimal_mark
 from meshlab.model.parsing.files import decode_text, read_bytes
 from meshlab.model.parsing.limits import JSON_LIMITS, make_limit_error
-from meshlab.model.suggestions import suggest_names
 
 Columns = Mapping[str, Sequence[str]]
 """Expected columns, each with its other accepted names."""

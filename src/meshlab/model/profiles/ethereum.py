@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from meshlab.model.package_data import list_chain_metrics
+from meshlab.model.environment.package_data import list_chain_metrics
 from meshlab.model.profiles import ethereum_options
 from meshlab.model.profiles.deployment import (
     PRIVATE_NETWORK,

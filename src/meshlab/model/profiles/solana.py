@@ -6,7 +6,7 @@ import json
 import re
 from typing import Any, NamedTuple
 
-from meshlab.model.package_data import list_chain_metrics, read_chain_constant
+from meshlab.model.environment.package_data import list_chain_metrics, read_chain_constant
 from meshlab.model.profiles.deployment import (
     MAINNET,
     PRIVATE_NETWORK,

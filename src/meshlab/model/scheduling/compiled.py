@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from meshlab.model.assumptions.scope import NODE_STATES, NODES, WORKLOADS, compute_scope
 from meshlab.model.components import Workload, is_specified
 from meshlab.model.constraints import (
     TOPOLOGY_KEYS,
@@ -35,7 +36,6 @@ from meshlab.model.scheduling.nodes import (
     node_taints,
     system_pods,
 )
-from meshlab.model.scope import NODE_STATES, NODES, WORKLOADS, compute_scope
 from meshlab.model.topology import Topology
 
 Array = NDArray[Any]

@@ -11,9 +11,9 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from meshlab.model.components import Component
+from meshlab.model.health.serving import BooleanConditions, storage_available
 from meshlab.model.platform.platform import ReplicatedStorage, ServingGroup
 from meshlab.model.platform.pod_replacement import find_failover_blocker
-from meshlab.model.serving import BooleanConditions, storage_available
 from meshlab.model.topology import Topology
 
 

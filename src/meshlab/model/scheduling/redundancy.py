@@ -8,14 +8,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from meshlab.model.assumptions.scope import NODES, compute_scope
 from meshlab.model.components import is_specified
 from meshlab.model.errors import MeshlabError
-from meshlab.model.reachability import network_classes, path_components
+from meshlab.model.network.reachability import network_classes, path_components
 from meshlab.model.scheduling.compiled import Scale
 from meshlab.model.scheduling.excepted_pods import ALREADY_PENDING, EXPENDABLE, PINNED, ExceptionRules
 from meshlab.model.scheduling.outages import OutageFinder
 from meshlab.model.scheduling.placement import Pending, Placement, place, place_on_ready_nodes
-from meshlab.model.scope import NODES, compute_scope
 from meshlab.model.topology import Topology
 
 DOMAINS = ("node", "host", "zone", "site")

@@ -1,10 +1,10 @@
-"""Load, validate and write the YAML spec that describes a cluster. Start with `schema`, then `load`."""
+"""Load, validate and write the YAML spec that describes a cluster. Start with `schemas`, then `load`."""
 
 from __future__ import annotations
 
 from meshlab.model.data_files import data_file
 from meshlab.model.spec.bundled import spec_file
 from meshlab.model.spec.load import load, parse, reference
-from meshlab.model.spec.write import dump
+from meshlab.model.spec.writing.write import dump
 
 __all__ = ["data_file", "dump", "load", "parse", "reference", "spec_file"]

@@ -7,6 +7,8 @@ from dataclasses import fields, replace
 from typing import Any
 
 from meshlab.model import components
+from meshlab.model.components.settings import AcceptedRisk, DemandStep, Monitoring
+from meshlab.model.components.workload import Exposure, InitialData
 from meshlab.model.constraints import (
     Container,
     DisruptionBudget,
@@ -18,12 +20,10 @@ from meshlab.model.constraints import (
     Webhook,
 )
 from meshlab.model.platform.profiles import PlatformProfile, ProfileRegistry, get_base_profile
-from meshlab.model.settings import AcceptedRisk, DemandStep, Monitoring
-from meshlab.model.spec import schema
-from meshlab.model.spec.base import SpecModel
-from meshlab.model.spec.profile_schema import ProfileSpec
+from meshlab.model.spec.schemas import cluster as schema
+from meshlab.model.spec.schemas.base import SpecModel
+from meshlab.model.spec.schemas.profiles import ProfileSpec
 from meshlab.model.topology import Topology
-from meshlab.model.workload import Exposure, InitialData
 
 # Default (heartbeat, election, lease) in seconds. Vault and OpenBao multiply hashicorp/raft's 1 s, 1 s and 0.5
 # s by a performance_multiplier of 5. Sources: C.vault and A.etcd in parameters.csv.

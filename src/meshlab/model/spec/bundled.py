@@ -7,8 +7,8 @@ from pathlib import Path
 
 from meshlab.model.data_files import data_file
 from meshlab.model.errors import InputError
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.parsing.files import STDIN, reject_content, suggest_path
-from meshlab.model.suggestions import suggest_names
 
 _SPECS = ("reference", "starter", "hardened")
 

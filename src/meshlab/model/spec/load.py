@@ -8,10 +8,10 @@ from __future__ import annotations
 from functools import cache
 from pathlib import Path
 
+from meshlab.model.assumptions.gaps import record_assumed_values
 from meshlab.model.data_files import data_file
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.formats import check_format
-from meshlab.model.gaps import record_assumed_values
 from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text, strip_positions
 from meshlab.model.parsing.invisible import INVISIBLE_PATTERN, find_invisible_values, parse_or_name_invisible
 from meshlab.model.spec.bundled import spec_file
@@ -44,13 +44,13 @@ def parse(text: str, file: str = "<spec>") -> Topology:
 
 def _parse(text: str, file: str) -> Topology:
     from meshlab.model.spec.build import topology_from_spec
-    from meshlab.model.spec.chain_schema import capture_arguments
-    from meshlab.model.spec.checks import run_spec_checks
     from meshlab.model.spec.inline_patch import capture_inline_patches
     from meshlab.model.spec.profile_file import read_profiles
-    from meshlab.model.spec.repair import SchemaRecovery
-    from meshlab.model.spec.source_map import YamlSourceMap
+    from meshlab.model.spec.schemas.chains import capture_arguments
     from meshlab.model.spec.stored_gaps import resolve_stored_gaps
+    from meshlab.model.spec.validation.checks import run_spec_checks
+    from meshlab.model.spec.validation.repair import SchemaRecovery
+    from meshlab.model.spec.validation.source_map import YamlSourceMap
 
     root = parse_yaml(text, file)
     if not isinstance(root, dict):

@@ -9,8 +9,8 @@ from contextlib import suppress
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import YAML_LIMITS, read_text
 from meshlab.model.spec.load import parse
-from meshlab.model.spec.text_edit import CannotEdit, edit_text
-from meshlab.model.spec.write import dump, to_saved_document
+from meshlab.model.spec.writing.text_edit import CannotEdit, edit_text
+from meshlab.model.spec.writing.write import dump, to_saved_document
 from meshlab.model.topology import Topology
 
 _LOG = logging.getLogger(__name__)

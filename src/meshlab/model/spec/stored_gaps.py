@@ -10,9 +10,9 @@ import re
 from collections.abc import Iterator
 from dataclasses import fields, replace
 
+from meshlab.model.assumptions.gaps import get_gap_value, map_components, without_gaps
 from meshlab.model.components import Component, Link
-from meshlab.model.gaps import get_gap_value, map_components, without_gaps
-from meshlab.model.spec.write import dump_assumed_values
+from meshlab.model.spec.writing.write import dump_assumed_values
 from meshlab.model.topology import Topology
 
 _LEGACY_MAX_LOSS = 0.01

@@ -9,11 +9,11 @@ from datetime import date, datetime, time
 from functools import cache
 
 from meshlab.model.data_files import read_bundled_csv
+from meshlab.model.messages.sanitize import format_count
 from meshlab.model.parsing import cells
 from meshlab.model.parsing.table import CsvTable, TableRow, parse_table, raise_problems
 from meshlab.model.profiles import CHAINS, MAIN_NETWORKS
 from meshlab.model.profiles.deployment import MAINNET, PRIVATE_NETWORK
-from meshlab.model.sanitize import format_count
 from meshlab.model.tables.loading import load_clients, load_user_tables
 from meshlab.model.tables.validation import COLUMNS
 from meshlab.model.topology import Topology

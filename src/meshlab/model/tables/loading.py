@@ -164,7 +164,7 @@ def get_validated_rows(
 @lru_cache
 def _build_inline_table(rows: tuple[tuple[tuple[str, str], ...], ...], kind: str, origin: str) -> CsvTable:
     """Return rows written in a spec, located by their lines in its file or else by their row numbers."""
-    from meshlab.model.spec.source_map import YamlSourceMap
+    from meshlab.model.spec.validation.source_map import YamlSourceMap
 
     file = f"`{kind}` row"
     lines = list(range(1, len(rows) + 1))

@@ -9,9 +9,9 @@ from datetime import date
 from fnmatch import fnmatchcase
 from pathlib import Path
 
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.parsing import cells
 from meshlab.model.parsing.table import Columns, CsvTable, TableRow, normalize_column_name, raise_problems
-from meshlab.model.suggestions import suggest_names
 from meshlab.model.units import UNITS
 
 

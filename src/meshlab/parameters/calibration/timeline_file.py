@@ -34,7 +34,7 @@ def parse_history(text: str, file: str) -> RecordedTimeline:
         raise InputError.single(file, "not a timeline: origin, horizon_s and intervals are required", "", 1)
     problems = list(_find_problems(data))
     if problems:
-        from meshlab.model.spec.source_map import YamlSourceMap
+        from meshlab.model.spec.validation.source_map import YamlSourceMap
 
         source_map = YamlSourceMap(file, parse_yaml(text, file))
         raise InputError(

@@ -10,7 +10,7 @@ from math import inf
 
 from meshlab.model import Machine, RaftGroup, Topology
 from meshlab.model.components import Component
-from meshlab.model.sanitize import join_names
+from meshlab.model.messages.sanitize import join_names
 from meshlab.parameters import Parameters
 from meshlab.planning.advise.exposure import Exposure, estimate_exposure
 from meshlab.planning.advise.quorum_status import GroupQuorumStatus, assess_quorum

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 
 from meshlab.model import Topology
-from meshlab.model.sanitize import join_names
+from meshlab.model.messages.sanitize import join_names
 from meshlab.planning.advise.advice import Advice
 
 KEY_HOLDERS = "the holders of Vault's unseal keys"

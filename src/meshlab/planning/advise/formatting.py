@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from meshlab.model.sanitize import join_names
+from meshlab.model.messages.sanitize import join_names
 
 
 def join_alternatives(names: Iterable[str]) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from meshlab.model import Topology
-from meshlab.model.sanitize import join_names
+from meshlab.model.messages.sanitize import join_names
 from meshlab.planning.advise.formatting import join_alternatives
 from meshlab.planning.advise.quorum_status import GroupQuorumStatus
 from meshlab.simulate.run.steady_state import compute_raft_state

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from meshlab.model import Topology
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.simulate.run.steady_state import WorkloadState, compute_workload_states
 
 _OUT_OF_SERVICE_REMEDY = (

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 
 if TYPE_CHECKING:
     from meshlab.planning.capacity.checks import CapacityCheck, ClusterDemand

@@ -10,12 +10,12 @@ from datetime import date
 import numpy as np
 
 from meshlab.model import Disk, Machine, Topology, Workload
-from meshlab.model.instances import find_smallest_aws_instance, instance_type
+from meshlab.model.hardware.instances import find_smallest_aws_instance, instance_type
+from meshlab.model.hardware.volume_layout import list_data_volumes
 from meshlab.model.scheduling import place
 from meshlab.model.scheduling.nodes import get_reserved_amount
 from meshlab.model.tables.clients import build_row_selector
 from meshlab.model.tables.loading import load_growth_table
-from meshlab.model.volume_layout import list_data_volumes
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.demand import REQUESTS
 from meshlab.planning.capacity.requirements import RequirementCalculator, get_claim_bytes

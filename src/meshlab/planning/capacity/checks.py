@@ -9,7 +9,7 @@ from functools import cache, cached_property, partial
 from typing import NamedTuple
 
 from meshlab.model import Topology, Workload
-from meshlab.model.chain_load import ChainLoad, list_ready_machines
+from meshlab.model.chains.load import ChainLoad, list_ready_machines
 from meshlab.model.scheduling import Loss, Placement, iter_losses
 from meshlab.model.scheduling.compiled import CompiledCluster
 from meshlab.model.scheduling.excepted_pods import ExceptionRules

@@ -15,14 +15,14 @@ from statistics import fmean
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
-from meshlab.model.chain_replicas import get_pod_limit
-from meshlab.model.disks import find_data_disk, find_volume_disk, name_disk_resource
+from meshlab.model.chains.replicas import get_pod_limit
+from meshlab.model.hardware.disks import find_data_disk, find_volume_disk, name_disk_resource
+from meshlab.model.hardware.volume_layout import DATA_VOLUME, list_data_volumes
 from meshlab.model.inputs import Measurement
-from meshlab.model.internet import get_internet_routes
+from meshlab.model.network.internet import get_internet_routes
 from meshlab.model.profiles import CHAINS
 from meshlab.model.tables.clients import RowSelector, build_row_selector
 from meshlab.model.tables.loading import load_traffic_table
-from meshlab.model.volume_layout import DATA_VOLUME, list_data_volumes
 from meshlab.planning.capacity.requirements import (
     ETCD_ROW_SELECTOR,
     RequirementCalculator,

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from meshlab.model import Topology, Workload
-from meshlab.model.chain_load import build_chain_load
+from meshlab.model.chains.load import build_chain_load
 from meshlab.model.scheduling import place
 from meshlab.model.tables import loading as tables
 from meshlab.model.tables.clients import build_row_selector

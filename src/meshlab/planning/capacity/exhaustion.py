@@ -10,13 +10,13 @@ from datetime import date, timedelta
 import numpy as np
 
 from meshlab.model import Topology
-from meshlab.model.chain_load import describe_unknown_loads
+from meshlab.model.chains.load import describe_unknown_loads
 from meshlab.model.components import is_specified
-from meshlab.model.disks import find_volume_disk
+from meshlab.model.hardware.disks import find_volume_disk
+from meshlab.model.health.loads import format_in_unit
+from meshlab.model.health.shortages import get_chain_shortages
 from meshlab.model.imported_chains import list_chains
-from meshlab.model.loads import format_in_unit
 from meshlab.model.scheduling.redundancy import first_few
-from meshlab.model.shortages import get_chain_shortages
 from meshlab.model.tables.loading import load_growth_table
 from meshlab.model.tables.metrics import MIN_FREE_FRACTION
 from meshlab.model.units import humanize_size

@@ -9,23 +9,23 @@ from datetime import date
 from ipaddress import ip_network
 
 from meshlab.model import Machine, Topology, Workload
-from meshlab.model.chain_replicas import get_pod_limit, list_containers
-from meshlab.model.disks import (
+from meshlab.model.assumptions.scope import NODES, compute_scope
+from meshlab.model.chains.replicas import get_pod_limit, list_containers
+from meshlab.model.hardware.disks import (
     DiskLoad,
     find_data_disk,
     find_volume_disk,
     list_disk_loads,
     name_disk_resource,
 )
-from meshlab.model.loads import Load, list_loads
+from meshlab.model.hardware.volume_layout import DATA_VOLUME, list_data_volumes
+from meshlab.model.health.loads import Load, list_loads
 from meshlab.model.profiles import PROFILES
 from meshlab.model.scheduling import Placement
 from meshlab.model.scheduling.compiled import IMPORT_GAP_DESCRIPTIONS
 from meshlab.model.scheduling.placement import place_on_ready_nodes
 from meshlab.model.scheduling.redundancy import first_few
-from meshlab.model.scope import NODES, compute_scope
 from meshlab.model.units import humanize_bandwidth, humanize_bytes, humanize_size
-from meshlab.model.volume_layout import DATA_VOLUME, list_data_volumes
 from meshlab.planning.capacity.requirements import RequirementCalculator, ResourceRequirement
 from meshlab.planning.capacity.volume_replicas import ReplicaSpace, compute_replica_space
 from meshlab.review.chains import describe_second_disk, needs_second_disk

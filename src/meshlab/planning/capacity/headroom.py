@@ -7,8 +7,8 @@ from dataclasses import asdict, dataclass, field, replace
 from datetime import date as Date
 from typing import Any
 
-from meshlab.model.sanitize import join_truncated
-from meshlab.model.scope import Scope
+from meshlab.model.assumptions.scope import Scope
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.planning.capacity.autoscaling import AutoscalerMaxima
 from meshlab.planning.capacity.overloads import Overload
 

@@ -8,7 +8,7 @@ from datetime import date as Date
 from datetime import timedelta
 
 from meshlab.model import Topology
-from meshlab.model.chain_load import FULL, ChainLoad, build_chain_load, find_worst_loss, list_ready_machines
+from meshlab.model.chains.load import FULL, ChainLoad, build_chain_load, find_worst_loss, list_ready_machines
 from meshlab.model.scheduling.redundancy import DOMAINS
 
 REQUEST_LOAD = "request load"

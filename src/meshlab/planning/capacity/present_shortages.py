@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from datetime import date
 
 from meshlab.model import Machine, Topology
-from meshlab.model.chain_replicas import get_pod_limit
+from meshlab.model.chains.replicas import get_pod_limit
 from meshlab.model.components import is_specified
-from meshlab.model.loads import list_loads
+from meshlab.model.health.loads import list_loads
 from meshlab.model.scheduling import place
 from meshlab.planning.capacity.fits import fits
 from meshlab.planning.capacity.headroom import Exhaustion

@@ -11,6 +11,7 @@ from datetime import date as Date
 from datetime import timedelta
 
 from meshlab.model import Topology
+from meshlab.model.assumptions.scope import NODES, compute_scope
 from meshlab.model.scheduling import Loss
 from meshlab.model.scheduling.excepted_pods import (
     ALREADY_PENDING,
@@ -22,7 +23,6 @@ from meshlab.model.scheduling.excepted_pods import (
 )
 from meshlab.model.scheduling.pools import NodePool
 from meshlab.model.scheduling.redundancy import DOMAINS, find_only_zone, first_few, list_worker_sites
-from meshlab.model.scope import NODES, compute_scope
 from meshlab.planning.capacity.autoscaling import check_autoscaler_maxima
 from meshlab.planning.capacity.checks import MEDIAN, ClusterDemand
 from meshlab.planning.capacity.demand import MEASURED_USE, REQUESTS, RESOURCES, DemandSources, SizeProjection

@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from meshlab.model import Estimate, Topology
-from meshlab.model.recovery import estimate_recovery
+from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.tables.clients import build_row_selector
 from meshlab.model.tables.loading import load_growth_table
 from meshlab.parameters import Parameters

@@ -6,12 +6,12 @@ from dataclasses import dataclass, replace
 from datetime import date
 
 from meshlab.model import Machine, Topology, Workload
-from meshlab.model.chain_replicas import get_pod_limit
+from meshlab.model.chains.replicas import get_pod_limit
+from meshlab.model.hardware.volume_layout import DATA_VOLUME, list_client_volumes
 from meshlab.model.scheduling import place
 from meshlab.model.scheduling.nodes import get_reserved_amount, system_pods
 from meshlab.model.tables.clients import RowSelector, build_row_selector
 from meshlab.model.tables.loading import load_growth_table, load_requirements_table
-from meshlab.model.volume_layout import DATA_VOLUME, list_client_volumes
 from meshlab.planning.reference_date import today
 
 ETCD_ROW_SELECTOR = RowSelector("etcd")

@@ -7,9 +7,9 @@ from dataclasses import replace
 from datetime import date
 
 from meshlab.model import Machine, Topology, Workload
-from meshlab.model.disks import find_volume_disk
+from meshlab.model.hardware.disks import find_volume_disk
+from meshlab.model.hardware.volume_layout import DATA_VOLUME, place_volumes
 from meshlab.model.units import humanize_bytes
-from meshlab.model.volume_layout import DATA_VOLUME, place_volumes
 from meshlab.planning.capacity.requirements import RequirementCalculator
 from meshlab.review.interface import is_specified
 

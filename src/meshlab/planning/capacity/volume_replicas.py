@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from meshlab.model import Machine, Topology
 from meshlab.model.components import is_specified
-from meshlab.model.disks import find_data_disks
+from meshlab.model.hardware.disks import find_data_disks
 from meshlab.model.platform.platform import ReplicatedStorage
 from meshlab.model.platform.profiles import PlatformProfile
 

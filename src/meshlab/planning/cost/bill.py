@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Estimate, Machine, Topology
 from meshlab.model.components import Host
-from meshlab.model.internet import list_chain_sites
+from meshlab.model.network.internet import list_chain_sites
 from meshlab.planning.cost.aws import price_aws
 from meshlab.planning.cost.clouds import price_other_clouds
 from meshlab.planning.cost.hardware import OLD_PRICE_GAP

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from meshlab.model import Disk, Machine, Topology
-from meshlab.model.loads import get_disk_speed
+from meshlab.model.health.loads import get_disk_speed
 from meshlab.planning.cost.line import EBS_TYPES, GIB, HOURS_PER_MONTH, get_billing_category, get_price_region
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.cost.rack import (

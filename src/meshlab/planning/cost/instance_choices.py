@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from meshlab.model import Machine, Topology
-from meshlab.model.instances import InstanceType, instance_type, instance_types
+from meshlab.model.hardware.instances import InstanceType, instance_type, instance_types
 from meshlab.planning.cost.line import get_price_region, make_instance_line
 from meshlab.planning.cost.price_sampling import PriceSampler
 

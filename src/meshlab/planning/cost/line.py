@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Literal
 
 from meshlab.model import Machine, Topology
 from meshlab.model.components import Host
-from meshlab.model.instances import instance_type
+from meshlab.model.hardware.instances import instance_type
 
 if TYPE_CHECKING:
     import numpy as np

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from meshlab.model import Topology
-from meshlab.model.instances import instance_type
+from meshlab.model.hardware.instances import instance_type
 from meshlab.model.parsing.table import normalize_column_name
 from meshlab.model.tables.loading import (
     DEFAULT_PRICE_REGION,

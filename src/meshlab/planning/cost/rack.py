@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.model import Machine, MachineGroup, Topology
-from meshlab.model.internet import get_internet_routes
+from meshlab.model.network.internet import get_internet_routes
 from meshlab.planning.cost.line import (
     GIB,
     USER_PRICES_LABEL,

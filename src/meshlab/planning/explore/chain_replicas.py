@@ -14,8 +14,8 @@ from datetime import timedelta
 from functools import cache, partial
 
 from meshlab.model import Firewall, InputError, Machine, Topology, Workload
-from meshlab.model.chain_load import ChainLoad, list_ready_machines
-from meshlab.model.chain_replicas import get_pod_limit
+from meshlab.model.chains.load import ChainLoad, list_ready_machines
+from meshlab.model.chains.replicas import get_pod_limit
 from meshlab.model.scheduling import place
 from meshlab.model.scheduling.redundancy import DOMAINS
 from meshlab.planning.capacity.chain_machines import find_smallest_size

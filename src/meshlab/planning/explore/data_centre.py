@@ -11,10 +11,10 @@ from dataclasses import replace
 from functools import lru_cache
 
 from meshlab.model import Distribution, InputError, MachineGroup, Reliability, Topology, Workload
-from meshlab.model.chain_replicas import get_pod_limit, resize_pod
+from meshlab.model.chains.recovery import SyncTime, estimate_recovery
+from meshlab.model.chains.replicas import get_pod_limit, resize_pod
 from meshlab.model.components import Link, Uplink
-from meshlab.model.internet import get_internet_routes
-from meshlab.model.recovery import SyncTime, estimate_recovery
+from meshlab.model.network.internet import get_internet_routes
 from meshlab.model.tables.loading import load_exploration_table
 from meshlab.model.units import parse_with_unit
 from meshlab.planning.cost.hardware import carry_cost

@@ -9,7 +9,7 @@ from itertools import count
 from typing import Any, cast
 
 from meshlab.model import InputError, Topology, UnknownComponent
-from meshlab.model.reachability import cannot_join_cluster, describe_missing_path
+from meshlab.model.network.reachability import cannot_join_cluster, describe_missing_path
 from meshlab.planning.capacity.dated_demand import without_planned
 from meshlab.planning.explore.default_search import DefaultSearch, plan_default_search
 from meshlab.planning.explore.designs import Design, generate_designs

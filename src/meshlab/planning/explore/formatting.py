@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from meshlab.model.sanitize import format_count, join_truncated
-from meshlab.model.scope import PARTIAL_RESULT, compute_scope
+from meshlab.model.assumptions.scope import PARTIAL_RESULT, compute_scope
+from meshlab.model.messages.sanitize import format_count, join_truncated
 from meshlab.planning.explore.designs import CURRENT_DESIGN_NAME
 
 if TYPE_CHECKING:

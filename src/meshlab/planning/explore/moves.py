@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from meshlab.model import InputError, Machine, Topology
-from meshlab.model.instances import instance_type
+from meshlab.model.hardware.instances import instance_type
 from meshlab.model.scheduling.nodes import node_labels
 from meshlab.model.scheduling.pools import list_selected_labels
 from meshlab.planning.capacity.checks import ClusterDemand

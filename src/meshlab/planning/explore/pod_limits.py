@@ -10,7 +10,7 @@ from datetime import timedelta
 from itertools import pairwise
 
 from meshlab.model import Topology, Workload
-from meshlab.model.chain_replicas import get_pod_limit
+from meshlab.model.chains.replicas import get_pod_limit
 from meshlab.model.scheduling import place
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.dated_demand import count_days_until

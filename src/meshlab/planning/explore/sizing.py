@@ -12,9 +12,9 @@ from datetime import date, timedelta
 from typing import Any
 
 from meshlab.model import Topology
+from meshlab.model.assumptions.scope import NODES, compute_scope
+from meshlab.model.hardware.volume_layout import list_client_volumes
 from meshlab.model.scheduling.redundancy import DOMAINS, Loss, first_few, group_by_domain
-from meshlab.model.scope import NODES, compute_scope
-from meshlab.model.volume_layout import list_client_volumes
 from meshlab.planning.capacity.chain_machines import list_unplaced_chains, size_chain_machine
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.dated_demand import count_days_until, without_workloads

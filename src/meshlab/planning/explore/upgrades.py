@@ -9,15 +9,15 @@ from datetime import date, timedelta
 from typing import Literal
 
 from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
-from meshlab.model.chain_replicas import resize_pod
+from meshlab.model.chains.recovery import estimate_recovery
+from meshlab.model.chains.replicas import resize_pod
 from meshlab.model.components import Link, Medium, Uplink, is_specified
-from meshlab.model.disks import find_resource_disk, find_volume_disk, list_disk_loads
+from meshlab.model.hardware.disks import find_resource_disk, find_volume_disk, list_disk_loads
+from meshlab.model.hardware.volume_layout import list_data_volumes
+from meshlab.model.health.loads import DISK_QUANTITIES, format_in_unit, get_disk_speed, list_loads
 from meshlab.model.inputs import Measurement
-from meshlab.model.loads import DISK_QUANTITIES, format_in_unit, get_disk_speed, list_loads
-from meshlab.model.recovery import estimate_recovery
 from meshlab.model.scheduling import place
 from meshlab.model.units import humanize_bandwidth, humanize_bytes
-from meshlab.model.volume_layout import list_data_volumes
 from meshlab.planning.capacity.fits import fits
 from meshlab.planning.capacity.headroom import Exhaustion
 from meshlab.planning.capacity.requirements import get_claim_bytes

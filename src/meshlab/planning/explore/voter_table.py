@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING
 
-from meshlab.model.scope import PARTIAL_RESULT, compute_scope
+from meshlab.model.assumptions.scope import PARTIAL_RESULT, compute_scope
 from meshlab.planning.explore import formatting
 from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 

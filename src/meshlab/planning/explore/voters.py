@@ -13,7 +13,7 @@ from itertools import combinations_with_replacement, islice
 from typing import Any
 
 from meshlab.model import InputError, Machine, RaftGroup, Topology
-from meshlab.model.reachability import network_classes, path_components
+from meshlab.model.network.reachability import network_classes, path_components
 from meshlab.planning.explore.control_plane import with_control_plane_count
 from meshlab.planning.latency.hops import replace_infinities
 from meshlab.planning.latency.requests import trace_builtin_request

@@ -9,8 +9,8 @@ from dataclasses import dataclass, replace
 from typing import Any, NamedTuple, cast
 
 from meshlab.model import Machine, MachineGroup, Topology, Workload
-from meshlab.model.disks import find_volume_disk
-from meshlab.model.recovery import estimate_recovery
+from meshlab.model.chains.recovery import estimate_recovery
+from meshlab.model.hardware.disks import find_volume_disk
 from meshlab.model.scheduling.redundancy import first_few, list_worker_sites
 from meshlab.planning.capacity.node_autoscalers import describe_limits
 from meshlab.planning.cost.bill import sample_monthly_total

@@ -15,7 +15,7 @@ from typing import Any
 from meshlab.model import Component, Firewall, InputError, Machine, MachineGroup, Topology, Workload
 from meshlab.model.components import is_specified
 from meshlab.model.constraints import Labels
-from meshlab.model.instances import InstanceType, instance_type, instance_types
+from meshlab.model.hardware.instances import InstanceType, instance_type, instance_types
 from meshlab.model.scheduling import place
 from meshlab.model.scheduling.nodes import copy_as_worker
 from meshlab.model.scheduling.placement import place_on_ready_nodes

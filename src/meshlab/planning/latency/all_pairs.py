@@ -16,13 +16,13 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Distribution
-from meshlab.model.reachability import network_classes
+from meshlab.model.network.reachability import network_classes
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.model.serving import BooleanConditions
+    from meshlab.model.health.serving import BooleanConditions
 
     Matrix = NDArray[np.float64]
 

@@ -9,8 +9,8 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from meshlab.model import Distribution, Link, Topology
-from meshlab.model.reachability import WIREGUARD_OVERHEAD
-from meshlab.model.settings import VXLAN_OVERHEAD_BYTES
+from meshlab.model.components.settings import VXLAN_OVERHEAD_BYTES
+from meshlab.model.network.reachability import WIREGUARD_OVERHEAD
 from meshlab.planning.latency.all_pairs import NEIGHBOUR
 from meshlab.planning.latency.tcp import TcpPath, sample_transfer_time
 

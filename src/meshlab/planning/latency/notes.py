@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.units import humanize_duration
 from meshlab.planning.latency.all_pairs import NEIGHBOUR
 from meshlab.simulate.layers.overlay import describe_black_hole

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.model import MeshlabError, RaftGroup, Service, Topology, Workload
-from meshlab.model.chain_load import FULL, ChainLoad, build_chain_load, describe_unknown_loads
-from meshlab.model.serving import kubernetes_api
+from meshlab.model.chains.load import FULL, ChainLoad, build_chain_load, describe_unknown_loads
+from meshlab.model.health.serving import kubernetes_api
 from meshlab.planning.latency.notes import describe_unknown_cores
 from meshlab.planning.latency.state import Replica, SettledState
 from meshlab.planning.latency.trace import ReplicaStage, RequestOptions, RequestTrace

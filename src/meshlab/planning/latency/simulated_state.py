@@ -7,8 +7,8 @@ from collections.abc import Hashable, Iterable, Sequence
 from typing import TYPE_CHECKING, TypeVar
 
 from meshlab.model import State
-from meshlab.model.reachability import path_components
-from meshlab.model.serving import kubernetes_api, replica_hosts
+from meshlab.model.health.serving import kubernetes_api, replica_hosts
+from meshlab.model.network.reachability import path_components
 from meshlab.planning.latency.state import ClusterState
 
 if TYPE_CHECKING:

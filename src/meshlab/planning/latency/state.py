@@ -8,8 +8,8 @@ from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model.components import Component, RaftGroup, Service, Workload
-from meshlab.model.reachability import network_classes
-from meshlab.model.serving import api_available, can_lead, services_available
+from meshlab.model.health.serving import api_available, can_lead, services_available
+from meshlab.model.network.reachability import network_classes
 from meshlab.planning.latency.all_pairs import find_relay_routes
 from meshlab.simulate.run.steady_state import PermanentFailures, Stopped
 

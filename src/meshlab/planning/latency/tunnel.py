@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from meshlab.model import Firewall, Link, Overlay, Topology
-from meshlab.model.reachability import WIREGUARD_OVERHEAD
+from meshlab.model.network.reachability import WIREGUARD_OVERHEAD
 from meshlab.planning.latency.network import ETHERNET_MTU
 from meshlab.planning.latency.questions import trace_request
 from meshlab.planning.latency.state import SettledState

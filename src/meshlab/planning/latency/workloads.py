@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Component, Machine, RaftGroup, Service, Topology, Workload
 from meshlab.model.dependencies.edges import list_dependency_notes
-from meshlab.model.sanitize import join_truncated
-from meshlab.model.serving import kubernetes_api
+from meshlab.model.health.serving import kubernetes_api
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.planning.latency.requests import NoSuchRequest, read_from_api, read_from_vault, trace_chain_rpc
 from meshlab.planning.latency.trace import RequestOptions, RequestTrace
 

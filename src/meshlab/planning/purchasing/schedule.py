@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 
 from meshlab.model import Machine, Topology
-from meshlab.model.recovery import estimate_recovery
+from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.scheduling.redundancy import first_few
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.dated_demand import count_days_until, without_planned

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from meshlab.model import Component, Machine, RaftGroup, Topology, Workload
-from meshlab.model.chain_replicas import list_replicas
-from meshlab.model.suggestions import suggest_names
+from meshlab.model.chains.replicas import list_replicas
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.tables.metrics import load_metrics
 from meshlab.planning.usage.series import Series
 from meshlab.prometheus.clusters import is_cluster_label

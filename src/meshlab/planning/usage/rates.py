@@ -12,8 +12,8 @@ from pathlib import Path
 import numpy as np
 
 from meshlab.model import Machine, Topology, Workload
-from meshlab.model.disks import find_volume_disk
-from meshlab.model.internet import get_internet_routes
+from meshlab.model.hardware.disks import find_volume_disk
+from meshlab.model.network.internet import get_internet_routes
 from meshlab.model.parsing.table import CsvTable, table_from_rows
 from meshlab.model.scheduling import place
 from meshlab.model.tables.validation import COLUMNS, UNIT_SCALE, get_conversion_factor

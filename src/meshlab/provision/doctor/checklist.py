@@ -13,7 +13,7 @@ from typing import Any
 
 from meshlab.live.checks import CheckResult, Status, check_version
 from meshlab.model import MeshlabError, Topology
-from meshlab.model.clock import today
+from meshlab.model.environment.clock import today
 from meshlab.provision.doctor.machines import check_bare_metal_machine, check_user_volumes
 from meshlab.provision.doctor.versions import check_chain_clients, check_table_age
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder

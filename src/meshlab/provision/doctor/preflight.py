@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from meshlab.live.checks import CheckResult
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, InputError, Topology
-from meshlab.model.suggestions import suggest_names
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.provision.doctor.checklist import Checklist, check_plan, cluster_exists
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.state.client_requirements import find_missing_clients

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from meshlab.model import InputError, Topology, Workload
-from meshlab.model.chain_replicas import name_replicas
+from meshlab.model.chains.replicas import name_replicas
 from meshlab.model.parsing import read_text
 from meshlab.model.parsing.yaml_text import parse_yaml_documents
 from meshlab.provision.systems.chains.deployed import DeployedChains, parse_chains

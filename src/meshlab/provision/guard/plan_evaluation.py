@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
 from meshlab.model import RaftGroup, Topology
-from meshlab.model.sanitize import join_names
+from meshlab.model.messages.sanitize import join_names
 from meshlab.provision.guard.membership import (
     RaftMembers,
     VoterPlacement,

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from meshlab.model import MeshlabError
-from meshlab.model.sanitize import join_names, join_truncated
+from meshlab.model.messages.sanitize import join_names, join_truncated
 from meshlab.provision.guard.membership import RaftMembers, VoterPlacement, get_disrupted_components
 from meshlab.provision.guard.quorum_impact import QuorumImpact
 from meshlab.provision.guard.risk import QuorumMargin

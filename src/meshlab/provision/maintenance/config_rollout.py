@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 
 from meshlab.live.talos.setting_effects import SettingEffect
 from meshlab.model import Machine, State
-from meshlab.model.sanitize import join_truncated
-from meshlab.model.settings import ETCD_METRICS_FLAGS
+from meshlab.model.components.settings import ETCD_METRICS_FLAGS
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.provision.compare import is_wait_step
 from meshlab.provision.maintenance.rejoin_waits import (
     add_drain_step,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology, Workload
-from meshlab.model.chain_replicas import NAMESPACE
-from meshlab.model.recovery import estimate_recovery
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.chains.recovery import estimate_recovery
+from meshlab.model.chains.replicas import NAMESPACE
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.units import humanize_duration
 from meshlab.provision.manifests.chains import describe_network
 from meshlab.provision.observed_state import ObservedState

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import base64
 
-from meshlab.model.chain_files import decode_text, is_compressed, list_stored_files
-from meshlab.model.chain_replicas import NAMESPACE, ChainReplica
+from meshlab.model.chains.files import decode_text, is_compressed, list_stored_files
+from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
 from meshlab.model.profiles.deployment import FILES_PATH, KIND_LABELS, ROLE_LABEL
 from meshlab.provision.manifests import probe
 from meshlab.provision.manifests.vault import Manifest

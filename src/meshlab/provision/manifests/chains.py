@@ -1,4 +1,4 @@
-"""Kubernetes manifests for the replicas of a blockchain ("chain"), built from `meshlab.model.chain_replicas`."""
+"""Kubernetes manifests for the replicas of a blockchain ("chain"), built from `meshlab.model.chains.replicas`."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ import hashlib
 from collections.abc import Sequence
 
 from meshlab.model import Workload, profiles
-from meshlab.model.chain_replicas import NAMESPACE, ChainReplica, ReplicaVolume, as_designed
+from meshlab.model.chains.replicas import NAMESPACE, ChainReplica, ReplicaVolume, as_designed
 from meshlab.model.constraints import Container, parse_taint
+from meshlab.model.hardware.volume_layout import DATA_VOLUME
 from meshlab.model.profiles.deployment import (
     FILES_PATH,
     KIND_LABELS,
@@ -16,7 +17,6 @@ from meshlab.model.profiles.deployment import (
     ChainContainer,
     build_readiness_script,
 )
-from meshlab.model.volume_layout import DATA_VOLUME
 from meshlab.provision.manifests import chain_files, initial_data, probe
 from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 

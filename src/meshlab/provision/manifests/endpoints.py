@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from ipaddress import ip_network
 
 from meshlab.model import Workload
-from meshlab.model.chain_replicas import ChainReplica
+from meshlab.model.chains.replicas import ChainReplica
+from meshlab.model.components.workload import Exposure
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import MAINNET, WORKLOAD_LABEL, ApiPort
-from meshlab.model.workload import Exposure
 from meshlab.provision.manifests.chains import build_labels, build_service, get_network_label
 from meshlab.provision.manifests.vault import Manifest
 

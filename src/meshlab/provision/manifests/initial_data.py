@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from meshlab.live.initial_data import CONTAINER
-from meshlab.model.chain_replicas import ChainReplica
+from meshlab.model.chains.replicas import ChainReplica
+from meshlab.model.components.settings import Versions
 from meshlab.model.data_files import data_file
-from meshlab.model.settings import Versions
-from meshlab.model.volume_layout import DATA_VOLUME
+from meshlab.model.hardware.volume_layout import DATA_VOLUME
 from meshlab.provision.manifests.chain_files import UNPRIVILEGED
 from meshlab.provision.manifests.vault import Manifest
 

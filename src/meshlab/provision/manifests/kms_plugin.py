@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 from meshlab.model.components import Workload
-from meshlab.model.settings import Versions
+from meshlab.model.components.settings import Versions
 from meshlab.review.compatibility import lacks_kms_seal
 
 IMAGE = (

@@ -12,9 +12,9 @@ from typing import Any
 
 from meshlab.model import Machine, Topology
 from meshlab.model.alerts import CLUSTER_LABEL, SCRAPE_INTERVAL_S, build_rule_groups, format_job, has_metrics
-from meshlab.model.chain_replicas import NAMESPACE, ChainReplica
+from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
+from meshlab.model.components.settings import ETCD_METRICS_PORT, Monitoring
 from meshlab.model.profiles.deployment import ROLE_LABEL, WORKLOAD_LABEL, ChainContainer, MetricsEndpoint
-from meshlab.model.settings import ETCD_METRICS_PORT, Monitoring
 from meshlab.provision.manifests import chains, vault
 from meshlab.provision.manifests.vault import Manifest
 

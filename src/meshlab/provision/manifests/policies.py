@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from meshlab.model import chain_replicas
-from meshlab.model.settings import Monitoring
+from meshlab.model.chains import replicas as chain_replicas
+from meshlab.model.components.settings import Monitoring
 from meshlab.provision.manifests import chains, endpoints, vault
 from meshlab.provision.manifests.vault import Manifest
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from meshlab.model.settings import Versions
+from meshlab.model.components.settings import Versions
 from meshlab.provision.manifests.vault import Manifest
 
 IMAGE = "registry.k8s.io/e2e-test-images/busybox:1.36.1-1"

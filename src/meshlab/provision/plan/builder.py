@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 from meshlab.live.target import Target
 from meshlab.model import Machine, MeshlabError, Topology, Workload
-from meshlab.model.observed import without_observed_hardware
+from meshlab.model.assumptions.observed import without_observed_hardware
 from meshlab.provision.plan.data_loss import DataLoss
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.field_diff import FieldDiff

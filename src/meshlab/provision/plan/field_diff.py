@@ -9,7 +9,7 @@ from itertools import zip_longest
 from typing import Any
 
 from meshlab.live.secret import Secret
-from meshlab.model.sanitize import cut_at_difference
+from meshlab.model.messages.sanitize import cut_at_difference
 from meshlab.provision.plan.step import Cost
 
 MAX_LINE_CHARS = 160

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 
 from meshlab.model import InputError, Topology
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.snapshot import Record, Snapshot
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step

@@ -19,7 +19,7 @@ from typing import Any
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.live import permission
 from meshlab.model import MeshlabError, Topology
-from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.snapshot import Snapshot
 from meshlab.provision.drain_preview import is_reboot
 from meshlab.provision.plan.plan import Plan

@@ -6,9 +6,9 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from meshlab.model import Topology, Workload
+from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.components import Orchestrator
 from meshlab.model.platform.platform import ServingGroup
-from meshlab.model.recovery import estimate_recovery
 from meshlab.model.units import humanize_duration
 from meshlab.parameters import Parameters
 from meshlab.parameters.pod_timing import PodTiming

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 from meshlab.live.chains import get_pinned_machine
 from meshlab.model import Topology, Workload
-from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.profiles.deployment import ROLE_LABEL, WORKLOAD_LABEL
 from meshlab.model.snapshot import Snapshot
 from meshlab.provision.systems.kubernetes.baseline import is_chain_object, is_ready

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from meshlab.model import Topology
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import format_seconds
 from meshlab.provision.protection.applications import is_replicated_and_stateful, list_services

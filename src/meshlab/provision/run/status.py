@@ -9,7 +9,7 @@ from typing import Any
 
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.billing import Billing, compute_billing

@@ -7,8 +7,8 @@ from collections.abc import Callable, Collection
 from dataclasses import asdict, dataclass
 
 from meshlab.model import InputError
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.parsing import read_json
-from meshlab.model.suggestions import suggest_names
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.durable import replace_durably

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from meshlab.live.secret import Secret
 from meshlab.model import InputError
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.provision.state.durable import replace_durably
 from meshlab.provision.state.lease import exclude_runners
 from meshlab.provision.state.records import Outcome

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from meshlab.live.secret import Secret
 from meshlab.model import InputError, LiveError
-from meshlab.model.extras import require_posix
+from meshlab.model.environment.extras import require_posix
 from meshlab.model.formats import check_format
 from meshlab.model.parsing import read_bytes
 from meshlab.provision.state import file_lock

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from meshlab.live.target import Target
+from meshlab.model.environment.extras import require_posix
 from meshlab.model.errors import InputError, MeshlabError
-from meshlab.model.extras import require_posix
 from meshlab.model.parsing import read_bytes
 from meshlab.provision.state.durable import create_durably, make_folder
 from meshlab.provision.state.file_lock import CHANGING_A_CLUSTER

@@ -7,12 +7,12 @@ from dataclasses import replace
 from ipaddress import IPv4Network, IPv6Network, ip_network
 
 from meshlab.model import Firewall, FirewallRule, Machine, Site, Topology, Workload, Zone
-from meshlab.model.chain_replicas import list_replicas
-from meshlab.model.chain_settings import UnsupportedChainSettings
+from meshlab.model.chains.replicas import list_replicas
+from meshlab.model.chains.settings import UnsupportedChainSettings
 from meshlab.model.dependencies.firewalls import is_internet, opens_port
+from meshlab.model.messages.sanitize import join_truncated
+from meshlab.model.network.reachability import API_PORT
 from meshlab.model.profiles import CHAINS
-from meshlab.model.reachability import API_PORT
-from meshlab.model.sanitize import join_truncated
 from meshlab.provision.manifests import endpoints
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.review.ingress import find_firewalls, format_port_range

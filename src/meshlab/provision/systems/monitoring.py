@@ -9,8 +9,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.model import LiveError, MeshlabError, Topology
+from meshlab.model.components.settings import ETCD_METRICS_PORT
 from meshlab.model.profiles import CHAINS
-from meshlab.model.settings import ETCD_METRICS_PORT
 from meshlab.provision.manifests.monitoring import API_VERSION, MonitoredCluster
 from meshlab.provision.manifests.vault import Manifest
 from meshlab.provision.plan.builder import PlanBuilder

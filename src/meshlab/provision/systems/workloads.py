@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import LiveError
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.context import OperationContext

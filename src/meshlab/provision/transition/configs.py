@@ -10,7 +10,7 @@ from typing import Any
 from meshlab.live import yaml_text
 from meshlab.live.talos.patch import Document, PatchError, apply_patch_document, parse_documents
 from meshlab.live.talos.volume_formats import VolumeFormat, read_volume_formats
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.provision.maintenance.config_rollout import SHARED_PATCH_MESSAGE, Rollout, select_reboots
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.systems.omni import rendering

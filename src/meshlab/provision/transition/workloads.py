@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshlab.model.chain_replicas import NAMESPACE, ChainReplica
+from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
 from meshlab.model.units import humanize_duration, parse_kubernetes_quantity
 from meshlab.provision.manifests.vault import list_pod_names
 from meshlab.provision.plan.data_loss import CHAIN_DATA, DataLoss

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from meshlab.model.errors import InputError, Problem
-from meshlab.model.suggestions import suggest_names
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.topology import Topology
 from meshlab.review.compatibility import (
     Version,

@@ -14,7 +14,7 @@ from pathlib import Path
 from types import FunctionType
 from typing import Any, ParamSpec, TypeVar, cast
 
-from meshlab.model.user_cache import get_user_cache_dir
+from meshlab.model.environment.user_cache import get_user_cache_dir
 
 P = ParamSpec("P")
 R = TypeVar("R")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from meshlab.model.recovery import estimate_recovery
+from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.units import humanize_duration
 from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import Track

@@ -14,7 +14,7 @@ from functools import cache
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, Workload
-from meshlab.model.serving import (
+from meshlab.model.health.serving import (
     BooleanConditions,
     list_dependency_edges,
     storage_available,

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from meshlab.model.serving import find_backend_api
+from meshlab.model.health.serving import find_backend_api
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder
 from meshlab.simulate.layers.control_plane import ControlPlaneHistory, follows_leader

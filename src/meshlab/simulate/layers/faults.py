@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from meshlab.model.internet import Hop, cuts_off_gateway, get_internet_routes
-from meshlab.model.shortages import get_chain_shortages
+from meshlab.model.health.shortages import get_chain_shortages
+from meshlab.model.network.internet import Hop, cuts_off_gateway, get_internet_routes
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
 from meshlab.model.units import humanize_duration

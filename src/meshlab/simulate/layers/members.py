@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from meshlab.model.sanitize import join_names
+from meshlab.model.messages.sanitize import join_names
 from meshlab.simulate.layers.faults import FaultTracks, windows_to_track
 from meshlab.simulate.scenario.kinds.interface import Window
 from meshlab.simulate.scenario.scenario import FOREVER, Scenario, collect_effects

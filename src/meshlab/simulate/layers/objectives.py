@@ -12,7 +12,7 @@ from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, Service
-from meshlab.model.serving import (
+from meshlab.model.health.serving import (
     BooleanConditions,
     management_available,
     mesh_available,

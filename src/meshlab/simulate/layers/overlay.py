@@ -25,7 +25,12 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from meshlab.model.reachability import WIREGUARD_OVERHEAD, can_never_connect, describe_obstacle, exceeds_mtu
+from meshlab.model.network.reachability import (
+    WIREGUARD_OVERHEAD,
+    can_never_connect,
+    describe_obstacle,
+    exceeds_mtu,
+)
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
 from meshlab.model.units import humanize_duration

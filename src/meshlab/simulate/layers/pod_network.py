@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, RaftGroup, Workload
 from meshlab.model.dependencies.paths import Instance, PodPaths
-from meshlab.model.serving import BooleanConditions, serving_machines
+from meshlab.model.health.serving import BooleanConditions, serving_machines
 from meshlab.model.states import State
 from meshlab.simulate.tracks import Track
 

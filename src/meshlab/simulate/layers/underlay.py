@@ -12,7 +12,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Host, Machine, MachineGroup
-from meshlab.model.internet import get_internet_routes
+from meshlab.model.network.internet import get_internet_routes
 from meshlab.model.units import humanize_duration
 from meshlab.simulate.layers.faults import list_hop_outages, merge_windows
 from meshlab.simulate.scenario.scenario import FOREVER, Scenario, collect_effects

@@ -16,9 +16,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from meshlab.model.chain_load import build_chain_load
-from meshlab.model.reachability import cannot_join_cluster
-from meshlab.model.shortages import get_chain_shortages
+from meshlab.model.chains.load import build_chain_load
+from meshlab.model.health.shortages import get_chain_shortages
+from meshlab.model.network.reachability import cannot_join_cluster
 from meshlab.model.states import State
 from meshlab.model.timeline import Event, Interval, IntervalBuilder
 from meshlab.simulate.layers.chains import ChainSync

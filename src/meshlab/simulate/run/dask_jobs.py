@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Iterator
 from importlib import import_module
 from typing import Any, TypeVar
 
+from meshlab.model.environment.extras import require_modules
 from meshlab.model.errors import InputError
-from meshlab.model.extras import require_modules
 
 J = TypeVar("J")
 R = TypeVar("R")

@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass
 from itertools import groupby
 from typing import TYPE_CHECKING, Any, Literal
 
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.units import humanize_duration
 from meshlab.simulate.layers.maintenance.operations import MIN_REPORTED_WAIT_S
 from meshlab.simulate.layers.maintenance.records import (

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from meshlab.model.sanitize import join_truncated
-from meshlab.model.scope import Scope
-from meshlab.model.serving import NO_SERVICES
+from meshlab.model.assumptions.scope import Scope
+from meshlab.model.health.serving import NO_SERVICES
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.timeline import Timeline
 from meshlab.simulate.layers.objectives import ServiceOutlook, summarize_clients
 from meshlab.simulate.run.maintenance_outlook import MaintenanceOutlook, summarize_maintenance

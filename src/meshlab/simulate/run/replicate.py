@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import LoadBalancer
-from meshlab.model.serving import find_datastore
+from meshlab.model.health.serving import find_datastore
 from meshlab.model.timeline import Timeline
 from meshlab.simulate.layers import objectives
 from meshlab.simulate.layers.clients import outages_to_series, simulate_clients

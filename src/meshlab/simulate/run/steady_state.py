@@ -12,15 +12,11 @@ from functools import cached_property
 from itertools import combinations
 from typing import TYPE_CHECKING
 
-from meshlab.model.chain_load import FULL, build_chain_load
+from meshlab.model.assumptions.scope import NODE_STATES, NODES, compute_scope
+from meshlab.model.chains.load import FULL, build_chain_load
 from meshlab.model.components import Component, LoadBalancer, RaftGroup, Workload
 from meshlab.model.dependencies.paths import Instance
-from meshlab.model.failover import Failover, list_unready_members
-from meshlab.model.internet import cuts_off_gateway
-from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
-from meshlab.model.reachability import network_classes
-from meshlab.model.scope import NODE_STATES, NODES, compute_scope
-from meshlab.model.serving import (
+from meshlab.model.health.serving import (
     BooleanConditions,
     control_plane_available,
     group_ready,
@@ -33,7 +29,11 @@ from meshlab.model.serving import (
     services_available,
     storage_available,
 )
-from meshlab.model.shortages import get_chain_shortages
+from meshlab.model.health.shortages import get_chain_shortages
+from meshlab.model.network.internet import cuts_off_gateway
+from meshlab.model.network.reachability import network_classes
+from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
+from meshlab.model.scheduling.failover import Failover, list_unready_members
 from meshlab.model.states import State
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from meshlab.model.errors import InputError, Problem
-from meshlab.model.suggestions import suggest_names
+from meshlab.model.messages.suggestions import suggest_names
 from meshlab.model.topology import Topology
 from meshlab.model.units import humanize_duration
 from meshlab.simulate.scenario.kinds.interface import KUBELET

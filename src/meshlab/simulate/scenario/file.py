@@ -13,11 +13,11 @@ from meshlab.model.components import Component
 from meshlab.model.data_files import data_file
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.formats import check_format
-from meshlab.model.internet import expand_uplink_name
+from meshlab.model.messages.suggestions import suggest_names
+from meshlab.model.network.internet import expand_uplink_name
 from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text
 from meshlab.model.parsing.invisible import parse_or_name_invisible
 from meshlab.model.spec.bundled import file_or_bundled
-from meshlab.model.suggestions import suggest_names
 from meshlab.model.topology import Topology
 from meshlab.model.units import UnitError, humanize_duration, parse_with_unit
 from meshlab.simulate.scenario.checks import (
@@ -31,7 +31,7 @@ from meshlab.simulate.scenario.scenario import FOREVER, Fault, Scenario
 from meshlab.simulate.scenario.selectors import InvalidSelector, NoMatch, is_selector, select
 
 if TYPE_CHECKING:
-    from meshlab.model.spec.source_map import YamlSourceMap
+    from meshlab.model.spec.validation.source_map import YamlSourceMap
 
 _TOP_LEVEL_KEYS = ("name", "horizon", "faults", "leaders", "meshlab")
 _FAULT_KEYS = {
@@ -78,7 +78,7 @@ def load_scenario(path: str | Path | Mapping[str, Any] | Scenario, topology: Top
     >>> load_scenario("lose-master", reference()).faults[0].targets
     ('master-1',)
     """
-    from meshlab.model.spec.source_map import YamlSourceMap
+    from meshlab.model.spec.validation.source_map import YamlSourceMap
 
     given: Any = path
     if not isinstance(cast("object", topology), Topology):
@@ -115,7 +115,7 @@ def parse_scenario(text: str, topology: Topology, file: str = "<scenario>") -> S
 
 
 def _parse_scenario(text: str, topology: Topology, file: str) -> Scenario:
-    from meshlab.model.spec.source_map import YamlSourceMap
+    from meshlab.model.spec.validation.source_map import YamlSourceMap
 
     root = parse_yaml(text, file)
     if not isinstance(root, dict):

@@ -21,9 +21,9 @@ from meshlab.model.components import (
     Workload,
 )
 from meshlab.model.errors import MeshlabError
-from meshlab.model.internet import find_link_sites
+from meshlab.model.messages.suggestions import suggest_names
+from meshlab.model.network.internet import find_link_sites
 from meshlab.model.profiles import CHAINS
-from meshlab.model.suggestions import suggest_names
 from meshlab.model.topology import Topology
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.incident.report.from_logs.lanes import Axis
 from meshlab.incident.report.from_logs.summary import brief, seconds
 from meshlab.model import State
-from meshlab.model.sanitize import sanitize_text
+from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.model.units import humanize_duration
 from meshlab.views.plots.lanes import TICK_INTERVALS_S
 from meshlab.views.plots.time_axis import get_or_create_axes

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import State
-from meshlab.model.replica_states import MIN_LIMIT_S, ReplicaState
-from meshlab.model.sanitize import sanitize_text
+from meshlab.model.chains.states import MIN_LIMIT_S, ReplicaState
+from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.views.style import BACKGROUND_COLOUR, MUTED_COLOUR, TEXT_COLOUR, get_state_style
 
 if TYPE_CHECKING:

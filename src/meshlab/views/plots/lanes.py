@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from html import escape
 
 from meshlab.incident.report.from_logs.lanes import Axis, Lane, Mark
-from meshlab.model.sanitize import sanitize_text
+from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.model.units import humanize_duration
 from meshlab.views.style import STATE_STYLES
 

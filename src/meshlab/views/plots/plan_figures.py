@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, cast
 
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.planning.explore.formatting import format_failure_share
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters.availability import describe_main_cause

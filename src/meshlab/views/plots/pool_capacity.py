@@ -8,7 +8,7 @@ from datetime import date, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from meshlab.model.chain_load import build_chain_load
+from meshlab.model.chains.load import build_chain_load
 from meshlab.model.imported_chains import list_chains
 from meshlab.model.units import is_decimal_size
 from meshlab.planning.capacity.demand import RESOURCES

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from meshlab.model import Topology
-from meshlab.model.internet import get_internet_routes
+from meshlab.model.network.internet import get_internet_routes
 from meshlab.views.topology.pools import Card
 from meshlab.views.topology.shapes import Box
 

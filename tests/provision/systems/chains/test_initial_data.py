@@ -12,7 +12,7 @@ import meshlab
 from fakes.chain_objects import deploy, list_objects, plan_chains
 from meshlab.live.initial_data import read_download
 from meshlab.live.kubernetes import KubernetesError
-from meshlab.model.recovery import estimate_recovery
+from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.systems import context as context_module

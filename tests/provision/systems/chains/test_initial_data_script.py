@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 import meshlab
-from meshlab.model.chain_replicas import list_replicas
+from meshlab.model.chains.replicas import list_replicas
 from meshlab.provision.manifests.initial_data import IMAGE, build_init_container
 from support.archive_server import build_archive, format_checksum, serve_archive
 from support.clock import WAIT_TIMEOUT_S, until

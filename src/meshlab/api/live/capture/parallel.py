@@ -14,8 +14,9 @@ from typing import Generic, TypeVar
 
 from meshlab.live import permission
 from meshlab.live.clients import SYSTEMS, describe_client_error, without_userinfo
-from meshlab.model import LiveError, MeshlabError, extras
-from meshlab.model.sanitize import sanitize_text
+from meshlab.model import LiveError, MeshlabError
+from meshlab.model.environment import extras
+from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.model.snapshot import Coverage, Outcome, Record, Snapshot
 from meshlab.model.snapshot.kinds import get_reporting_system
 

@@ -13,9 +13,9 @@ from meshlab.importers.configs.kubernetes.controllers import PodSet
 from meshlab.importers.configs.kubernetes.nodes import is_not_ready
 from meshlab.importers.configs.kubernetes.objects import Index, has_name
 from meshlab.importers.configs.normalize import normalize_name
+from meshlab.model.assumptions.scope import ASSUMED, NODE_STATES, NODES, WORKLOADS
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.parsing.coercion import as_mappings, as_number, as_string, as_strings, dig
-from meshlab.model.sanitize import join_truncated
-from meshlab.model.scope import ASSUMED, NODE_STATES, NODES, WORKLOADS
 from meshlab.model.snapshot import Detail, Outcome, Record, Snapshot
 from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
 
@@ -42,7 +42,7 @@ def is_running_cluster(snapshot: Snapshot) -> bool:
 
 
 def coverage_gaps(index: Index, groups: list[PodSet]) -> tuple[str, ...]:
-    """Return a gap for each part of a running cluster that the snapshot lacks; see `meshlab.model.scope`."""
+    """Return a gap for each part of the cluster that the snapshot lacks; see `meshlab.model.assumptions.scope`."""
     snapshot = index.snapshot
     scheduled_pods = [pod for group in groups for pod in group.pods if pod.live and pod.node]
     workload_reasons = (

@@ -10,8 +10,8 @@ from meshlab.importers.configs.kubernetes.objects import Index
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.model.dependencies.edges import UNREAD_CONFIGURATION
 from meshlab.model.dependencies.services import ServiceResolver, selects
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.parsing.coercion import as_mappings, as_string, dig
-from meshlab.model.sanitize import join_truncated
 from meshlab.model.snapshot import Record
 from meshlab.model.snapshot.addresses import may_hold_address
 

@@ -17,7 +17,7 @@ from meshlab.importers.configs.normalize import normalize_address, normalize_lab
 from meshlab.importers.configs.places import REGION, ZONE, place_by_labels
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model import components
-from meshlab.model.observed import build_observed_markers
+from meshlab.model.assumptions.observed import build_observed_markers
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string
 from meshlab.model.snapshot import Detail, Record
 

@@ -25,8 +25,8 @@ from meshlab.importers.configs.normalize import (
     to_host_url,
 )
 from meshlab.model.components import FirewallRule
+from meshlab.model.components.settings import VXLAN_OVERHEAD_BYTES
 from meshlab.model.parsing.coercion import as_number
-from meshlab.model.settings import VXLAN_OVERHEAD_BYTES
 
 _IMAGE_VERSION_PATTERN = re.compile(r":v?(\d{1,4}\.\d{1,4}\.\d{1,4}(?:-[0-9A-Za-z.-]{1,40})?)(?:@|$)")
 _PLATFORM = re.compile(r"/([a-z][a-z-]*?)-installer(?:-secureboot)?/")

@@ -20,7 +20,7 @@ from meshlab.incident.collect.collectors.interface import (
 from meshlab.incident.collect.collectors.kubernetes import list_objects, require_body
 from meshlab.incident.collect.collectors.machines import TalosClientPool, get_machine_folder
 from meshlab.incident.collect.observe.probes import NoResponseError
-from meshlab.model import chain_replicas
+from meshlab.model.chains import replicas as chain_replicas
 from meshlab.model.components import Machine
 from meshlab.provision.manifests import vault
 

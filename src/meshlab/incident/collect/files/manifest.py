@@ -11,7 +11,7 @@ import orjson
 from meshlab.incident.collect.files.names import make_printable
 from meshlab.incident.collect.files.source import UnreadFile
 from meshlab.model.formats import check_document
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 
 FORMAT = "meshlab-collection-1"
 MANIFEST_PATTERN = re.compile(rb'\s*\{\s*"format":\s*"meshlab-collection-\d+"')

@@ -14,7 +14,7 @@ from meshlab.incident.collect.observe.api_client import ApiProbeClient, ApiProbe
 from meshlab.incident.collect.observe.probes import NoResponseError, ProbePathError, ProbeRefusedError
 from meshlab.live.chains import fetch_head, index_replica_pods
 from meshlab.live.errors import NoRouteError
-from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.profiles import CHAINS
 
 if TYPE_CHECKING:

@@ -13,8 +13,8 @@ from meshlab.incident.detect.chains.replicas import ReplicaHistory
 from meshlab.incident.detect.formatting import format_time_of_day, summarize_names
 from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding, get_fault_definition
 from meshlab.incident.detect.row_fields import get_float, get_int
-from meshlab.model.fork_readiness import find_fork_at
-from meshlab.model.replica_states import (
+from meshlab.model.chains.fork_readiness import find_fork_at
+from meshlab.model.chains.states import (
     MIN_LIMIT_S,
     STEADY_GROWTH,
     Reading,

@@ -26,9 +26,9 @@ from meshlab.incident.store.store import (
     read_joined_batches,
 )
 from meshlab.incident.store.templates import LogTemplate
-from meshlab.model.chain_replicas import NAMESPACE, list_replicas
+from meshlab.model.chains.replicas import NAMESPACE, list_replicas
+from meshlab.model.chains.states import MIN_LIMIT_S, Reading
 from meshlab.model.profiles import CHAINS
-from meshlab.model.replica_states import MIN_LIMIT_S, Reading
 from meshlab.model.snapshot import Record
 
 YOUNG_CHAIN_HEIGHT = 1_000_000

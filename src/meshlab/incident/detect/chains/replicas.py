@@ -11,10 +11,10 @@ from typing import Any
 
 from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.chains.readings import YOUNG_CHAIN_HEIGHT, ReplicaReadings
-from meshlab.model import replica_states
+from meshlab.model.chains import states as replica_states
+from meshlab.model.chains.states import MIN_LIMIT_S, Reading, ReplicaState, StateInterval
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import MAINNET
-from meshlab.model.replica_states import MIN_LIMIT_S, Reading, ReplicaState, StateInterval
 
 MAX_LAG_POINTS = 500
 MAX_SILENCE_S = 3600.0

@@ -8,8 +8,8 @@ from contextlib import contextmanager, suppress
 from meshlab.incident.parse.parsers.classifier import normalize_level
 from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord
 from meshlab.incident.parse.parsers.table import READERS
+from meshlab.model.environment.plugins import PLUGIN_ERRORS, Plugin, load_plugins, require_type
 from meshlab.model.errors import MeshlabError
-from meshlab.model.plugins import PLUGIN_ERRORS, Plugin, load_plugins, require_type
 
 
 class PluginError(ValueError):

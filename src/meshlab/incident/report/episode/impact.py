@@ -34,7 +34,7 @@ from meshlab.incident.report.from_logs.replicas import (
 from meshlab.incident.report.from_logs.summary import Summary, in_scope, seconds, selected
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import State, Topology
-from meshlab.model.replica_states import ReplicaState
+from meshlab.model.chains.states import ReplicaState
 from meshlab.model.states import SERVICES
 from meshlab.model.units import humanize_duration
 

@@ -22,7 +22,7 @@ from meshlab.incident.report.from_logs.summary import (
     selected,
 )
 from meshlab.incident.report.timeline import MAX_EARLIER_CHANGES
-from meshlab.model.replica_states import ReplicaState
+from meshlab.model.chains.states import ReplicaState
 
 BOOT_S = 120.0
 

@@ -13,7 +13,7 @@ from meshlab.incident.detect.chains.replicas import read_intervals
 from meshlab.incident.detect.formatting import format_time_of_day
 from meshlab.incident.report.from_logs.summary import Summary, Times, period
 from meshlab.incident.store.events import format_rfc3339
-from meshlab.model.replica_states import MIN_LIMIT_S, ReplicaState, StateInterval
+from meshlab.model.chains.states import MIN_LIMIT_S, ReplicaState, StateInterval
 from meshlab.model.units import humanize_duration
 
 History = Sequence[StateInterval]

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from meshlab.model.masking.text import MASK
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string
-from meshlab.model.sanitize import join_truncated
 from meshlab.model.snapshot.addresses import BARE_NAME_KEY, list_recorded_addresses
 from meshlab.model.snapshot.changes.fields import (
     RESTARTED_AT,

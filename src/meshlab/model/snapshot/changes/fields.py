@@ -9,8 +9,8 @@ from difflib import SequenceMatcher
 from typing import Any, NamedTuple
 
 from meshlab.model.masking.text import MASK
+from meshlab.model.messages.sanitize import cut_at_difference
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, dig
-from meshlab.model.sanitize import cut_at_difference
 from meshlab.model.snapshot.records import Record
 from meshlab.model.snapshot.revisions import get_pod_template
 

@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.parsing.coercion import as_mappings, as_number, as_string, as_strings
-from meshlab.model.sanitize import join_truncated
 from meshlab.model.snapshot.changes.fields import Difference
 from meshlab.model.snapshot.changes.interface import ObjectChange, build_kubectl
 from meshlab.model.snapshot.changes.outcomes import Outcomes, get_creation, get_event_time

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.parsing.coercion import as_mappings, as_number, as_string, as_strings
-from meshlab.model.sanitize import join_truncated
 from meshlab.model.snapshot.changes.fields import RESTARTED_AT, compare_templates, describe_differences
 from meshlab.model.snapshot.changes.interface import ObjectChange
 from meshlab.model.snapshot.changes.outcomes import Outcomes, get_creation

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.snapshot.changes.fields import RESTARTED_AT, Difference, flatten_template
 from meshlab.model.snapshot.changes.interface import build_kubectl
 from meshlab.model.snapshot.changes.outcomes import Outcomes, get_creation

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from meshlab.availability import availability_notes
 from meshlab.availability.exact.services import MINUTES_PER_YEAR
 from meshlab.availability.trees.restarts import is_restart
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.planning.explore.formatting import describe_summed_services
 from meshlab.planning.explore.measures import list_summed_services
 from meshlab.planning.report import formatting

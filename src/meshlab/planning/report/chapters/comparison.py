@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.planning.capacity import summarise_capacity
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers

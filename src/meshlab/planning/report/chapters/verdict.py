@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from meshlab.model.scope import NODE_STATES, NODES, compute_scope
+from meshlab.model.assumptions.scope import NODE_STATES, NODES, compute_scope
 from meshlab.model.tables.loading import load_growth_table
 from meshlab.planning.capacity.headroom import GROWTH
 from meshlab.planning.capacity.summary import find_shortfalls

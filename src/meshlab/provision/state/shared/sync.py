@@ -13,8 +13,8 @@ from meshlab.live.aws.bucket import Bucket, StoredObject
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.target import Target
 from meshlab.model import InputError
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.parsing import read_json
-from meshlab.model.sanitize import join_truncated
 from meshlab.provision.state.backups import keep_old_store
 from meshlab.provision.state.durable import replace_durably
 from meshlab.provision.state.journal import Fenced, JournalError

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live.chains import get_chain_role
-from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.parsing.coercion import dig
 from meshlab.provision.manifests.endpoints import EXTERNAL_SUFFIX, SOURCES_ANNOTATION, list_apis
 from meshlab.provision.systems.permissions import allow_kubernetes

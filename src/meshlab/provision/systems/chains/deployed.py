@@ -8,12 +8,12 @@ from typing import Any
 
 from meshlab.live.chains import get_pinned_machine
 from meshlab.model import MeshlabError, Workload
-from meshlab.model.chain_replicas import NAMESPACE, ChainReplica, list_replicas, name_replicas
+from meshlab.model.chains.replicas import NAMESPACE, ChainReplica, list_replicas, name_replicas
+from meshlab.model.hardware.volume_layout import DATA_VOLUME
 from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import KIND_LABELS, ROLE_LABEL, WORKLOAD_LABEL
 from meshlab.model.units import parse_kubernetes_quantity
-from meshlab.model.volume_layout import DATA_VOLUME
 from meshlab.provision.manifests.chains import REPLICA_LABEL, build_claim, build_stateful_set
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.state.ownership import OWNER_ANNOTATION

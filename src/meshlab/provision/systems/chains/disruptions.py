@@ -11,9 +11,9 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from meshlab.live.chains import read_head
-from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE
+from meshlab.model.messages.sanitize import join_names
 from meshlab.model.parsing.coercion import dig
-from meshlab.model.sanitize import join_names
 from meshlab.model.units import parse_kubernetes_quantity
 from meshlab.provision.plan.data_loss import format_consent
 from meshlab.provision.plan.field_diff import FieldDiff

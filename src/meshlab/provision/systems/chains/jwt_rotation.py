@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 
 from meshlab.live.secret import Secret
-from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.systems.chains.disruptions import GUARD_PERMISSIONS, wait_for_spares
 from meshlab.provision.systems.context import OperationContext

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from meshlab.model.chain_replicas import ChainReplica
+from meshlab.model.chains.replicas import ChainReplica
 from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles.deployment import MAINNET
 from meshlab.provision.manifests.chains import NETWORK_ANNOTATION, describe_network

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from meshlab.live.chains import ChainHead, read_head
 from meshlab.live.initial_data import ArchiveDownload, read_download
-from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.errors import LiveError
 from meshlab.model.units import humanize_duration
 from meshlab.provision.systems.chains.deployed import READ_PERMISSIONS, read_chains

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from meshlab.model.chain_replicas import NAMESPACE, as_designed
+from meshlab.model.chains.replicas import NAMESPACE, as_designed
 from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.manifests import chain_files

@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from meshlab.model import State
-from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.chains.recovery import SyncTime
+from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.profiles import CHAINS
-from meshlab.model.recovery import SyncTime
 from meshlab.parameters import Parameters
 from meshlab.provision.manifests import chains, probe
 from meshlab.provision.plan.builder import PlanBuilder

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from meshlab.live.chains import get_pinned_machine
 from meshlab.model import Topology, Workload
-from meshlab.model.recovery import estimate_recovery
+from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.chains.rollout import applies_replica, get_replica_and_workload

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from meshlab.model import State
-from meshlab.model.chain_replicas import ChainReplica
-from meshlab.model.recovery import estimate_recovery
+from meshlab.model.chains.recovery import estimate_recovery
+from meshlab.model.chains.replicas import ChainReplica
 from meshlab.model.units import humanize_duration
 from meshlab.provision.manifests import chain_files, chains
 from meshlab.provision.manifests.vault import Manifest

@@ -8,7 +8,7 @@ from dataclasses import replace
 from ipaddress import ip_network
 
 from meshlab.model import Workload
-from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles.deployment import MAINNET, WORKLOAD_LABEL
 from meshlab.provision.manifests import endpoints, policies

@@ -6,12 +6,13 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 
-from meshlab.model import Workload, chain_files
-from meshlab.model.chain_replicas import NAMESPACE, ChainReplica
-from meshlab.model.chain_settings import UnsupportedChainSettings
+from meshlab.model import Workload
+from meshlab.model.chains import files as chain_files
+from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
+from meshlab.model.chains.settings import UnsupportedChainSettings
+from meshlab.model.hardware.volume_layout import DATA_VOLUME
+from meshlab.model.messages.sanitize import join_names
 from meshlab.model.profiles import CHAINS
-from meshlab.model.sanitize import join_names
-from meshlab.model.volume_layout import DATA_VOLUME
 from meshlab.provision.manifests import chains
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.systems.chains import removal

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from meshlab.model.chain_replicas import NAMESPACE as CHAINS_NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE as CHAINS_NAMESPACE
 from meshlab.provision.systems.chains import addresses
 from meshlab.provision.systems.chains.pods import (
     POD_STATUS_PERMISSIONS,

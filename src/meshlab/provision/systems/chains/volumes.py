@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from meshlab.live.talos.resources import VOLUME_STATUS
 from meshlab.model import MeshlabError
-from meshlab.model.chain_replicas import NAMESPACE, ChainReplica, ReplicaVolume
+from meshlab.model.chains.replicas import NAMESPACE, ChainReplica, ReplicaVolume
+from meshlab.model.hardware.volume_layout import DATA_VOLUME
 from meshlab.model.units import humanize_bytes
-from meshlab.model.volume_layout import DATA_VOLUME
 from meshlab.provision.manifests import chains, storage
 from meshlab.provision.plan.builder import MIB, CannotPlan, PlanBuilder
 from meshlab.provision.systems.chains.deployed import get_deployed, list_planned_replicas

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
 from meshlab.live.chains import get_chain_role, get_pinned_machine
-from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.parsing.coercion import dig
 from meshlab.model.snapshot import Record, Snapshot
 from meshlab.model.snapshot.health import replica_counts

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.model.settings import VXLAN_OVERHEAD_BYTES
+from meshlab.model.components.settings import VXLAN_OVERHEAD_BYTES
 from meshlab.provision.manifests import probe
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.context import OperationContext

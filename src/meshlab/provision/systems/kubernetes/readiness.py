@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import asdict
 
 from meshlab.live.talos.resources import MACHINE_STATUS
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.snapshot import Record, Snapshot
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live.chains import index_replica_pods
-from meshlab.model.chain_replicas import NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import WORKLOAD_LABEL

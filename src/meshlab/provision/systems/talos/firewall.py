@@ -16,9 +16,9 @@ from itertools import pairwise
 from meshlab.live.talos.config_layout.key_paths import read_path
 from meshlab.live.talos.patch import Document, apply_patch_document
 from meshlab.model import FirewallRule, Machine, Topology
+from meshlab.model.components.settings import ETCD_METRICS_PORT
 from meshlab.model.dependencies.firewalls import opens_port
-from meshlab.model.reachability import API_PORT
-from meshlab.model.settings import ETCD_METRICS_PORT
+from meshlab.model.network.reachability import API_PORT
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems import ingress
 from meshlab.provision.systems.talos.patches.resolution import list_patch_documents

@@ -21,7 +21,7 @@ from meshlab.live.talos.extensions import (
 )
 from meshlab.live.talos.resources import PLATFORM_METADATA, SECURITY_STATE
 from meshlab.model import Machine, Topology
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.spec.talos_options import resolve_talos_options
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan

@@ -15,7 +15,7 @@ from typing import Any
 from meshlab.live.checks import CheckResult
 from meshlab.live.talos.disks import BlockDevice, Partition
 from meshlab.model import Disk, Machine, units
-from meshlab.model.volume_layout import PlacedVolume, place_volumes
+from meshlab.model.hardware.volume_layout import PlacedVolume, place_volumes
 from meshlab.provision.plan.builder import MIB, PlanBuilder
 from meshlab.provision.systems.talos.patches.resolution import resolve_patches
 

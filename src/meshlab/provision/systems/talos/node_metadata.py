@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 
 from meshlab.model import Machine, Topology
-from meshlab.model.observed import without_observed_values
+from meshlab.model.assumptions.observed import without_observed_values
 
 _RESERVED_LABEL_PATTERN = re.compile(r"(?:[^/]*\.)?(?:kubernetes|k8s)\.io/")
 _KUBELET_LABEL_PATTERN = re.compile(

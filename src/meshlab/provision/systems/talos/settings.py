@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from meshlab.live.registry_auth import read_logins
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.components import Versions
-from meshlab.model.settings import ETCD_METRICS_FLAGS, VXLAN_OVERHEAD_BYTES
+from meshlab.model.components.settings import ETCD_METRICS_FLAGS, VXLAN_OVERHEAD_BYTES
 from meshlab.provision.manifests.chains import CHAINS
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.systems.talos.configuration import parse_cluster_settings, parse_node_settings

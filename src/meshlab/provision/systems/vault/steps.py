@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.model import RaftGroup, State, Workload, chain_replicas
+from meshlab.model import RaftGroup, State, Workload
+from meshlab.model.chains import replicas as chain_replicas
 from meshlab.provision.manifests import kms_plugin, policies, storage, vault
 from meshlab.provision.manifests.vault_maintenance import AUDIT_FILE, VaultMaintenance
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder

@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator
 
 from meshlab.live.secret import Secret
-from meshlab.model.chain_replicas import NAMESPACE as CHAINS_NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE as CHAINS_NAMESPACE
 from meshlab.provision.manifests.vault import NAMESPACE as VAULT_NAMESPACE
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import VerificationResult, VerificationSubject

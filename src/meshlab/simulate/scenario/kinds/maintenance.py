@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from meshlab.model.components import Component, Host, Machine, MachineGroup, Site, Zone
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.topology import Topology
 from meshlab.simulate.scenario.kinds.interface import (
     Effects,

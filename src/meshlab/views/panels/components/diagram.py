@@ -12,7 +12,7 @@ import anywidget
 import traitlets
 
 from meshlab.model import State, Timeline, Topology
-from meshlab.model.sanitize import join_truncated, sanitize_text
+from meshlab.model.messages.sanitize import join_truncated, sanitize_text
 from meshlab.model.units import humanize_duration
 from meshlab.views.state_badges import STATE_SYMBOLS
 from meshlab.views.topology.dependencies import find_dependencies

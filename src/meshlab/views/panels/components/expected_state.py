@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from meshlab.model import State, Topology
-from meshlab.model.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_truncated
 from meshlab.provision.guard.plan_evaluation import find_uncreated_components
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.effects import resolve_components, resolve_effects

@@ -17,9 +17,9 @@ from meshlab.live.talos.config_schema.images import KUBERNETES_IMAGES, get_kuber
 from meshlab.live.talos.config_schema.minors import get_default_installer
 from meshlab.live.talos.patch import get_typed_value, is_deletion
 from meshlab.model import Machine, Topology
+from meshlab.model.assumptions.observed import without_observed_values
 from meshlab.model.components import is_specified
-from meshlab.model.observed import without_observed_values
-from meshlab.model.settings import ETCD_METRICS_FLAGS, VXLAN_OVERHEAD_BYTES
+from meshlab.model.components.settings import ETCD_METRICS_FLAGS, VXLAN_OVERHEAD_BYTES
 from meshlab.model.spec.talos_options import resolve_talos_options
 
 Predicate = Callable[[Any], bool]

@@ -13,7 +13,7 @@ from meshlab.live.talos.patch import Document, KeyPath, parse_documents
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import YAML_LIMITS, read_text, strip_positions
 from meshlab.model.spec.inline_patch import InlinePatch
-from meshlab.model.spec.source_map import YamlSourceMap
+from meshlab.model.spec.validation.source_map import YamlSourceMap
 
 VARIABLE_PATTERN = re.compile(r"\$\{env:(\w+)\}")
 _INCLUDING_FIELDS = (

@@ -1,0 +1,1 @@
+"""What a spec assumes or only observes, and how that limits the results of an analysis."""

@@ -1,0 +1,88 @@
+"""State what the results assume about platform software and volumes."""
+
+from __future__ import annotations
+
+from meshlab.model.assumptions.scope import ADMISSION, compute_scope
+from meshlab.model.components import Workload
+from meshlab.model.constraints import Volume
+from meshlab.model.messages.sanitize import join_truncated
+from meshlab.model.platform.platform import Platform, ServingGroup
+from meshlab.model.platform.pod_replacement import find_failover_blocker
+from meshlab.model.platform.profiles import NO_SOFTWARE, UNKNOWN_STATEFUL
+from meshlab.model.topology import Topology
+
+
+def list_platform_notes(topology: Topology) -> list[str]:
+    """Return one sentence for each profile's assumptions, with the workloads that they concern."""
+    platform = topology.platform
+    names_by_note: dict[tuple[str, str], dict[str, None]] = {}
+    for group in platform.groups:
+        text = "; ".join(_list_software_assumptions(platform, group))
+        subject = group.profile.name if group.profile else "unknown software"
+        names_by_note.setdefault((subject, text), {}).update(dict.fromkeys(m.name for m in group.members))
+    for workload in topology.all_workloads:
+        for volume in workload.claims:
+            if volume.type != "local":
+                text = "; ".join(_list_volume_assumptions(platform, workload, volume))
+                profile = platform.registry.find_driver(volume.driver)
+                subject = f"{profile.name if profile else volume.driver or volume.type} volumes"
+                names_by_note.setdefault((subject, text), {})[workload.name] = None
+    notes = [
+        f"For {join_truncated(names)} ({subject}): {text}."
+        for (subject, text), names in names_by_note.items()
+        if text
+    ]
+    if servers := [server.name for server in topology.platform.webhook_servers]:
+        notes.append(f"Fail-closed webhooks block new pods while these are down: {join_truncated(servers)}.")
+    if topology.applications:
+        notes += [f"Admission webhooks: {reason}." for reason in compute_scope(topology).reasons(ADMISSION)]
+    return notes
+
+
+def _list_software_assumptions(platform: Platform, group: ServingGroup) -> list[str]:
+    main = group.members[0]
+    profile = group.profile
+    if profile is None:
+        # One replica of a chain is known to be enough, and Vault has a Raft group.
+        is_stateful = main.controller == "statefulset" and main.claims and not main.is_managed
+        if is_stateful and group.replicas > 1 and group.min_ready == 1 and main.software != NO_SOFTWARE:
+            return ["any one pod is assumed to be enough; set `software` or `min-ready` if it is not"]
+        return []
+    assumptions = []
+    if profile.quorum != "one" and profile.name != UNKNOWN_STATEFUL and group.replicas > 1:
+        assumptions.append(
+            "all pods must be ready" if profile.quorum == "all" else "a majority of the pods must be ready"
+        )
+    if profile.note and (group.replicas > 1 or profile.dependents != "none"):
+        assumptions.append(profile.note)
+    if group.needs_promotion and not group.stated_leader:
+        assumptions.append("the first pod is assumed to be the primary; set `leader` to state it")
+    if group.needs_promotion and not platform.list_operators(group):
+        assumptions.append(f"no workload is a {profile.operator}, so the operator is assumed never to fail")
+    return assumptions
+
+
+def _list_volume_assumptions(platform: Platform, workload: Workload, volume: Volume) -> list[str]:
+    profile = platform.registry.find_driver(volume.driver)
+    if profile is None:
+        if volume.driver:
+            return [f"the driver has no profile, so its volumes count as `{volume.type}` and it never fails"]
+        if volume.type == "network" and not find_failover_blocker(workload):
+            return [
+                "network volumes are assumed to need no detach, like NFS",
+                "set `volume: attached` for a ReadWriteOnce block volume, which stays attached to a failed node",
+            ]
+        return []
+    assumptions = [profile.note] if profile.note else []
+    if storage := platform.find_storage(volume):
+        assumptions.append(
+            f"the nodes that hold each volume's replicas are not known, so the loss of any "
+            f"{storage.tolerated_nodes + 1} of the {len(storage.nodes)} storage nodes is assumed to block it"
+            + (", unless another zone keeps a replica" if storage.tolerated_zones else "")
+        )
+    missing = [name for name in profile.needs if not platform.find_groups(name)]
+    if not storage:
+        missing += profile.stored_on
+    if missing:
+        assumptions.append(f"the spec has no {' or '.join(missing)} pods, so they are assumed never to fail")
+    return assumptions

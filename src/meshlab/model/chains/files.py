@@ -1,0 +1,58 @@
+"""How the files of a chain replica are stored in a ConfigMap, and which files cannot be."""
+
+from __future__ import annotations
+
+import gzip
+from collections.abc import Mapping
+from pathlib import PurePath
+
+from meshlab.model.chains.replicas import ChainReplica
+from meshlab.model.chains.settings import UnsupportedChainSettings
+from meshlab.model.messages.sanitize import join_truncated
+
+_MAX_CONFIG_MAP_BYTES = 2**20
+_MAX_PLAIN_BYTES = 128 * 1024
+"""Larger files are compressed. `kubectl apply` copies an object into an annotation, which is limited to 256 KiB."""
+
+
+def require_deployable(replica: ChainReplica) -> None:
+    """Raise `UnsupportedChainSettings` if a replica cannot be configured, or its files do not suit a ConfigMap."""
+    name = replica.workload.name
+    if (size := sum(map(len, list_stored_files(replica).values()))) > _MAX_CONFIG_MAP_BYTES:
+        raise UnsupportedChainSettings(
+            f"{name}: `files` take {size / 2**20:.1f} MiB even when compressed, but a ConfigMap holds 1 MiB: put the"
+            " largest into the client's image"
+        )
+    for file in replica.workload.files:
+        if numbers := _find_secret_lines(decode_text(replica.files[PurePath(file).name]) or ""):
+            raise UnsupportedChainSettings(
+                f"{name}: {file} seems to hold a secret, but `files` are stored in plans, exports and a ConfigMap."
+                f" Delete these lines: {join_truncated(numbers, 8)}"
+            )
+
+
+def _find_secret_lines(text: str) -> list[str]:
+    from meshlab.model.masking.text import mask_text
+
+    lines = zip(text.splitlines(), mask_text(text).splitlines(), strict=False)
+    return [str(number) for number, (line, masked) in enumerate(lines, 1) if line != masked]
+
+
+def is_compressed(replica: ChainReplica) -> bool:
+    """Return whether a replica's files are stored with gzip."""
+    return sum(map(len, replica.files.values())) > _MAX_PLAIN_BYTES
+
+
+def list_stored_files(replica: ChainReplica) -> Mapping[str, bytes]:
+    """Return the content of a replica's ConfigMap, by file name."""
+    if not is_compressed(replica):
+        return replica.files
+    return {name: gzip.compress(content, compresslevel=6, mtime=0) for name, content in replica.files.items()}
+
+
+def decode_text(content: bytes) -> str | None:
+    """Return a file's text; None if it is not UTF-8 text."""
+    try:
+        return None if b"\0" in content else content.decode()
+    except UnicodeDecodeError:
+        return None

@@ -1,0 +1,312 @@
+"""The requests to a chain, and how many replicas they keep busy.
+
+Requests are spread evenly over the replicas that serve, so those of a lost, stale or restarting replica move to the
+others. A "load" of 1.0 means that these are full. A replica's limit is stated, or follows from measured CPU use:
+the daily low is what following the chain needs, and the rest serves requests.
+"""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, date, datetime
+from statistics import NormalDist
+from typing import NamedTuple
+
+from meshlab.model.chains.replicas import get_pod_limit
+from meshlab.model.components.workload import Workload
+from meshlab.model.distribution import Distribution
+from meshlab.model.environment.clock import today
+from meshlab.model.errors import InputError
+from meshlab.model.inputs import Measurement
+from meshlab.model.messages.sanitize import join_truncated
+from meshlab.model.tables.clients import RowSelector
+from meshlab.model.tables.loading import UNIT_SCALE, load_growth_table
+from meshlab.model.topology import Topology
+
+FULL = 1 + 1e-9
+"""A higher load is an overload. The epsilon absorbs floating-point error."""
+_MIN_SERVING_SHARE = 0.2
+"""If CPU use varies by less than this share of its peak, it does not show what the requests need."""
+
+
+class Ramp(NamedTuple):
+    """An amount and its growth per day."""
+
+    level: float = 0.0
+    daily_growth: float = 0.0
+
+    def after(self, days: float) -> float:
+        """Return the amount after some days. It never shrinks."""
+        return self.level + max(self.daily_growth, 0.0) * days
+
+
+@dataclass(frozen=True)
+class ChainLoad:
+    """The peak demand on one chain, from a day on. An amount of 0 is unknown.
+
+    Attributes
+    ----------
+    rate, limit
+        The requests per second to all replicas together, and those that one replica can serve.
+    serving_cores, following_cores, cores
+        The measured CPU for the requests of all replicas, that for following the chain in each, and each one's limit.
+    steps
+        The day and the factor of each demand step.
+    peak_cores
+        The measured CPU of all replicas together, even if it does not show what the requests need.
+    """
+
+    workload: Workload
+    rate: Ramp = Ramp()
+    limit: float = 0.0
+    serving_cores: Ramp = Ramp()
+    following_cores: Ramp = Ramp()
+    cores: float = 0.0
+    steps: tuple[tuple[int, float], ...] = ()
+    start_day: int = 0
+    peak_cores: float = 0.0
+
+    @property
+    def is_known(self) -> bool:
+        """Whether there is both a demand and a limit."""
+        return bool((self.rate.level and self.limit) or self.serving_cores.level)
+
+    @property
+    def needs_spare(self) -> bool:
+        """Whether N+1 covers the requests. CPU measurements alone do not ask for a second replica."""
+        return self.is_known and (self.workload.replicas > 1 or bool(self.rate.level and self.limit))
+
+    @property
+    def is_planned(self) -> bool:
+        """Whether capacity plans size the chain for its requests."""
+        return self.needs_spare or (self.is_known and bool(self.steps or self.rate.daily_growth))
+
+    @property
+    def grows(self) -> bool:
+        """Whether the demand is known, and rises."""
+        return self.is_known and bool(self.steps or self.rate.daily_growth or self.serving_cores.daily_growth)
+
+    @property
+    def replica_limit(self) -> float | None:
+        """The requests per second that fill one replica, as stated or as its CPU use implies."""
+        busy = self.count_busy_replicas()
+        return self.get_rate() / busy if busy and self.get_rate() else self.limit or None
+
+    def _get_scale(self, days: float) -> float:
+        return math.prod(scale for day, scale in self.steps if day <= days) * (days >= self.start_day)
+
+    def get_rate(self, days: float = 0) -> float:
+        """Return the peak requests per second after some days."""
+        return self.rate.after(days) * self._get_scale(days)
+
+    def get_needed_cores(self, serving: int, days: float = 0) -> float:
+        """Return the cores that each of `serving` replicas needs at the peak."""
+        return (
+            self.following_cores.after(days)
+            + self.serving_cores.after(days) * self._get_scale(days) / serving
+        )
+
+    def count_busy_replicas(self, days: float = 0) -> float | None:
+        """Return how many replicas the peak fills after some days, by requests or by CPU; None if that is unknown."""
+        if not self.is_known:
+            return None
+        by_requests = self.get_rate(days) / self.limit if self.limit else 0.0
+        serving_cores = self.serving_cores.after(days) * self._get_scale(days)
+        if not serving_cores:
+            return by_requests
+        spare_cores = self.cores - self.following_cores.after(days)
+        return max(by_requests, serving_cores / spare_cores if spare_cores > 0 else math.inf)
+
+    def get_load(self, serving: int, days: float = 0) -> float | None:
+        """Return the load of `serving` replicas: None if it is unknown, and infinite without a replica."""
+        busy = self.count_busy_replicas(days)
+        return busy and (busy / serving if serving else math.inf)
+
+    def is_overloaded(self, serving: int, days: float = 0) -> bool:
+        """Return whether the peak is known to exceed what `serving` replicas can serve."""
+        return (self.get_load(serving, days) or 0.0) > FULL
+
+    def find_overload_day(self, serving: int, last_day: int) -> int | None:
+        """Return the first day on which `serving` replicas are overloaded; None if that is after `last_day`."""
+        days = bisect_left(range(last_day + 1), True, key=lambda days: self.is_overloaded(serving, days))
+        return days if days <= last_day else None
+
+    def describe(self, serving: int, days: float = 0) -> str:
+        """Return the load of at least one replica as a phrase. The load must be known."""
+        replicas = f"{serving} replica{'s' if serving > 1 else ''}"
+        load = self.get_load(serving, days) or 0.0
+        if self.limit and math.isclose(load, self.get_rate(days) / self.limit / serving):
+            return (
+                f"{self.get_rate(days):,.0f} requests per second are {load:.0%} of what {replicas} can serve"
+            )
+        needed = self.get_needed_cores(serving, days)
+        return f"at the peak, {replicas} would {'each ' * (serving > 1)}need {needed:.3g} of {self.cores:.3g} cores"
+
+
+def build_chain_load(
+    topology: Topology,
+    workload: Workload,
+    day: date | None = None,
+    quantile: float = 0.5,
+    growth: float = 1.0,
+) -> ChainLoad:
+    """Return a chain's demand from `day` (default: today) on.
+
+    Growth rates are taken at `quantile` of their distributions, and multiplied by `growth`.
+    """
+    if not workload.is_blockchain:
+        return ChainLoad(workload)
+    day = day or today()
+    machine_cores = (topology.machine(name).cores for name in workload.machines)
+    cores = get_pod_limit(workload, "cores") or min(machine_cores, default=0)
+    series = _list_cpu_series(topology, workload) if cores and topology.inputs.measurements else []
+    serving, following = _split_cpu_use(series, day, quantile)
+    rate, relative_growth = workload.requests_per_second, 0.0
+    if workload.max_requests_per_second or serving.level or topology.inputs.tables:
+        # A stored design may have lost its tables. `ChainShortages` reports that, and capacity plans raise it.
+        with suppress(InputError):
+            rate, relative_growth = _read_rate(topology, workload, day, quantile)
+    steps = (
+        (_count_days(day, step.at), step.scale)
+        for step in topology.demand
+        if step.scale > 1 and (not step.workloads or {workload.name, workload.part_of} & set(step.workloads))
+    )
+    return ChainLoad(
+        workload,
+        Ramp(rate, growth * rate * relative_growth),
+        workload.max_requests_per_second,
+        Ramp(serving.level, growth * max(serving.daily_growth, serving.level * relative_growth)),
+        Ramp(following.level, growth * following.daily_growth),
+        cores,
+        tuple(steps),
+        _count_days(day, workload.starts),
+        sum(measurement.trend.level for measurement in series),
+    )
+
+
+def _count_days(day: date, iso_date: str) -> int:
+    return max((date.fromisoformat(iso_date) - day).days, 0) if iso_date else 0
+
+
+def _read_rate(topology: Topology, workload: Workload, day: date, quantile: float) -> tuple[float, float]:
+    """Return the larger of the stated and the measured peak rate, and its daily growth as a fraction."""
+    table = load_growth_table(topology)
+    selector = RowSelector(workload.name, workload.role)
+    relative_growth = sum(
+        UNIT_SCALE[row.unit]
+        * (
+            Distribution.triangular(row.low, row.mid, row.high).quantile(quantile)
+            if row.low < row.high
+            else row.mid
+        )
+        for _, row in selector.select_rows(table, "requests-growth")
+    )
+    # A total belongs to one workload, so another of the same role does not inherit it.
+    measured = sum(
+        row.mid * (1 + relative_growth * max((day - (row.day or day)).days, 0))
+        for _, row in RowSelector(workload.name).select_rows(table, "requests")
+    )
+    return max(workload.requests_per_second, measured), relative_growth
+
+
+def _split_cpu_use(series: Sequence[Measurement], day: date, quantile: float) -> tuple[Ramp, Ramp]:
+    """Return the cores that serve all requests at the peak, and those with which one replica follows the chain."""
+    peak = sum(measurement.trend.level for measurement in series)
+    serving_share = 1 - sum(measurement.trough for measurement in series) / peak if peak else 0.0
+    if serving_share < _MIN_SERVING_SHARE:
+        return Ramp(), Ramp()
+    score = NormalDist().inv_cdf(quantile) / NormalDist().inv_cdf(0.95)
+    level = slope = 0.0
+    for trend in (measurement.trend for measurement in series):
+        daily_growth = max(trend.slope + score * trend.slope_margin, 0.0)
+        age_days = max((day - datetime.fromtimestamp(trend.end, UTC).date()).days, 0)
+        level += max(trend.level + score * trend.level_margin, 0.0) + daily_growth * age_days
+        slope += daily_growth
+    following_share = (1 - serving_share) / sum(measurement.measured_pods for measurement in series)
+    return (
+        Ramp(level * serving_share, slope * serving_share),
+        Ramp(level * following_share, slope * following_share),
+    )
+
+
+def _list_cpu_series(topology: Topology, workload: Workload) -> list[Measurement]:
+    """Return the chain's own series, or those of its nodes if it has them to itself. Each must span a day."""
+    from meshlab.model.scheduling import place
+
+    series = {m.subject: m for m in topology.inputs.measurements if m.resource == "cores" and m.measured_pods}
+    if workload.name in series:
+        return [series[workload.name]]
+    measured_machines = frozenset().union(*{m.spec_machines for m in series.values()})
+    machines = [name for name in dict.fromkeys(workload.machines) if name in measured_machines]
+    if not all(name in series and topology.machine(name).role == "worker" for name in machines):
+        return []
+    neighbours = {name for machine in machines for name in place(topology).pods_on(machine)} - {workload.name}
+    if any(topology.workload(name).controller not in ("daemonset", "static") for name in neighbours):
+        return []
+    return [series[name] for name in machines]
+
+
+def list_ready_machines(topology: Topology, workload: Workload) -> list[str]:
+    """Return the machine of each replica, except for those that the spec states to be down."""
+    unready = workload.unready_replicas
+    pods = enumerate(workload.bound)
+    return [
+        name for pod, name in pods if name and pod not in unready and not topology.machine(name).not_ready
+    ]
+
+
+def find_worst_loss(
+    topology: Topology, workload: Workload, domains: Sequence[str] | None = None
+) -> tuple[int, str, str]:
+    """Return the fewest replicas that one loss leaves, and the kind and the name of that loss.
+
+    The loss of a host, zone or site that has all replicas is an outage that no spare capacity helps; it is left out.
+    """
+    from meshlab.model.scheduling.redundancy import DOMAINS, group_by_domain
+
+    pods = Counter(list_ready_machines(topology, workload))
+    total = pods.total() or workload.replicas
+    worst = (total, "", "") if pods else (max(total - 1, 0), "", "")
+    for (domain, name), machines in group_by_domain(topology, domains or DOMAINS).items():
+        remaining = total - sum(pods[machine] for machine in machines)
+        if remaining < worst[0] and (remaining or domain == "node"):
+            worst = remaining, domain, name
+    return worst
+
+
+def compute_load_after_loss(
+    topology: Topology, workload: Workload, *, days: float = 0, day: date | None = None
+) -> float | None:
+    """Return a chain's peak load after its worst single loss, `days` after `day` (default: today), at median growth.
+
+    1.0 is full. The load is None if it is unknown, and infinite if the chain has one replica.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> cluster = meshlab.load("hardened").update("tron", requests_per_second=300, max_requests_per_second=400)
+    >>> [compute_load_after_loss(cluster, cluster.workload(name)) for name in ("tron", "solana")]
+    [0.75, None]
+    """
+    load = build_chain_load(topology, workload, day)
+    return load.get_load(find_worst_loss(topology, workload)[0], days) if load.is_known else None
+
+
+def describe_unknown_loads(loads: Sequence[ChainLoad], *, only_limits: bool = False) -> str:
+    """Return which chains lack a demand or a limit, and how to get them; empty if there are none."""
+    unknown = [load for load in loads if not (load.replica_limit if only_limits else load.is_known)]
+    if not unknown:
+        return ""
+    keys = ["`requests-per-second` to the peak rate"] * (
+        not only_limits and any(not load.rate.level for load in unknown)
+    )
+    keys += ["`max-requests-per-second` to one replica's limit"] * any(not load.limit for load in unknown)
+    return (
+        f"The request capacity of {join_truncated([load.workload.name for load in unknown])} is unknown: set "
+        f"{' and '.join(keys)} (to measure {'them' if len(keys) > 1 else 'it'}, see docs/chains.md#request-capacity)"
+    )

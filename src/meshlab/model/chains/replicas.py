@@ -1,0 +1,321 @@
+"""The one description of a chain replica. Analyses read it, and the manifests are built from it.
+
+A replica is one node of a blockchain: a StatefulSet with one pod, pinned to the machine that has its data. Its role
+and machine identify it. Its "head" is its latest block.
+"""
+
+from __future__ import annotations
+
+import csv
+import hashlib
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
+from functools import cache, cached_property
+from ipaddress import ip_address, ip_network
+from pathlib import Path
+from typing import Any
+
+from meshlab.model.chains.settings import NodeConfiguration, configure_node, get_network
+from meshlab.model.components import Disk, Versions, Workload, is_specified
+from meshlab.model.components.settings import Monitoring
+from meshlab.model.constraints import Container, DisruptionBudget
+from meshlab.model.data_files import data_file, read_bundled_csv
+from meshlab.model.hardware.volume_layout import DATA_VOLUME, place_volumes
+from meshlab.model.profiles import CHAINS
+from meshlab.model.profiles.deployment import CHAIN_NAMESPACE, PRIVATE_NETWORK, ApiPort, ChainDeployment
+from meshlab.model.topology import Topology
+
+NAMESPACE = CHAIN_NAMESPACE
+MAX_NAME_LENGTH = 52
+"""A StatefulSet with a longer name cannot create pods, because their revision label would exceed 63 characters."""
+_MIB = 2**20
+_DEFAULT_CORES = 0.1
+_DEFAULT_MEMORY_MIB = 256
+_LOCAL_RANGES = (
+    "10.0.0.0/8",
+    "100.64.0.0/10",
+    "127.0.0.0/8",
+    "169.254.0.0/16",
+    "172.16.0.0/12",
+    "192.168.0.0/16",
+)
+
+
+@dataclass(frozen=True)
+class ReplicaVolume:
+    """A persistent volume of `size` bytes, which is the `DATA_VOLUME` or one of the `extra-volumes`.
+
+    Attributes
+    ----------
+    user_volume
+        The name of its Talos user volume, and of its folder on the node.
+    disk
+        The disk that holds it; None if the machine lists none, or if a StorageClass provides the volume.
+    """
+
+    name: str
+    size: float
+    user_volume: str
+    disk: Disk | None = None
+
+    @property
+    def mount_path(self) -> str:
+        return "/data" if self.name == DATA_VOLUME else f"/volumes/{self.name}"
+
+
+@dataclass(frozen=True)
+class ChainReplica:
+    """One replica of a chain workload, as meshlab deploys it. `name` is that of its StatefulSet.
+
+    Attributes
+    ----------
+    address
+        The IPv4 address at which peers can reach its machine; empty if the spec has none.
+    spec_folder
+        The folder to which the workload's `files` are relative.
+    """
+
+    workload: Workload
+    name: str
+    machine: str
+    volumes: tuple[ReplicaVolume, ...]
+    address: str = ""
+    spec_folder: Path = Path()
+    versions: Versions = Versions()
+    monitoring: Monitoring | None = None
+
+    @property
+    def role(self) -> str:
+        return self.workload.role
+
+    @property
+    def pod(self) -> str:
+        return f"{self.name}-0"
+
+    @property
+    def deployment(self) -> ChainDeployment:
+        """The commands, ports and probes of its clients."""
+        return CHAINS[self.role].deployment
+
+    @property
+    def network(self) -> str:
+        return get_network(self.workload)
+
+    @cached_property
+    def configuration(self) -> NodeConfiguration:
+        """Its clients' settings. This reads the workload's files; for the errors, see `configure_node`."""
+        volume_options = {
+            client.name: {
+                client.volume_options[volume.name]: volume.mount_path
+                for volume in self.volumes
+                if volume.name in client.volume_options
+            }
+            for client in self.deployment.containers
+        }
+        return configure_node(
+            self.workload,
+            self.spec_folder,
+            self.address,
+            volume_options,
+            serves_metrics=bool(self.monitoring),
+        )
+
+    @property
+    def arguments(self) -> Mapping[str, tuple[str, ...]]:
+        return self.configuration.arguments
+
+    @property
+    def files(self) -> Mapping[str, bytes]:
+        return self.configuration.files
+
+    @property
+    def endpoints(self) -> tuple[ApiPort, ...]:
+        return self.configuration.endpoints
+
+    @property
+    def user(self) -> int:
+        """The ID of the user and group that run its clients."""
+        stated = self.workload.run_as_user
+        return self.deployment.user if stated is None else stated
+
+    @property
+    def containers(self) -> tuple[Container, ...]:
+        return list_containers(self.workload)
+
+    @property
+    def tolerations(self) -> tuple[str, ...]:
+        return as_designed(self.workload).pod_tolerations
+
+    @property
+    def budget(self) -> DisruptionBudget | None:
+        """The disruption budget that it shares with the other replicas."""
+        return as_designed(self.workload).budget
+
+    @property
+    def max_head_age_s(self) -> int:
+        return get_max_head_age_s(self.role)
+
+    @property
+    def grace_s(self) -> int:
+        """The termination grace period."""
+        return get_grace_s(self.workload)
+
+    def get_claim(self, volume: ReplicaVolume) -> str:
+        """Return the name of a volume's PersistentVolumeClaim."""
+        return f"{volume.name}-{self.pod}"
+
+
+def as_designed(workload: Workload) -> Workload:
+    """Return a chain as meshlab deploys it, even if it was imported with other pods."""
+    return replace(workload, object="")
+
+
+def list_replicas(
+    topology: Topology, workload: Workload, names: Mapping[str, str] | None = None
+) -> tuple[ChainReplica, ...]:
+    """Return the replicas of a chain workload. `names` has their names by machine; by default, the spec's.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> cluster = meshlab.load("hardened").topology
+    >>> [(replica.pod, replica.machine) for replica in list_replicas(cluster, cluster.workload("tron"))]
+    [('tron-0-0', 'worker-3'), ('tron-1-0', 'worker-6')]
+    """
+    names = names or name_replicas(workload)
+    return tuple(
+        ChainReplica(
+            workload,
+            names[machine],
+            machine,
+            _list_volumes(topology, workload, machine),
+            _find_peer_address(topology, workload, machine),
+            get_files_folder(topology),
+            topology.versions,
+            topology.monitoring,
+        )
+        for machine in dict.fromkeys(workload.machines)
+    )
+
+
+def get_files_folder(topology: Topology) -> Path:
+    """Return the folder to which `files` are relative: the spec's, or the working directory for a bundled spec."""
+    folder = Path(topology.origin).parent
+    return Path() if folder == data_file("reference.yaml").parent else folder
+
+
+def _find_peer_address(topology: Topology, workload: Workload, name: str) -> str:
+    """Return a machine's first public address, or its first address of any kind for a private network."""
+    if name not in topology:
+        return ""
+    machine = topology.machine(name)
+    stated = (machine.address if is_specified(machine, "address") else "", *machine.other_addresses)
+    addresses = [address for address in map(ip_address, filter(None, stated)) if address.version == 4]
+    if workload.chain_network != PRIVATE_NETWORK:
+        addresses = [
+            item for item in addresses if not any(item in ip_network(local) for local in _LOCAL_RANGES)
+        ]
+    return str(addresses[0]) if addresses else ""
+
+
+def _list_volumes(topology: Topology, workload: Workload, machine: str) -> tuple[ReplicaVolume, ...]:
+    is_local = machine in topology and not workload.storage_class
+    placed = place_volumes(topology.machine(machine), topology.workloads) if is_local else {}
+    return tuple(
+        ReplicaVolume(
+            name.removeprefix(workload.role).removeprefix("-") or DATA_VOLUME,
+            size,
+            name,
+            placed[name].disk if name in placed else None,
+        )
+        for name, size in workload.volumes.items()
+    )
+
+
+def list_containers(workload: Workload) -> tuple[Container, ...]:
+    """Return the containers of a replica. Limits equal requests, so a replica cannot use its machine's spare memory."""
+    memory_mib = int(workload.memory / _MIB) or _DEFAULT_MEMORY_MIB
+    containers = []
+    for client in CHAINS[workload.role].deployment.containers:
+        cores = int((workload.cores or _DEFAULT_CORES) * client.resource_fraction * 1000) / 1000
+        memory = int(memory_mib * client.resource_fraction) * _MIB
+        containers.append(Container(client.name, cores, memory, cpu_limit=cores, memory_limit=memory))
+    return tuple(containers)
+
+
+def get_pod_limit(workload: Workload, resource: str) -> float:
+    """Return a chain pod's limit on ``cores`` or ``memory``; 0 if it has none, or if the spec does not size it."""
+    if not workload.is_blockchain or not getattr(workload, resource):
+        return 0.0
+    containers = list_containers(workload) if workload.is_designed_chain else workload.containers
+    limits = [container.get_limit(resource) for container in containers if container.type == "app"]
+    return round(sum(limits), 3) if all(limits) else 0.0
+
+
+def resize_pod(workload: Workload, resource: str, amount: float) -> Workload:
+    """Return a chain whose pods request `amount` of ``cores`` or ``memory``. Imported limits follow."""
+    limit = get_pod_limit(workload, resource)
+    limit_field = "cpu_limit" if resource == "cores" else "memory_limit"
+    containers = []
+    for container in workload.containers:
+        if limit and container.type == "app":
+            share = amount * container.get_limit(resource) / limit
+            sizes: dict[str, Any] = dict.fromkeys((resource, limit_field), round(share, 3))
+            container = replace(container, **sizes)
+        containers.append(container)
+    request: dict[str, Any] = {resource: amount}
+    return replace(workload, containers=tuple(containers), **request)
+
+
+def get_grace_s(workload: Workload) -> int:
+    """Return the termination grace period of a chain's pods."""
+    return int(workload.grace_period) or CHAINS[workload.role].deployment.grace_s
+
+
+@cache
+def get_max_head_age_s(role: str) -> int:
+    """Return the head age at which a replica stops serving: its parameter ``health-limit``, in seconds.
+
+    A client's own sync status is not used, because an isolated node reports that it is synced.
+    """
+    rows = csv.reader(read_bundled_csv("parameters.csv").splitlines())
+    value = next(row[1] for row in rows if row[:1] == [f"{role}.health-limit"])
+    return round(float(value.removeprefix("constant")) * CHAINS[role].block_interval)
+
+
+def name_replicas(
+    workload: Workload, deployed: Mapping[str, str] | None = None, taken: Collection[str] = ()
+) -> dict[str, str]:
+    """Return the name of each replica by machine.
+
+    Parameters
+    ----------
+    deployed
+        The names of the replicas that exist, by machine. They are kept, whatever the spec says.
+    taken
+        The names of all replicas that exist, of any chain. A new replica gets none of them.
+    """
+    deployed = deployed or {}
+    stated = dict(workload.replica_names)
+    machines = list(dict.fromkeys(workload.machines))
+    if not stated:
+        numbered = {machine: f"{workload.name}-{number}" for number, machine in enumerate(machines)}
+        stated = numbered if len(machines) > 1 else dict.fromkeys(machines, workload.name)
+    used = {*taken, *deployed.values()}
+    names = {}
+    for machine in machines:
+        name = deployed.get(machine) or stated.get(machine)
+        if name is None or (machine not in deployed and name in used):
+            name = _name_after_machine(workload, machine, {*used, *stated.values()})
+        names[machine] = name
+        used.add(name)
+    return names
+
+
+def _name_after_machine(workload: Workload, machine: str, used: Collection[str]) -> str:
+    name = f"{workload.name}-{machine}"
+    if name not in used and len(name) <= MAX_NAME_LENGTH and re.fullmatch(r"[a-z0-9-]+", name):
+        return name
+    digest = hashlib.sha256(name.encode()).hexdigest()[:6]
+    return f"{re.sub(r'[^a-z0-9]+', '-', name.lower())[: MAX_NAME_LENGTH - 7].strip('-')}-{digest}"

@@ -1,0 +1,217 @@
+"""Combine a chain's defaults with the network, mode, arguments and files that a spec states."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from meshlab.model.components.workload import Workload
+from meshlab.model.errors import MeshlabError
+from meshlab.model.messages.sanitize import join_names
+from meshlab.model.messages.suggestions import suggest_names
+from meshlab.model.parsing.files import read_bytes
+from meshlab.model.parsing.limits import Limits
+from meshlab.model.profiles import CHAINS, MAIN_NETWORKS
+from meshlab.model.profiles.deployment import (
+    FILES_PATH,
+    MAINNET,
+    ApiPort,
+    ChainContainer,
+    ChainDeployment,
+    NodeSettings,
+)
+from meshlab.model.profiles.options import (
+    Options,
+    OptionValue,
+    format_options,
+    list_values,
+    merge_options,
+    parse_options,
+)
+
+_FILE_LIMITS = Limits(size=32 * 2.0**20)
+_OTHER_ARCHIVE_SUFFIXES = (".lz4", ".xz", ".bz2", ".zip", ".7z")
+
+
+class UnsupportedChainSettings(MeshlabError):
+    """A chain workload can be analysed as it is, but meshlab cannot deploy it."""
+
+
+class UnsupportedClient(UnsupportedChainSettings):
+    """The workload's client or mode is one that capacity planning knows, but that meshlab does not deploy."""
+
+
+@dataclass(frozen=True)
+class NodeConfiguration:
+    """What the clients of one replica run with.
+
+    Attributes
+    ----------
+    arguments
+        By container. Kubernetes expands the variables in the defaults; the user's values are escaped.
+    files
+        By base name, the user's files and the generated ones.
+    endpoints
+        The ordinary APIs that the arguments enable. The RPC port is first.
+    network_id
+        What tells one private network from another; empty for a public one.
+    notes
+        Why the node may not work, each with its remedy.
+    """
+
+    arguments: Mapping[str, tuple[str, ...]]
+    files: Mapping[str, bytes]
+    endpoints: tuple[ApiPort, ...]
+    network_id: str = ""
+    notes: tuple[str, ...] = ()
+
+
+def get_network(workload: Workload) -> str:
+    """Return the name of a chain's network. All spellings of the main one give `MAINNET`."""
+    return MAINNET if workload.chain_network in MAIN_NETWORKS else workload.chain_network
+
+
+def get_stated_options(workload: Workload, client: ChainContainer) -> Options:
+    """Return the options that the spec states for one of a chain's clients."""
+    return dict(workload.consensus_args if client.image else workload.args)
+
+
+def configure_node(
+    workload: Workload,
+    folder: Path,
+    address: str = "",
+    volume_options: Mapping[str, Options] | None = None,
+    *,
+    serves_metrics: bool = False,
+) -> NodeConfiguration:
+    """Return the configuration of a replica. `folder` is that of the spec, and `address` the one to advertise.
+
+    Raises
+    ------
+    UnsupportedChainSettings
+        The client, network or mode is not supported, or the settings cannot work together.
+    InputError
+        One of the workload's `files` cannot be read.
+    """
+    from meshlab.model.tables.image_names import parse_image_version
+
+    deployment = CHAINS[workload.role].deployment
+    stated = {client.name: get_stated_options(workload, client) for client in deployment.containers}
+    files = {
+        Path(name).name: read_bytes(folder / Path(name).expanduser(), _FILE_LIMITS) for name in workload.files
+    }
+    settings = NodeSettings(
+        get_network(workload),
+        workload.mode or deployment.mode,
+        files,
+        stated,
+        address,
+        has_initial_data=workload.initial_data is not None,
+        version=parse_image_version(workload.image),
+        serves_metrics=serves_metrics,
+    )
+    _require_supported_client(workload, deployment, settings.mode)
+    try:
+        _require_supported_network(workload, deployment, settings.network)
+        _require_supported_archive(workload, deployment)
+        defaults = deployment.configure(settings)
+        if taken := sorted(defaults.files.keys() & files.keys()):
+            raise ValueError(f"meshlab generates a file named {taken[0]}: rename yours")
+    except ValueError as error:
+        raise UnsupportedChainSettings(f"{workload.name}: {error}") from None
+    arguments = {}
+    notes = list(defaults.notes)
+    endpoints = [ApiPort("rpc", deployment.port, "http")]
+    for client in deployment.containers:
+        options = merge_options(
+            parse_options(client.args),
+            defaults.options.get(client.name, {}),
+            (volume_options or {}).get(client.name, {}),
+            {name: _escape(value) for name, value in stated[client.name].items()},
+            client.metrics.options if serves_metrics and client.metrics else {},
+        )
+        for name in options.keys() & client.comma_separated_options:
+            options[name] = ",".join(values) if (values := list_values(options[name])) else options[name]
+        notes += _list_misplaced_files(client, settings, {*files, *defaults.files})
+        arguments[client.name] = format_options(options, joins_values=client.joins_values)
+        endpoints += [api for api in client.api_ports if not api.option or api.option in options]
+    generated = {name: text.encode() for name, text in defaults.files.items()}
+    return NodeConfiguration(
+        arguments, files | generated, tuple(endpoints), defaults.network_id, tuple(notes)
+    )
+
+
+def _list_misplaced_files(
+    client: ChainContainer, settings: NodeSettings, files: Collection[str]
+) -> Iterator[str]:
+    """Describe the options that name a file in the wrong place."""
+    for option, value in settings.options[client.name].items():
+        for text in list_values(value):
+            if text in files:
+                yield f"{option} does not find {text} where the client starts: write {FILES_PATH}/{text}"
+            elif text.startswith(f"{FILES_PATH}/") and Path(text).name not in files and Path(text).suffix:
+                yield f"{option} names a file that is not in {FILES_PATH}: add it to `files`"
+
+
+def _require_supported_archive(workload: Workload, deployment: ChainDeployment) -> None:
+    if workload.initial_data is None:
+        return
+    if not deployment.archive_marker:
+        raise ValueError(
+            f"a {workload.role} node cannot start from an archive, and gets its data from its peers: remove"
+            " `initial-data`"
+        )
+    if (suffix := Path(urlsplit(workload.initial_data.url).path).suffix) in _OTHER_ARCHIVE_SUFFIXES:
+        raise ValueError(f"`initial-data` cannot unpack {suffix}: use a tar file, plain or with gzip or zstd")
+
+
+def _escape(value: OptionValue) -> OptionValue:
+    """Kubernetes replaces ``$(NAME)`` in an argument with a variable, and ``$$`` with ``$``."""
+    if isinstance(value, bool):
+        return value
+    return tuple(re.sub(r"\$(?=[$(])", "$$", text) for text in list_values(value))
+
+
+def _require_supported_network(workload: Workload, deployment: ChainDeployment, network: str) -> None:
+    if network in deployment.networks:
+        return
+    reason = deployment.refused_networks.get(network)
+    suggestions = [] if reason else suggest_names(network, list(deployment.networks))
+    raise ValueError(
+        f"meshlab cannot deploy the {workload.role} network {network!r}{f': {reason}' if reason else ''}. Set"
+        f" `chain-network` to {join_names(suggestions[:1] or deployment.networks, 'or')}"
+    )
+
+
+def _require_supported_client(workload: Workload, deployment: ChainDeployment, mode: str) -> None:
+    """Accept any image, unless its name is that of another client, which would reject the arguments."""
+    from meshlab.model.tables.image_names import identify_client
+    from meshlab.model.tables.loading import load_clients
+
+    if workload.consensus_image and not deployment.consensus_image:
+        titles = join_names((chain.title for chain in CHAINS.values() if chain.consensus_programs), "or")
+        raise UnsupportedChainSettings(
+            f"{workload.name}: only {titles} has a consensus client; remove `consensus-image`"
+        )
+    clients = load_clients()
+    for key, image, default in (
+        ("image", workload.image, deployment.images[0]),
+        ("consensus-image", workload.consensus_image, deployment.consensus_image),
+    ):
+        supported = identify_client(default, clients)
+        name = image.rpartition("/")[2].removeprefix("op-")
+        found = identify_client(name, clients) or identify_client(image, clients)
+        if supported and found and found != supported:
+            raise UnsupportedClient(
+                f"{workload.name}: unsupported {workload.role} image {image}: its name is that of {found.name}, but"
+                f" meshlab runs {supported.name}. Set `{key}` to an image of {supported.name}"
+            )
+    modes = deployment.modes or (deployment.mode,)
+    if mode not in modes:
+        raise UnsupportedClient(
+            f"{workload.name}: {workload.role} nodes can only be provisioned in mode {join_names(modes, 'or')}, not"
+            f" {mode}: set `mode: {deployment.mode}` on this blockchain workload in the spec"
+        )

@@ -1,0 +1,78 @@
+"""The components of a cluster, as frozen dataclasses. Each has a name that is unique in its topology."""
+
+from __future__ import annotations
+
+from meshlab.model.components.base import AssumedValue, Component, Reliability, is_specified
+from meshlab.model.components.machines import Disk, Host, Machine, MachineGroup, Medium
+from meshlab.model.components.network import (
+    Discovery,
+    DrawnEdge,
+    EgressRule,
+    Firewall,
+    FirewallRule,
+    Link,
+    LoadBalancer,
+    Overlay,
+)
+from meshlab.model.components.places import Site, Uplink, Zone
+from meshlab.model.components.services import Orchestrator, RaftGroup, Service
+from meshlab.model.components.settings import ControlPlane, Networks, Tables, Versions
+from meshlab.model.components.workload import Application, Controller, Workload
+from meshlab.model.constraints import DisruptionBudget
+
+KINDS: dict[str, type[Component]] = {
+    cls.kind: cls
+    for cls in (
+        Site,
+        Zone,
+        Uplink,
+        Host,
+        Machine,
+        Link,
+        Overlay,
+        Discovery,
+        Orchestrator,
+        RaftGroup,
+        Service,
+        Workload,
+        Application,
+        LoadBalancer,
+        MachineGroup,
+        Firewall,
+    )
+}
+
+__all__ = [
+    "KINDS",
+    "Application",
+    "AssumedValue",
+    "Component",
+    "ControlPlane",
+    "Controller",
+    "Discovery",
+    "Disk",
+    "DisruptionBudget",
+    "DrawnEdge",
+    "EgressRule",
+    "Firewall",
+    "FirewallRule",
+    "Host",
+    "Link",
+    "LoadBalancer",
+    "Machine",
+    "MachineGroup",
+    "Medium",
+    "Networks",
+    "Orchestrator",
+    "Overlay",
+    "RaftGroup",
+    "Reliability",
+    "Service",
+    "Site",
+    "Tables",
+    "Uplink",
+    "Versions",
+    "Workload",
+    "Zone",
+    "is_specified",
+]

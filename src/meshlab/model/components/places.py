@@ -1,0 +1,44 @@
+"""Where machines are: sites, their zones and their connections to the internet."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import ClassVar, Literal
+
+from meshlab.model.components.base import Component
+
+
+@dataclass(frozen=True, kw_only=True)
+class Site(Component):
+    """An AWS region, a region of another cloud `provider`, or a data centre.
+
+    `internet_via` names the site through which its internet traffic leaves; see `meshlab.model.network.internet`.
+    """
+
+    kind: ClassVar[str] = "site"
+    place: Literal["aws-region", "cloud", "datacentre"] = "datacentre"
+    provider: str = ""
+    region: str = ""
+    network: str = ""  # CIDR
+    vpc_id: str = ""
+    internet_via: str = ""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Uplink(Component):
+    """A site's connection to the internet. `bandwidth` is in bits per second; 0 is unknown."""
+
+    kind: ClassVar[str] = "uplink"
+    site: str
+    bandwidth: float = 0.0
+
+
+@dataclass(frozen=True, kw_only=True)
+class Zone(Component):
+    """An availability zone of a site: its own power, cooling and network."""
+
+    kind: ClassVar[str] = "zone"
+    site: str
+    zone_id: str = ""
+    subnet: str = ""
+    subnet_id: str = ""

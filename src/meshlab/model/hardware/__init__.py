@@ -1,0 +1,1 @@
+"""What machines provide: instance sizes, disks, and the volumes on them."""

@@ -1,0 +1,220 @@
+"""Model how Kubernetes evicts and replaces the pods of an unreachable node."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Collection
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from meshlab.model.assumptions.platform_notes import list_platform_notes
+from meshlab.model.assumptions.scope import compute_scope
+from meshlab.model.components import Component, Workload
+from meshlab.model.dependencies.edges import list_dependency_notes
+from meshlab.model.health.serving import kubernetes_api
+from meshlab.model.messages.sanitize import join_truncated
+from meshlab.model.network.reachability import cannot_join_cluster
+from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
+from meshlab.model.topology import Topology
+
+if TYPE_CHECKING:
+    from meshlab.model.scheduling import Placement
+    from meshlab.model.scheduling.scheduler import Pod, Scheduler
+
+__all__ = [
+    "REASONS",
+    "Failover",
+    "failover_assumptions",
+    "find_failover_blocker",
+    "initial_placement",
+    "list_unready_members",
+    "required_pods",
+    "with_ready_pods",
+]
+
+_SIZE_FIELDS = ("cores", "memory")
+_RELEVANT_FIELDS_BY_KIND = {
+    "application": (*_SIZE_FIELDS, "replicas", "volume", "affinity", "needs", "template", "budget-status"),
+    "machine": ("host",),
+}
+# Defaults of kube-controller-manager.
+_UNHEALTHY_ZONE_THRESHOLD = 0.55
+_LARGE_CLUSTER_SIZE = 50
+
+
+def initial_placement(topology: Topology) -> Placement:
+    """Return the placement before any failure. Machines that can never join the cluster run no pods."""
+    from meshlab.model.scheduling import place
+
+    isolated_machines = [
+        machine.name for machine in topology.machines if cannot_join_cluster(topology, machine)
+    ]
+    return place(topology).after_loss(isolated_machines, drain=True) if isolated_machines else place(topology)
+
+
+def required_pods(workload: Workload, replicas: int) -> int:
+    """Return how many of `replicas` pods must be ready. A DaemonSet that selects no node needs none."""
+    return 0 if workload.controller == "daemonset" and not replicas else workload.min_ready
+
+
+def list_unready_members(topology: Topology) -> list[tuple[str, str]]:
+    """Return the service and the machine of each pod of Vault or a blockchain that is not Ready."""
+    return [
+        (workload.group or workload.name, machine)
+        for workload in topology.workloads
+        for machine in (*workload.not_ready, *workload.not_started)
+        if machine in workload.machines
+    ]
+
+
+def with_ready_pods(topology: Topology, names: Collection[str] | None = None) -> Topology:
+    """Return the topology once the unready pods of these workloads, by default of all, have recovered."""
+    for workload in topology.all_workloads:
+        if workload.unready_replicas and (names is None or workload.name in names):
+            topology = topology.with_component(replace(workload, not_ready=(), not_started=()))
+    return topology
+
+
+class Failover:
+    """Reschedules the pods of unreachable nodes, starting from the `initial` placement each time."""
+
+    def __init__(self, topology: Topology) -> None:
+        self._topology = topology
+        self._zone_sizes = Counter(machine.place for machine in topology.machines)
+        self._is_replaceable = [not find_failover_blocker(workload) for workload in topology.all_workloads]
+        self.initial = initial_placement(topology)
+
+    def find_eviction_suspended_nodes(self, unreachable: Collection[str]) -> set[str]:
+        """Return the unreachable machines that keep their pods because their zone is in partial disruption.
+
+        Kubernetes stops evicting in a small zone when more than two nodes and most of the zone, but not all,
+        are down.
+        """
+        zones = {name: self._topology.machine(name).place for name in unreachable}
+        disrupted_zones = {
+            zone
+            for zone, count in Counter(zones.values()).items()
+            if 2 < count < self._zone_sizes[zone] <= _LARGE_CLUSTER_SIZE
+            and count / self._zone_sizes[zone] >= _UNHEALTHY_ZONE_THRESHOLD
+        }
+        return {name for name, zone in zones.items() if zone in disrupted_zones}
+
+    def reschedule(self, unreachable: Collection[str], failed: Collection[str] = ()) -> Placement:
+        """Return the placement after all eviction delays, given a working control plane.
+
+        Pods that are not replaced stay bound to their unreachable node. The workloads in `failed` serve no webhook.
+        """
+        from meshlab.model.scheduling import Placement
+
+        scheduler = self.initial.scheduler()
+        node_index = scheduler.cluster.node_index
+        scheduler.open[[node_index[name] for name in unreachable]] = False
+        tainted_nodes = sorted(
+            node_index[name] for name in set(unreachable) - self.find_eviction_suspended_nodes(unreachable)
+        )
+        evicted_pods = [
+            pod for node in tainted_nodes for pod in scheduler.pods[node] if self._is_replaceable[pod[0]]
+        ]
+        previous_nodes: dict[Pod, int] = {}
+        # Replacing the pod of a webhook server can admit further pods.
+        while admitted_pods := self._select_admitted(evicted_pods, scheduler, failed):
+            for pod in admitted_pods:
+                scheduler.remove(pod)
+            previous_nodes = scheduler.run(admitted_pods) | previous_nodes
+            evicted_pods = [pod for pod in evicted_pods if pod not in previous_nodes]
+        return Placement(scheduler, previous_nodes, {}, self.initial.pending)
+
+    def _select_admitted(self, pods: list[Pod], scheduler: Scheduler, failed: Collection[str]) -> list[Pod]:
+        """Return the pods whose replacements every fail-closed webhook can check."""
+        topology = self._topology
+        down_servers = set()
+        for server in topology.platform.webhook_servers:
+            group = topology.platform.get_group(server)
+            nodes = (
+                node
+                for member in group.members
+                if member.name not in failed
+                for replica, node in enumerate(scheduler.where[scheduler.cluster.workload_index[member.name]])
+                if replica not in member.unready_replicas
+            )
+            if sum(node >= 0 and bool(scheduler.open[node]) for node in nodes) < group.min_ready:
+                down_servers.add(server.name)
+        if not down_servers:
+            return pods
+        workloads = topology.all_workloads
+        return [
+            pod for pod in pods if down_servers.isdisjoint(topology.admission_webhooks_of(workloads[pod[0]]))
+        ]
+
+
+def _has_gap(component: Component, key: str) -> bool:
+    """Return whether an import had to assume the value of the field `key`."""
+    return any(gap.partition(":")[0] == key for gap in component.gaps)
+
+
+def failover_assumptions(topology: Topology) -> tuple[str, ...]:
+    """Return notes on the coverage of the results and their assumptions about ordinary workloads."""
+    notes = list(compute_scope(topology).notes)
+    notes += list_dependency_notes(topology)
+    notes += list_platform_notes(topology)
+    if not topology.applications:
+        return tuple(notes)
+    from meshlab.model.scheduling import allocatable
+
+    placement = initial_placement(topology)
+    if kubernetes_api(topology) is None:
+        notes.append(
+            "The spec has no Kubernetes API service, so the control plane is assumed to be external and never to fail."
+        )
+    movable_workloads = [
+        workload for workload in topology.applications if not find_failover_blocker(workload)
+    ]
+    unsized_machines = {
+        machine.name
+        for machine in topology.machines
+        if math.isinf(max(map(allocatable(machine).__getitem__, _SIZE_FIELDS)))
+    }
+    target_nodes = {
+        name
+        for workload in movable_workloads
+        if unsized_machines
+        for name in unsized_machines.intersection(placement.eligible(workload.name))
+    }
+    if target_nodes:
+        notes.append(
+            f"The size of {join_truncated(sorted(target_nodes))} is unknown: rescheduled pods are assumed to fit there."
+        )
+    if unsized_workloads := [
+        workload.name for workload in movable_workloads if not (workload.cores or workload.memory)
+    ]:
+        notes.append(
+            f"No requests are stated for {join_truncated(unsized_workloads)}: the pods are assumed to fit on any node."
+        )
+    if unplaced_names := [
+        workload.name for workload in topology.applications if workload.bound and not workload.machines
+    ]:
+        notes.append(
+            f"The placement of {join_truncated(unplaced_names)} is predicted; set `machines` to state it."
+        )
+    assumed_fields = [
+        f"{key} of {component.name}"
+        for component in topology
+        for key in _RELEVANT_FIELDS_BY_KIND.get(component.kind, ())
+        if _has_gap(component, key)
+    ]
+    if assumed_fields:
+        notes.append(f"Assumed by the import (see `gaps` in the spec): {join_truncated(assumed_fields, 5)}.")
+    if stranded := [
+        template.workload.name
+        for template in placement.cluster.templates
+        if template.workload.machines
+        and template.workload.controller in ("deployment", "statefulset")
+        and not template.eligible_node_count
+    ]:
+        notes.append(
+            f"No node would accept a new pod of {join_truncated(stranded)}: check selectors and taints."
+        )
+    if placement.pending:
+        notes.append(f"Pending even with no failures: {join_truncated(map(str, placement.pending), 3)}.")
+    return tuple(notes)

@@ -1,0 +1,157 @@
+"""The schema of the keys that configure a chain's clients, and the checks of their values."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from pathlib import PurePath
+from typing import Annotated, Any, Literal
+from urllib.parse import urlsplit
+
+from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, WithJsonSchema, model_validator
+
+from meshlab.model.components.workload import Arguments
+from meshlab.model.parsing import PlainScalar, parse_yaml_documents
+from meshlab.model.profiles.options import OPTION_PATTERN, OptionValue, get_key
+from meshlab.model.spec.schemas.base import SpecModel
+from meshlab.model.spec.schemas.values import Prefix
+
+ARGUMENT_KEYS = ("args", "consensus-args")
+_DIGEST_LENGTHS = {"md5": 32, "sha256": 64}
+_FILE_NAME_PATTERN = re.compile(r"(?!\.\.)[\w.-]{1,253}", re.ASCII)
+"""The keys of a ConfigMap."""
+
+
+def capture_arguments(spec: dict[str, Any], text: str, file: str) -> None:
+    """Give the arguments in the data of a spec the spelling that they have in its `text`.
+
+    The first pass has read ``0x10`` as 16, ``1.10`` as 1.1 and ``off`` as false.
+    """
+    workloads = spec.get("workloads")
+    owners = [
+        (index, key)
+        for index, workload in enumerate(workloads if isinstance(workloads, list) else ())
+        for key in ARGUMENT_KEYS
+        if isinstance(workload, dict) and isinstance(workload.get(key), dict)
+    ]
+    if owners:
+        originals = parse_yaml_documents(text, file, verbatim=True)[0]["workloads"]
+        for index, key in owners:
+            options = {str(name): _convert_verbatim(value) for name, value in originals[index][key].items()}
+            spec["workloads"][index][key] = options
+
+
+def _convert_verbatim(value: Any) -> Any:
+    if isinstance(value, PlainScalar):
+        return {"true": True, "false": False}.get(value.lower(), str(value))
+    return list(map(_convert_verbatim, value)) if isinstance(value, list) else value
+
+
+def _parse_arguments(options: Any) -> Arguments:
+    """Errors do not quote a value, which can contain a password."""
+    if not isinstance(options, dict):
+        raise ValueError("expected a mapping from option to value, such as {--cache: 8192, --ws: false}")
+    for name, value in options.items():
+        if value is None and not str(name).startswith("-"):
+            raise ValueError("a comma inside `{...}` starts the next option; quote a value that contains one")
+    for name in map(str, options):
+        if not OPTION_PATTERN.fullmatch(name):
+            option = OPTION_PATTERN.match(name if name.startswith("-") else f"--{name}")
+            raise ValueError(
+                f"{re.split('[= ]', name)[0][:60]!r} must be only the name of an option, with its dashes; write"
+                f" `{option[0][:60] if option else '--option'}: VALUE`"
+            )
+    if repeated := [key for key, count in Counter(map(get_key, options)).items() if count > 1]:
+        raise ValueError(f"--{repeated[0]} is stated twice; to repeat an option, give it a list")
+    return tuple((name, _parse_value(name, value)) for name, value in options.items())
+
+
+def _parse_value(name: str, value: Any) -> OptionValue:
+    if isinstance(value, bool):
+        return value
+    items = value if isinstance(value, list | tuple) else [value]
+    if not items or not all(isinstance(item, str | int | float | PurePath) for item in items):
+        raise ValueError(
+            f"{name} needs a value, a list of values, `true` for no value, or `false` to remove it"
+        )
+    texts = tuple(str(item).lower() if isinstance(item, bool) else str(item) for item in items)
+    if any("\0" in text for text in texts):
+        raise ValueError(f"the value of {name} contains a NUL character; remove it")
+    return texts if isinstance(value, list | tuple) else texts[0]
+
+
+def _check_files(files: tuple[str, ...]) -> tuple[str, ...]:
+    names = [PurePath(file).name for file in files]
+    for file, name in zip(files, names, strict=True):
+        if not _FILE_NAME_PATTERN.fullmatch(name) or "\\" in file or "\0" in file:
+            raise ValueError(
+                f"{file[:60]!r} cannot be mounted; use `/` between folders, and only letters, digits, `.`, `-` and"
+                " `_` in the file's name"
+            )
+        if names.count(name) > 1:
+            raise ValueError(f"two files are named {name}, and all are mounted in one folder; rename one")
+    return files
+
+
+def _wrap_in_list(value: Any) -> Any:
+    return [value] if isinstance(value, str) else value
+
+
+def _check_url(url: str) -> str:
+    """Errors do not quote the URL, which can contain a password."""
+    try:
+        parts = urlsplit(url)
+        is_valid = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        is_valid = False
+    if not is_valid or not re.fullmatch(r"[!-~]+", url):
+        raise ValueError(
+            "expected an http:// or https:// URL; percent-encode spaces and letters outside ASCII"
+        )
+    return url
+
+
+def _parse_checksum(value: Any) -> str:
+    algorithm, _, digest = (part.strip() for part in str(value).lower().partition(":"))
+    if algorithm not in _DIGEST_LENGTHS:
+        raise ValueError("expected `md5:` or `sha256:`, followed by the archive's hexadecimal digest")
+    if not re.fullmatch(rf"[0-9a-f]{{{_DIGEST_LENGTHS[algorithm]}}}", digest):
+        raise ValueError(
+            f"write `{algorithm}:` and {_DIGEST_LENGTHS[algorithm]} hexadecimal digits, and nothing else"
+        )
+    return f"{algorithm}:{digest}"
+
+
+_SCALAR_TYPES = ["string", "number", "boolean"]
+ArgumentMap = Annotated[
+    Arguments,
+    PlainValidator(_parse_arguments),
+    WithJsonSchema({"type": "object", "additionalProperties": {"type": [*_SCALAR_TYPES, "array"]}}),
+]
+Files = Annotated[tuple[str, ...], BeforeValidator(_wrap_in_list), AfterValidator(_check_files)]
+RequestRate = Annotated[float, Field(ge=0, le=1e12, strict=True, allow_inf_nan=False)]
+
+
+class ExposureSpec(SpecModel):
+    type: Literal["NodePort", "LoadBalancer"] = Field(description="Type of the Service.")
+    sources: Annotated[tuple[Prefix, ...], BeforeValidator(_wrap_in_list)] = Field(
+        min_length=1, description="Address ranges that may connect, such as 10.50.0.0/24."
+    )
+    node_port: Annotated[int, Field(ge=30000, le=32758)] | None = Field(
+        None, description="First of up to 10 consecutive node ports. Each chain has its own default."
+    )
+
+    @model_validator(mode="after")
+    def _check_node_port(self) -> ExposureSpec:
+        if self.node_port and self.type != "NodePort":
+            raise ValueError("a LoadBalancer gets no node ports; remove `node-port`")
+        return self
+
+
+class InitialDataSpec(SpecModel):
+    url: Annotated[str, AfterValidator(_check_url)] = Field(
+        description="HTTP or HTTPS address of a tar archive."
+    )
+    checksum: Annotated[str, BeforeValidator(_parse_checksum)] = Field(
+        description="Its digest, as md5:HEX or sha256:HEX."
+    )

@@ -1,0 +1,25 @@
+"""Track the invalid spec values that error recovery replaced so that validation could continue."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from meshlab.model.spec.validation.source_map import KeyPath
+
+
+class PlaceholderPaths:
+    """The paths that hold placeholders instead of user input. Errors that depend on them are suppressed."""
+
+    def __init__(self, paths: Iterable[KeyPath] = ()) -> None:
+        self._paths = set(paths)
+
+    def add(self, path: KeyPath) -> None:
+        self._paths.add(path)
+
+    def covers(self, path: KeyPath) -> bool:
+        """Return whether the path is a placeholder or lies inside one."""
+        return any(path[: len(p)] == p for p in self._paths)
+
+    def overlaps(self, path: KeyPath) -> bool:
+        """Return whether the path is a placeholder, lies inside one or contains one."""
+        return any(path[: len(p)] == p or p[: len(path)] == path for p in self._paths)

@@ -1,0 +1,326 @@
+"""Serialize a `Topology` to a spec that `load` reads back unchanged."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import fields
+from functools import lru_cache
+from typing import Any
+
+from meshlab.model import components
+from meshlab.model.assumptions.gaps import iter_gap_values
+from meshlab.model.distribution import Distribution
+from meshlab.model.platform.profiles import PlatformProfile, get_base_profile
+from meshlab.model.spec.inline_patch import InlinePatch
+from meshlab.model.spec.talos_options import without_private_patches
+from meshlab.model.spec.writing.block_layout import NOT_READY_HINT, iter_block_lines
+from meshlab.model.spec.writing.compact import compact_lines
+from meshlab.model.topology import Topology
+from meshlab.model.units import UNITS, Dimension
+
+_SECTIONS: dict[type[components.Component], str] = {
+    components.Site: "sites",
+    components.Host: "hosts",
+    components.Machine: "machines",
+    components.Link: "links",
+    components.Overlay: "overlay",
+    components.Discovery: "discovery",
+    components.Orchestrator: "orchestrator",
+    components.RaftGroup: "raft-groups",
+    components.Service: "services",
+    components.Workload: "workloads",
+    components.Application: "applications",
+    components.LoadBalancer: "load-balancers",
+    components.MachineGroup: "groups",
+    components.Firewall: "firewalls",
+}
+_SINGLETON_SECTIONS = {"overlay", "discovery", "orchestrator"}
+_UNITS: dict[Dimension, tuple[str, ...]] = {
+    "duration": ("d", "h", "m", "s"),
+    "size": ("PB", "TiB", "TB", "GiB", "GB", "MiB", "MB", "B"),
+    "rate": ("Gbps", "Mbps", "bps"),
+    "frequency": ("/y", "/mo", "/w", "/d", "/h", "/s"),
+}
+"""The units to write, in order of preference; the last is the base unit."""
+_DURATION_FIELDS = {
+    "latency",
+    "boot",
+    "fsync",
+    "repair",
+    "heartbeat",
+    "election",
+    "lease",
+    "dead_server_after",
+    "grace_period",
+    "snapshot_every",
+    "backup_every",
+    "eviction_delay",
+    "startup",
+    "failover",
+    "switchover",
+}
+
+
+def to_spec_dict(topology: Topology) -> dict[str, Any]:
+    """Return the spec as plain data, with its sections in reading order."""
+    data: dict[str, Any] = {"meshlab": "v1", "name": topology.name}
+    for key, value in (
+        ("versions", topology.versions),
+        ("networks", topology.networks),
+        ("control-plane", topology.settings),
+    ):
+        settings = dump_fields(value)
+        if settings:
+            data[key] = settings
+    for name in ("installer_image", "extensions", "patches"):
+        if option := getattr(topology, name):
+            data[name.replace("_", "-")] = dump_value(name, option)
+    for cls, section in _SECTIONS.items():
+        entries = [_dump_component(topology, component) for component in topology.get_components(cls)]
+        if entries:
+            data[section] = entries[0] if section in _SINGLETON_SECTIONS else entries
+    if topology.monitoring:
+        data["monitoring"] = dump_fields(topology.monitoring)
+    if topology.drawn:
+        data["drawn"] = [dump_fields(edge) for edge in topology.drawn]
+    if topology.demand:
+        data["demand"] = [dump_fields(step) for step in topology.demand]
+    for key, table in vars(topology.tables).items():
+        if table:
+            data[key] = table if isinstance(table, str) else [dict(row) for row in table]
+    if topology.profiles:
+        data["profiles"] = [dump_profile(profile) for profile in topology.profiles]
+    if topology.accepted_risks:
+        data["accepted-risks"] = [dump_fields(risk) for risk in topology.accepted_risks]
+    if topology.left_out:
+        data["left-out"] = list(topology.left_out)
+    return data
+
+
+def dump(topology: Topology, comments: Mapping[str, str] | None = None, *, compact: bool = False) -> str:
+    """Return the spec as YAML that `parse` reads back to exactly the same values.
+
+    Imported patches that may contain secrets are left out. Call `save_private_patches` first to keep them.
+
+    Parameters
+    ----------
+    topology
+        The cluster to write.
+    comments
+        Text to put above top-level keys, by key.
+    compact
+        Lay the spec out for hand editing: short values on one line, similar entries as YAML merges, and the Talos and
+        Kubernetes versions always given. Otherwise each value has its own line and each gap a comment at its field.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import parse, reference
+    >>> parse(dump(reference(), compact=True)).components == reference().components
+    True
+    """
+    data = to_saved_document(topology, pin_versions=compact)
+    layout = compact_lines if compact else iter_block_lines
+    return "".join(f"{line}\n" for line in layout(data, _with_hints(topology, comments or {})))
+
+
+def to_saved_document(topology: Topology, *, pin_versions: bool) -> dict[str, Any]:
+    """Return the data that `dump` writes. `pin_versions` adds the Talos and Kubernetes versions even if default."""
+    data = to_spec_dict(without_private_patches(topology))
+    _add_assumed_values(topology, data)
+    if pin_versions:
+        pinned_versions = {"talos": topology.versions.talos, "kubernetes": topology.versions.kubernetes}
+        head = {key: data[key] for key in ("meshlab", "name")}
+        data = {**head, "versions": pinned_versions | data.pop("versions", {}), **data}
+    return data
+
+
+def _add_assumed_values(topology: Topology, data: dict[str, Any]) -> None:
+    """Record the value of each gap, so that `parse` can tell which of them were edited in the file."""
+    for cls, section in _SECTIONS.items():
+        entries = data.get(section, [])
+        entries = [entries] if isinstance(entries, dict) else entries
+        pairs = list(zip(topology.get_components(cls), entries, strict=False))
+        pairs += [(topology[zone["name"]], zone) for entry in entries for zone in entry.get("zones", ())]
+        for component, entry in pairs:
+            if values := dump_assumed_values(topology, component):
+                entry["assumed"] = values
+
+
+def dump_assumed_values(topology: Topology, component: components.Component) -> dict[str, Any]:
+    """Return the current values of a component's gaps, with units."""
+    return {
+        field: value and dump_value(field.replace("-", "_"), value)
+        for field, value in iter_gap_values(topology, component)
+    }
+
+
+def _with_hints(topology: Topology, comments: Mapping[str, str]) -> dict[str, str]:
+    """Explain the keys that an import from a running cluster adds."""
+    hints = []
+    if topology.not_ready:
+        hints.append(NOT_READY_HINT)
+    if any(machine.observed for machine in topology.machines):
+        hints.append(
+            "`observed` lists values that were read from the Node. Plans apply one only if you delete its entry."
+        )
+    if not hints:
+        return dict(comments)
+    return {**comments, "machines": "\n".join((comments.get("machines", ""), *hints)).strip()}
+
+
+def _dump_component(topology: Topology, component: components.Component) -> dict[str, Any]:
+    entry = dump_fields(component)
+    match component:
+        case components.Site():
+            for key, cls in (("zones", components.Zone), ("uplinks", components.Uplink)):
+                for part in map(dump_fields, topology.get_components(cls)):
+                    if part.pop("site") == component.name:
+                        entry.setdefault(key, []).append(part)
+        case components.Machine() if component.zone:
+            entry.pop("site")
+        case components.Workload():
+            # Removing a component can leave these references without a target.
+            nodes = ("", *component.machines)
+            for key, known in (("optional-needs", topology), ("not-ready", nodes), ("not-started", nodes)):
+                if key in entry:
+                    entry[key] = [name for name in entry[key] if name in known]
+        case components.Link():
+            ends = [entry.pop("a"), entry.pop("b")]
+            name_field = {} if component.name == f"{ends[0]}--{ends[1]}" else {"name": component.name}
+            entry.pop("name")
+            entry = {**name_field, "between": ends, **entry}
+    return entry
+
+
+def dump_profile(profile: PlatformProfile) -> dict[str, Any]:
+    """Return the keys in which a profile differs from the bundled one with its name, or from the defaults."""
+    base = vars(get_base_profile(profile.name))
+    return {
+        key.replace("_", "-"): dump_value(key, value)
+        for key, value in vars(profile).items()
+        if key == "name" or value != base[key]
+    }
+
+
+def dump_fields(value: Any) -> dict[str, Any]:
+    """Return a dataclass's non-default fields, with the name first and reliability and provenance last."""
+    data: dict[str, Any] = {}
+    trailing: dict[str, Any] = {}
+    for field in fields(value):
+        if field.name == "assumed":  # `dump` writes the current values instead
+            continue
+        field_value = getattr(value, field.name)
+        if field.name == "reliability":
+            trailing.update(dump_reliability(field_value))
+        elif field_value is not None and (
+            field_value != field.default or _has_other_default(value, field.name)
+        ):
+            target = trailing if field.name in ("source", "gaps") and "name" in data else data
+            is_port_list = isinstance(value, components.LoadBalancer) and field.name == "ports"
+            target[field.name.replace("_", "-")] = (
+                list(field_value) if is_port_list else dump_value(field.name, field_value)
+            )
+    return data | trailing
+
+
+def _has_other_default(value: Any, name: str) -> bool:
+    """Whether omitting a field would change it: a spec takes volume types from drivers, and timers from engines."""
+    if name in ("volume", "type"):
+        return bool(getattr(value, "storage_driver", "") or getattr(value, "driver", ""))
+    return (
+        isinstance(value, components.RaftGroup)
+        and value.engine != "etcd"
+        and name in ("heartbeat", "election", "lease")
+    )
+
+
+def dump_reliability(reliability: components.Reliability | None) -> dict[str, Any]:
+    if reliability is None:
+        return {}
+    data: dict[str, Any] = {"fails": _format_frequency(reliability.rate)}
+    if (reliability.low, reliability.high) not in ((reliability.rate, reliability.rate), (0.0, 0.0)):
+        data["fails-between"] = [_format_frequency(reliability.low), _format_frequency(reliability.high)]
+    data["repair"] = _dump_distribution(reliability.repair)
+    return data
+
+
+def _format_frequency(per_second: float) -> str:
+    return _format_quantity(per_second, "frequency")
+
+
+@lru_cache(maxsize=1024)
+def _format_quantity(value: float, dimension: Dimension) -> str:
+    """Return a quantity in a readable unit from which it is parsed back without rounding."""
+    units = ("ms", "us", "s") if dimension == "duration" and 0 < value < 1 else _UNITS[dimension]
+    for digits in (6, 15, 17):  # 17 significant digits represent any float exactly.
+        for unit in units:
+            factor = UNITS[dimension][unit]
+            text = f"{value / factor:.{digits}g}"
+            number = float(text)
+            is_unit_too_large = factor > 1 and (
+                number < 1 or (dimension == "duration" and not number.is_integer())
+            )
+            if number * factor == value and not is_unit_too_large and "e" not in text:
+                return f"{text}{unit}"
+    return f"{float(value)!r}{units[-1]}"
+
+
+def _dump_distribution(distribution: Distribution) -> Any:
+    forms = {
+        "constant": {},
+        "uniform": {"low": distribution.a, "high": distribution.b},
+        "lognormal": {"median": distribution.a, "sigma": distribution.b},
+        "exponential": {"mean": distribution.a},
+        "triangular": {"low": distribution.a, "mode": distribution.b, "high": distribution.c},
+        "gamma": {"mean": distribution.a, "shape": distribution.b},
+    }
+    if distribution.kind == "constant":
+        return _format_quantity(distribution.a, "duration")
+    data: dict[str, Any] = {
+        k: (v if k in ("sigma", "shape") else _format_quantity(v, "duration"))
+        for k, v in forms[distribution.kind].items()
+    }
+    return data | ({"source": distribution.source} if distribution.source else {})
+
+
+def dump_value(name: str, value: Any) -> Any:
+    if isinstance(value, Distribution):
+        return _dump_distribution(value)
+    if name in _DURATION_FIELDS:
+        return _format_quantity(value, "duration")
+    if name in (
+        "memory",
+        "max_memory",
+        "memory_limit",
+        "reserved_memory",
+        "size",
+        "database_size",
+        "endurance",
+        "throughput",
+        "quota",
+    ) or name.endswith("storage"):
+        return _format_quantity(value, "size")
+    if name in ("bandwidth", "network_rate"):
+        return _format_quantity(value, "rate")
+    if name == "planned_restarts":
+        return _format_frequency(value)
+    if name == "ports":
+        return value[0] if value[0] == value[1] else f"{value[0]}-{value[1]}"
+    if name == "patches":
+        return [patch.text if isinstance(patch, InlinePatch) else patch for patch in value]
+    # `versions.images` has pairs, whereas the `images` of a profile are patterns.
+    if name in ("labels", "inferred_from", "replica_names") or (
+        name == "images" and any(isinstance(item, tuple) for item in value)
+    ):
+        return dict(value)
+    if name == "extended_resources":
+        return {key: int(amount) if amount == int(amount) else amount for key, amount in value}
+    if name in ("args", "consensus_args"):
+        return {option: list(item) if isinstance(item, tuple) else item for option, item in value}
+    if name in ("disruption_budget", "expose", "initial_data"):
+        return dump_fields(value)
+    if name in ("affinity", "anti_affinity", "spread"):
+        return [term if len(term) > 1 else term["topology"] for term in map(dump_fields, value)]
+    if isinstance(value, tuple):
+        return [dump_fields(item) if hasattr(item, "__dataclass_fields__") else item for item in value]
+    return value
