@@ -142,15 +142,18 @@ class StaysUp:
 
     def test_the_others_take_over_when_the_active_node_is_lost(self, real_cluster, vault):
         nodes = {name: pod["spec"]["nodeName"] for name, pod in get_pods(real_cluster).items()}
+        leaders = []
 
         def leave_control_plane(client):
             """Vault is reached through the only API server, so that node must stay."""
             if nodes[client.name] == "cp-1":
                 client.step_down()
-            return nodes[client.name] != "cp-1"
+            else:
+                leaders.append(client.name)
+            return leaders
 
         until(lambda: call_active(vault.live, leave_control_plane), "a leader on a worker", pause_s=5)
-        active = call_active(vault.live, lambda client: client.name)
+        active = leaders[-1]
         before = get_container_ids(real_cluster)
         with real_cluster.stop_node(nodes[active]):
             assert_quorum_and_secret(vault.live, without=active)

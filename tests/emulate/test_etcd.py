@@ -6,6 +6,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from itertools import permutations
 from pathlib import Path
 from typing import TypeVar
 
@@ -72,21 +73,21 @@ class EtcdLab:
             self._clients[name] = await self._stack.enter_async_context(client)
         return self._clients[name]
 
-    async def wait_for_leader(self, *names: str) -> str:
-        """Wait until the named members agree on a leader among themselves, and return its name."""
-        ids: dict[int, str] = {}
+    def list_peer_links(self) -> set[tuple[str, str]]:
+        return {(flow.source, flow.target) for flow in self.fabric.flows() if flow.port == 2380}
+
+    async def wait_for_leader(self, *names: str, after: int = 0) -> tuple[str, int]:
+        """Wait until the named members agree on a leader among themselves, in a term above `after`.
+
+        Return its name and that term. On a busy host, another member may lead by the time of the next request.
+        """
         while True:
-            leader_ids = set()
-            for name in names:
-                try:
-                    status = await (await self.client(name)).status()
-                except EtcdUnavailable:
-                    leader_ids.add(0)
-                    continue
-                ids[status.member_id] = name
-                leader_ids.add(status.leader)
-            if len(leader_ids) == 1 and (leader := leader_ids.pop()) in ids:
-                return ids[leader]
+            with suppress(EtcdUnavailable):
+                statuses = {name: await (await self.client(name)).status() for name in names}
+                ids = {status.member_id: name for name, status in statuses.items()}
+                (leader, term), *others = {(status.leader, status.raft_term) for status in statuses.values()}
+                if not others and leader in ids and term > after:
+                    return ids[leader], term
             await asyncio.sleep(0.02)
 
 
@@ -237,19 +238,18 @@ def test_learner_joins_and_is_promoted(tmp_path: Path) -> None:
                 break
             await asyncio.sleep(0.05)
         assert (listed.name, listed.is_learner) == ("m2", False)
-        while await lab.wait_for_leader("m1", "m2") != "m2":
+        while (await lab.wait_for_leader("m1", "m2"))[0] != "m2":
             # Raft aborts a transfer that exceeds the election timeout, which can happen on a busy host.
             with suppress(EtcdError, EtcdUnavailable):
                 await etcd.move_leader(added.id)
         m1_id = (await etcd.status()).member_id
-        while True:
-            try:
-                await (await lab.client("m2")).member_remove(m1_id)
-                break
-            except EtcdUnavailable as error:  # until the two have been connected for 5 s
-                assert "unhealthy cluster" in str(error)
-                await asyncio.sleep(0.1)
-        assert [m.name for m in await (await lab.client("m2")).member_list()] == ["m2"]
+        second = await lab.client("m2")
+        while len(members := await retry_until_available(second.member_list)) > 1:
+            # etcd refuses until the two have been connected for 5 s, and during an election.
+            with suppress(EtcdError, EtcdUnavailable):
+                await second.member_remove(m1_id)
+            await asyncio.sleep(0.1)
+        assert [member.name for member in members] == ["m2"]
 
     run(tmp_path, scenario)
 
@@ -297,17 +297,16 @@ def test_storage_health_ignores_quota_but_needs_quorum(tmp_path: Path) -> None:
 def test_leader_power_loss_triggers_election(tmp_path: Path) -> None:
     async def scenario(lab: EtcdLab) -> None:
         await lab.start("m1", "m2", "m3")
-        leader = await lab.wait_for_leader("m1", "m2", "m3")
-        others = [name for name in lab.members if name != leader]
-        survivors = [await lab.client(name) for name in others]
-        links = {(flow.source, flow.target) for flow in lab.fabric.flows() if flow.port == 2380}
-        assert {(a, b) for a in lab.members for b in lab.members if a != b} <= links
-        await retry_until_available(lambda: survivors[0].put(b"/before", b"x"))
-        term = (await survivors[0].status()).raft_term
+        first = await lab.client("m1")
+        await retry_until_available(lambda: first.put(b"/before", b"x"))
+        while not set(permutations(lab.members, 2)) <= lab.list_peer_links():  # noqa: ASYNC110 - there is no event
+            await asyncio.sleep(0.02)
+        leader, term = await lab.wait_for_leader("m1", "m2", "m3")
         lab.fabric.power(leader, False)
         await lab.members[leader].kill()
-        new = await lab.wait_for_leader(*others)
-        assert (await survivors[others.index(new)].status()).raft_term > term
+        others = [name for name in lab.members if name != leader]
+        await lab.wait_for_leader(*others, after=term)
+        survivors = [await lab.client(name) for name in others]
         await retry_until_available(lambda: survivors[1].put(b"/after", b"x"))
         assert len((await retry_until_available(lambda: survivors[1].range(b"/", prefix_end(b"/")))).kvs) == 2
 
@@ -325,11 +324,11 @@ def test_one_way_partition_deposes_leader(tmp_path: Path) -> None:
 
     async def scenario(lab: EtcdLab) -> None:
         await lab.start("m1", "m2", "m3")
-        leader = await lab.wait_for_leader("m1", "m2", "m3")
+        leader, term = await lab.wait_for_leader("m1", "m2", "m3")
         others = [name for name in lab.members if name != leader]
         for other in others:
             lab.fabric.set_link(other, leader, CUT)  # The leader can send, but not receive.
-        assert await lab.wait_for_leader(*others) in others
+        await lab.wait_for_leader(*others, after=term)
         other = await lab.client(others[0])
         await retry_until_available(lambda: other.put(b"/without", b"x"))
         etcd = await lab.client(leader)
@@ -360,7 +359,7 @@ def test_link_delay_increases_commit_latency(tmp_path: Path) -> None:
 
     async def scenario(lab: EtcdLab) -> None:
         await lab.start("m1", "m2", "m3")
-        leader = await lab.wait_for_leader("m1", "m2", "m3")
+        leader, _ = await lab.wait_for_leader("m1", "m2", "m3")
         etcd = await lab.client(leader)
         assert await measure_fastest_put_s(etcd, 0.05) < 0.05
         for other in lab.members.keys() - {leader}:

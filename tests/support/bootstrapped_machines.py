@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 
 from fakes.talos_site import TalosTestSite, call, until
+from meshlab.emulate.etcd.client import EtcdUnavailable
 from support.clock import WAIT_TIMEOUT_S
 
 MASTERS = ("master-1", "master-2", "master-3")
@@ -29,10 +31,10 @@ async def wait_for_leader(
     """
     async with asyncio.timeout(WAIT_TIMEOUT_S):
         while True:
-            statuses = {name: await site.hooks.clients[name].status() for name in sorted(names)}
-            ids = {status.member_id: name for name, status in statuses.items()}
-            leaders = {(status.leader, status.raft_term) for status in statuses.values()}
-            (leader, term), *others = leaders
-            if not others and leader in ids and term > after:
-                return ids[leader], term, {f"{member:x}": name for member, name in ids.items()}
+            with suppress(EtcdUnavailable):
+                statuses = {name: await site.hooks.clients[name].status() for name in sorted(names)}
+                ids = {status.member_id: name for name, status in statuses.items()}
+                (leader, term), *others = {(status.leader, status.raft_term) for status in statuses.values()}
+                if not others and leader in ids and term > after:
+                    return ids[leader], term, {f"{member:x}": name for member, name in ids.items()}
             await asyncio.sleep(0.1)

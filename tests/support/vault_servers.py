@@ -11,7 +11,7 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, TypeVar
 
 import pytest
 
@@ -23,6 +23,7 @@ from meshlab.live.vault import InitKeys, VaultClient, VaultError
 from meshlab.provision.manifests.vault_maintenance import AUDIT_FILE
 from support import clock, needs
 
+T = TypeVar("T")
 SERVERS = ("bao", pytest.param("vault", marks=pytest.mark.vendor))
 """Parameters that run a test against both implementations."""
 IMAGES = {"bao": "openbao/openbao:2.7.2", "vault": "hashicorp/vault:2.0.4"}
@@ -171,11 +172,12 @@ class VaultSite:
     def wait_for_voters(self, token: Secret[str]) -> None:
         """Wait until all three servers are voters. Until then, losing one can break quorum."""
 
-        def has_three_voters() -> bool:
-            active = [n for n in range(3) if self.client(n).health().active]
-            return bool(active) and len(self.client(active[0], token).autopilot().voters) == 3
+        until(lambda: len(self.client(self.find_active(), token).autopilot().voters) == 3)
 
-        until(has_three_voters)
+    def find_active(self) -> int:
+        """Wait for an active server, and return its number. On a busy host, another can take over at any time."""
+        running = [number for number, process in enumerate(self.processes) if process.poll() is None]
+        return until(lambda: [number for number in running if self.client(number).health().active])[0]
 
     @property
     def connections(self) -> Any:
@@ -246,14 +248,17 @@ def _try_unseal(client: VaultClient, keys: InitKeys) -> bool:
         return False
 
 
-def until(condition: Callable[[], bool]) -> None:
-    """Poll a condition, retrying on any Vault error except permission denied."""
+def until(condition: Callable[[], T]) -> T:
+    """Poll a condition and return its first true value. Retry on any Vault error except permission denied."""
+    values: list[T] = []
 
     def check() -> bool:
         try:
-            return condition()
+            values.append(condition())
         except VaultError as error:
             assert error.kind != "denied", error
             return False
+        return bool(values[-1])
 
     clock.until(check, "a state of Vault", pause_s=0.1)
+    return values[-1]

@@ -358,8 +358,9 @@ def test_cluster_survives_loss_of_active_pod(tmp_path: Path, server: str) -> Non
             assert cluster.pods.running(f"master-{index}") == []
             successor = await cluster.wait_for(lambda: cluster.find_active(others))
             assert successor in {f"vault-{i}" for i in others}
-            await asyncio.to_thread(
-                cluster.clients[int(successor[-1])].sys.enable_secrets_engine, "kv", path="after"
+            system = cluster.clients[int(successor[-1])].sys
+            await cluster.wait_for(
+                lambda: system.create_or_update_policy("after", "# needs quorum") is not None
             )
 
             cluster.fabric.power(f"master-{index}", True)

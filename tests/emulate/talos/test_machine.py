@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -17,6 +18,7 @@ from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.patch import apply_patches
 from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.live.talos.talosconfig import Talosconfig
+from support import clock
 from support.addresses import network, to_loopback_prefix
 from support.clock import WAIT_TIMEOUT_S
 
@@ -160,11 +162,19 @@ def test_control_planes_join_as_learners_and_are_promoted(tmp_path: Path, bundle
             ]
             lines = await call(lambda: list(client.health_check(wait_s=int(WAIT_TIMEOUT_S))))
             assert lines[-1] == "waiting for all nodes to finish boot sequence: OK"
-            replies = await call(fan_out, client, "EtcdStatus", [site.address(12), site.address(13)])
-            leaders = {reply.member_status.leader for reply in replies.values()}
-            assert leaders == {(await call(client.etcd_status)).leader}
-            new_leader = await call(client.etcd_forfeit_leadership)
-            assert new_leader in ("", "master-2", "master-3")
+
+            def agree_on_leader() -> bool:
+                replies = fan_out(client, "EtcdStatus", [site.address(12), site.address(13)])
+                leaders = {reply.member_status.leader for reply in replies.values()}
+                return leaders == {client.etcd_status().leader} != {0}
+
+            def forfeit_leadership() -> bool:
+                with suppress(TalosError):  # Raft aborts a transfer that exceeds the election timeout.
+                    return client.etcd_forfeit_leadership() in ("", "master-2", "master-3")
+                return False
+
+            await call(clock.until, agree_on_leader, "a common leader")
+            await call(clock.until, forfeit_leadership, "another leader", pause_s=0.1)
             snapshot = await call(lambda: b"".join(client.etcd_snapshot()))
             assert len(snapshot) > 10_000
 

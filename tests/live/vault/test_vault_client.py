@@ -32,16 +32,14 @@ def keys(servers: VaultSite, tmp_path_factory: pytest.TempPathFactory) -> InitKe
 
 def test_three_servers_become_three_voters(servers: VaultSite, keys: InitKeys) -> None:
     with servers.client(0, keys.root_token) as client:
-        peers = client.raft_peers()
-        autopilot = client.autopilot()
-    assert [peer.node for peer in peers] == ["vault-0", "vault-1", "vault-2"]
+        peers = until(client.raft_peers)
+        until(lambda: (state := client.autopilot()).healthy and state.failure_tolerance == 1)
+    assert sorted(peer.node for peer in peers) == ["vault-0", "vault-1", "vault-2"]
     assert all(peer.voter for peer in peers)
-    assert autopilot.failure_tolerance == 1 and autopilot.healthy
 
 
 def test_one_active_and_two_standbys(servers: VaultSite, keys: InitKeys) -> None:
-    codes = sorted(servers.client(n).health().code for n in range(3))
-    assert codes == [200, 429, 429]
+    until(lambda: sorted(servers.client(n).health().code for n in range(3)) == [200, 429, 429])
 
 
 def test_second_init_fails_and_stores_nothing(servers: VaultSite, keys: InitKeys) -> None:
@@ -52,10 +50,13 @@ def test_second_init_fails_and_stores_nothing(servers: VaultSite, keys: InitKeys
 
 
 def test_configuration_persists(servers: VaultSite, keys: InitKeys) -> None:
-    with servers.client(0, keys.root_token) as client:
+    def configure(client: VaultClient) -> VaultError:
+        """This starts again if the leader changes."""
         client.write_policy("chains", 'path "kv/data/chains/*" { capabilities = ["read"] }')
-        client.enable_engine("kv", "kv", version="2")
-        client.enable_auth("kubernetes")
+        if "kv/" not in client.engines():
+            client.enable_engine("kv", "kv", version="2")
+        if "kubernetes/" not in client.auth_methods():
+            client.enable_auth("kubernetes")
         client.configure_kubernetes_auth("https://kubernetes.default.svc", servers.authority.certificate)
         client.write_kubernetes_role(
             "chains", accounts=["chains"], namespaces=["chains"], policies=["chains"]
@@ -66,7 +67,10 @@ def test_configuration_persists(servers: VaultSite, keys: InitKeys) -> None:
         assert client.audit_devices() == (("file/", "stdout/") if servers.server == "bao" else ())
         with pytest.raises(VaultError) as again:
             client.enable_engine("kv", "kv", version="2")
-        assert again.value.kind == "invalid"
+        return again.value
+
+    with servers.client(0, keys.root_token) as client:
+        until(lambda: configure(client).kind == "invalid")
 
 
 def test_empty_data_is_not_replaced_by_envelope() -> None:
@@ -76,12 +80,15 @@ def test_empty_data_is_not_replaced_by_envelope() -> None:
 
 
 def test_invalid_token_is_denied_and_not_quoted(servers: VaultSite, keys: InitKeys) -> None:
-    with servers.client(0, Secret("s.canary")) as client, pytest.raises(VaultError) as denied:
-        client.policies()
-    assert denied.value.kind == "denied"
-    assert "canary" not in str(denied.value) + repr(denied.value) + repr(client) + json.dumps(
-        str(vars(denied.value))
-    )
+    def is_denied() -> bool:
+        """During an election, the error is of another kind."""
+        with servers.client(0, Secret("s.canary")) as client, pytest.raises(VaultError) as raised:
+            client.policies()
+        error = raised.value
+        assert "canary" not in str(error) + repr(error) + repr(client) + json.dumps(str(vars(error)))
+        return error.kind == "denied"
+
+    until(is_denied)
 
 
 def test_refused_connection_is_unreachable(servers: VaultSite) -> None:
@@ -100,9 +107,7 @@ def test_untrusted_ca_is_rejected(servers: VaultSite, keys: InitKeys) -> None:
 
 def test_standby_takes_over_from_killed_leader(servers: VaultSite, keys: InitKeys) -> None:
     """This test must run last, because it kills a shared server."""
-    leading: list[int] = []
-    until(lambda: bool(leading.extend(n for n in range(3) if servers.client(n).health().active) or leading))
-    active = leading[0]
+    active = servers.find_active()
     servers.processes[active].kill()
     others = [n for n in range(3) if n != active]
     until(lambda: any(servers.client(n).health().active for n in others))

@@ -114,8 +114,8 @@ def test_audit_rotation_loses_no_entry(on_vault: OperationContext, vault_servers
 
     def send_request() -> None:
         with connect_to_active(on_vault, PODS) as client:
-            paths.append(f"cubbyhole/rotated-{len(paths)}")
-            client.write(paths[-1], {"a": "b"})
+            client.write(path := f"cubbyhole/rotated-{len(paths)}", {"a": "b"})
+        paths.append(path)
         with (vault_servers.pod(number) / AUDIT_FILE).open("ab", buffering=0) as log:
             log.write(b"\n" * 100_000)  # simulate heavy traffic
 
@@ -123,7 +123,7 @@ def test_audit_rotation_loses_no_entry(on_vault: OperationContext, vault_servers
     (vault_servers.pod(number) / AUDIT_FILE).write_bytes(b"")
     with run_script(vault_servers, number, audit_kib=20_000) as folder:
         until(
-            lambda: send_request() or len(list(folder.glob("audit/audit-*.log"))) >= 2,
+            lambda: retry_on_leader(send_request) or len(list(folder.glob("audit/audit-*.log"))) >= 2,
             "two rotations",
             pause_s=0,
         )

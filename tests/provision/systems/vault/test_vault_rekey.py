@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -10,7 +12,7 @@ import pytest
 from fakes.fake_operations import make_fast_target
 from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.secret import Secret
-from meshlab.live.vault import VaultClient
+from meshlab.live.vault import VaultClient, VaultError
 from meshlab.live.vault.rekeying import RekeyClient
 from meshlab.model import InputError
 from meshlab.model.spec import reference
@@ -26,6 +28,7 @@ from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.keys import ROOT_REVOKED
+from support.clock import retry_timeouts
 from support.provision.operation_context import make_context
 from support.vault_servers import VaultSite, until
 
@@ -60,10 +63,13 @@ def restart_and_unseal(here: OperationContext, site: VaultSite, number: int = 2)
 
 def check_key_sets(here: OperationContext, site: VaultSite) -> list[bool]:
     """Return whether Vault accepts each stored key set."""
-    leader = next(n for n in range(3) if site.client(n).health().active)
     sets = keys.list_key_sets(here.secret_store)
-    with site.client(leader, sets[0].root_token) as client:
-        return [RekeyClient(client).are_keys_valid(key_set.unseal_keys) for key_set in sets]
+
+    def ask_active_server() -> list[bool]:
+        with site.client(site.find_active(), sets[0].root_token) as client:
+            return [RekeyClient(client).are_keys_valid(key_set.unseal_keys) for key_set in sets]
+
+    return until(ask_active_server)
 
 
 # The call after which the runner is killed: (owner, function, path suffix, marker in the response).
@@ -114,23 +120,32 @@ def test_rekey_is_idempotent_within_a_run(ctx: OperationContext) -> None:
 
 
 def test_foreign_rekey_is_not_cancelled(ctx: OperationContext, site: VaultSite) -> None:
-    leader = next(n for n in range(3) if site.client(n).health().active)
-    with site.client(leader, keys.get_current_keys(ctx.secret_store).root_token) as client:
-        foreign = RekeyClient(client)
-        foreign.begin(3, 2)
-        with pytest.raises(StepFailed, match="another rekey") as caught:
-            rekey(ctx, "ours", "2/3")
-        assert caught.value.reaction == "needs-you"
-        foreign.cancel()
+    runs = (f"ours {number}" for number in count())
+
+    def rekey_beside_another() -> StepFailed | None:
+        """Return the failure, or None if it succeeded. Vault forgets a rekey when its leader changes."""
+        with site.client(site.find_active(), keys.get_current_keys(ctx.secret_store).root_token) as client:
+            foreign = RekeyClient(client)
+            foreign.begin(3, 2)
+            try:
+                rekey(ctx, next(runs), "2/3")
+            except StepFailed as error:
+                with suppress(VaultError):  # It is no longer the leader.
+                    foreign.cancel()
+                return error if error.reaction == "needs-you" else None
+        return None
+
+    error = retry_timeouts(rekey_beside_another, lambda error: error is None)
+    assert "another rekey" in str(error)
 
 
 def test_offline_pod_unseals_with_previous_keys(ctx: OperationContext, site: VaultSite) -> None:
     site.wait_for_voters(keys.get_current_keys(ctx.secret_store).root_token)
-    offline = next(n for n in range(3) if not site.client(n).health().active)
+    offline = (site.find_active() + 1) % 3
     site.processes[offline].kill()
     rekey(ctx, "without one", "3/5")
     restart_and_unseal(ctx, site, offline)
-    until(lambda: site.client(offline).health().code == 429)
+    until(lambda: site.client(offline).health().code in (200, 429))
 
 
 @pytest.mark.parametrize("shares", ["5/3", "1/3", "3", "0/0", "3/256", "three of five"])

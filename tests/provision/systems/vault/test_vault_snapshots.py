@@ -80,8 +80,13 @@ def test_restore_plan_lists_losses_and_needs_keys(
     monkeypatch.setattr(observed_state, "open_context", open_test_context)
     monkeypatch.setattr(observed_state.ObservedState, "resolve_mode", lambda *_: "direct")
     write_secret(on_vault, "one")
-    with connect_to_active(on_vault, PODS) as client:
-        client.enable_engine("kv", "old", version="1")
+
+    def mount_unversioned_engine() -> None:
+        with connect_to_active(on_vault, PODS) as client:
+            if "old/" not in client.engines():
+                client.enable_engine("kv", "old", version="1")
+
+    retry_on_leader(mount_unversioned_engine)
     snapshot = perform_operation(on_vault, "vault.save")["copy"]
     taken_at = int(time.time())  # snapshot times have one-second resolution
     until(lambda: int(time.time()) > taken_at)
@@ -201,14 +206,13 @@ def test_pods_that_joined_the_temporary_vault_become_voters(
 def test_wiped_pod_rejoins_and_catches_up(on_vault: OperationContext, vault_servers: VaultSite) -> None:
     """Raft still lists a voter of that name and assumes that it has the whole log."""
     write_secret(on_vault, "before its disk went")
-    with connect_to_active(on_vault, PODS) as client:
-        lost = next(number for number, pod in enumerate(PODS) if pod != client.name)
+    lost = (vault_servers.find_active() + 1) % 3
     vault_servers.wipe([lost])
     unseal_all(on_vault, vault_servers)
     perform_operation(on_vault, "vault.voters")
 
     # From here on there is no quorum without it.
-    other = next(n for n in range(3) if n != lost and not vault_servers.client(n).health().active)
+    other = min({0, 1, 2} - {lost, vault_servers.find_active()})
     vault_servers.restart(other)
     assert read_secret(on_vault) == "before its disk went"
     write_secret(on_vault, "afterwards")
