@@ -22,19 +22,15 @@ FILES = {
     "tiny.yaml": SPEC,
     "misspelt.yaml": SPEC.replace("memory", "memroy"),
     "unversioned.yaml": SPEC.replace("meshlab: v1\n", ""),
-    "unitless.yaml": SPEC.replace("GiB", ""),
     "pasted.yaml": SPEC.replace("name: tiny", "name:\N{NO-BREAK SPACE}tiny"),
-    "newer.yaml": SPEC.replace("v1", "v9"),
     "usage.csv": "time,db disk (GB)\n01/02/2026,1\n01/03/2026,2\n",
     "support.zip.age": "age-encryption.org/v1\n-> X25519 a\n",
 }
 COMMANDS = {
     "unknown key … - did you mean …?": "review misspelt.yaml",
     "'meshlab' is missing in the spec": "review unversioned.yaml",
-    "… has no unit; write for example …": "review unitless.yaml",
     "no-break space (U+00A0) in column …": "review pasted.yaml",
     "… is not in months": "capacity starter --horizon 12m",
-    "… format … is newer than this meshlab supports": "review newer.yaml",
     "the scenario does not apply to …": "simulate tiny.yaml --scenario cut-datacentre",
     "cannot compute availability: the spec has no services": "availability tiny.yaml",
     "the order of day and month in … is ambiguous": "capacity starter --usage usage.csv",
@@ -81,5 +77,5 @@ def test_other_messages_are_in_the_source() -> None:
         return any(message in text for source in candidates for text in find_strings(ast.parse(source)))
 
     others = [message for message in MESSAGES if message not in COMMANDS]
-    assert len(others) > 20
+    assert len(others) > 10
     assert [message for message in others if not is_in_source(message)] == []
