@@ -153,7 +153,7 @@ def check_etcd_backups(topology: Topology) -> Iterator[Finding]:
                 f"the design states no backups of {group.name}",
                 "Talos takes none. If etcd's data is lost or damaged on every member, all Kubernetes objects are lost.",
                 f"raft-groups {group.name}: backup-every is not set",
-                "Schedule a job, such as `meshlab apply SPEC --snapshot etcd --yes` with shared state."
+                "Schedule `meshlab apply SPEC --snapshot etcd` with shared state; see docs/operations.md."
                 f" Set `backup-every` on {group.name} to its interval.",
                 lacks_input=True,
             )
