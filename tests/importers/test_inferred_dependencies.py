@@ -100,6 +100,12 @@ def test_edge_follows_a_workload_that_is_renamed():
 FROM_CONFIG_MAP = {"envFrom": [{"configMapRef": {"name": "settings"}}]}
 
 
+def from_key(variable):
+    return {
+        "env": [{"name": variable, "valueFrom": {"configMapKeyRef": {"name": "settings", "key": "store"}}}]
+    }
+
+
 def import_with_config_map(container, data):
     config_map = {"metadata": {"namespace": "shop", "name": "settings"}, "data": data}
     records = [record for record in build_snapshot(container) if record.kind != "Node"]
@@ -116,10 +122,26 @@ def import_with_config_map(container, data):
         (FROM_CONFIG_MAP, {"nginx.conf": "# server db:80;\nserver_name db;"}, False),
         (FROM_CONFIG_MAP | env("DB_HOST", "localhost"), {"DB_HOST": "db"}, False),
         ({}, {"DB_HOST": "db"}, False),
+        (from_key("DB_HOST"), {"store": "db"}, True),
+        (from_key("DB_ADDR"), {"store": "db.shop:5432"}, True),
+        (from_key("DB_NAME"), {"store": "db"}, False),
+        (from_key("DB_HOST"), {"store": "localhost", "other": "db"}, False),
+        (FROM_CONFIG_MAP, {"store": "db"}, False),
     ],
 )
 def test_addresses_in_a_referenced_config_map_become_edges(container, data, is_needed):
     assert bool(parse(dump(import_with_config_map(container, data))).workload("api").needs) is is_needed
+
+
+def test_config_map_keeps_only_the_values_that_name_a_service():
+    config_map = {
+        "metadata": {"namespace": "shop", "name": "settings"},
+        "data": {"store": "db", "word": "hunter2"},
+    }
+    record = kubernetes_record("ConfigMap", config_map, "shop.json")
+    Snapshot([*build_snapshot(from_key("DB_HOST")), record])
+    assert record.get("hosts") == {"store": ["db"]}
+    assert "hunter2" not in f"{record!r} {record.data}"
 
 
 @pytest.mark.long

@@ -6,9 +6,13 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string
+from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
 from meshlab.model.snapshot import Record, Snapshot
-from meshlab.model.snapshot.addresses import iter_container_addresses, list_recorded_addresses
+from meshlab.model.snapshot.addresses import (
+    extract_addresses,
+    iter_container_addresses,
+    list_recorded_addresses,
+)
 from meshlab.model.snapshot.config_maps import CONFIG_MAP, list_config_map_uses
 
 _NAME_PATTERN = re.compile(r"([a-z][a-z0-9-]*(?:\.[a-z0-9-]+){0,2}?)(\.svc(?:\.[a-z0-9-]+)*)?\.?")
@@ -101,7 +105,12 @@ class ServiceResolver:
                 yield from ((*setting, None) for setting in iter_container_addresses(container))
         for use in list_config_map_uses(pod_spec):
             config_map = self._snapshot.find(CONFIG_MAP, namespace, use.name)
-            for entry in as_mappings(config_map.get("addresses")) if config_map else ():
+            if config_map is None:
+                continue
+            for key in use.keys if use.variable else ():
+                value = ",".join(as_strings(config_map.get("hosts", key)))
+                yield from (("env", key, text, config_map) for text in extract_addresses(use.variable, value))
+            for entry in as_mappings(config_map.get("addresses")):
                 key = as_string(entry.get("name"))
                 kind = "file" if use.is_mounted or entry.get("inFile") else "env"
                 if use.includes(key):

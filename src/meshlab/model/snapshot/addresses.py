@@ -7,7 +7,7 @@ therefore accept only values that cannot be mistaken for a credential.
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from functools import lru_cache
 from itertools import pairwise
 from typing import Any
@@ -67,16 +67,23 @@ def list_recorded_addresses(variable: Mapping[str, Any]) -> list[str]:
     return [address, *as_strings(variable.get("otherAddresses"))] if address else []
 
 
+def consist_of_known_names(addresses: Iterable[str], known_names: Container[str]) -> bool:
+    """Return whether each label of each address is the name of an object or a namespace."""
+    return all(
+        label in known_names for address in addresses for label in address.partition(":")[0].split(".")
+    )
+
+
 def without_unconfirmed_names(value: Any, known_names: Container[str]) -> Any:
     """Return a copy of an object without the bare names that no object or namespace has. They may be passwords."""
     if isinstance(value, list):
         return [without_unconfirmed_names(item, known_names) for item in value]
     if not isinstance(value, dict):
         return value
-    if value.get(BARE_NAME_KEY) is True:
-        hosts = list_recorded_addresses(value)
-        if not all(label in known_names for host in hosts for label in host.partition(":")[0].split(".")):
-            return {key: value[key] for key in ("name", "value") if key in value}
+    if value.get(BARE_NAME_KEY) is True and not consist_of_known_names(
+        list_recorded_addresses(value), known_names
+    ):
+        return {key: value[key] for key in ("name", "value") if key in value}
     return {key: without_unconfirmed_names(child, known_names) for key, child in value.items()}
 
 

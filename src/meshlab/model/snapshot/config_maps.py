@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from meshlab.model.masking.text import mask_text
@@ -12,7 +12,10 @@ from meshlab.model.masking.vocabulary import CREDENTIAL_NAME_PATTERN
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
 from meshlab.model.snapshot.addresses import (
     BARE_NAME_KEY,
+    consist_of_known_names,
+    extract_addresses,
     find_file_addresses,
+    list_recorded_addresses,
     record_addresses,
 )
 
@@ -22,12 +25,16 @@ _CA_BUNDLES = ("kube-root-ca.crt", "openshift-service-ca.crt")
 
 
 class ConfigMapUse(NamedTuple):
-    """A pod's reference to some `keys` of a ConfigMap, or to all if there are none, except the `overridden` ones."""
+    """A pod's reference to some `keys` of a ConfigMap, or to all if there are none, except the `overridden` ones.
+
+    `variable` is the name under which a container reads a single key.
+    """
 
     name: str
     is_mounted: bool = False
     keys: tuple[str, ...] = ()
     overridden: tuple[str, ...] = ()
+    variable: str = ""
 
     def includes(self, key: str) -> bool:
         return key in self.keys if self.keys else key not in self.overridden
@@ -67,6 +74,28 @@ def _iter_address_entries(key: str, value: str) -> Iterator[dict[str, Any]]:
             yield {"name": key, "address": address, "inFile": True, BARE_NAME_KEY: ".svc" not in address}
 
 
+def find_possible_hosts(data: Mapping[str, Any]) -> dict[str, list[str]]:
+    """Return, by key, the values that are addresses only if the name of a variable that reads them says so."""
+    hosts = {}
+    for key, value in as_mapping(data.get("data")).items():
+        if CREDENTIAL_NAME_PATTERN.search(str(key)) or extract_addresses(str(key), str(value)):
+            continue
+        variable = {"name": "host", "value": value}
+        record_addresses(variable)
+        if addresses := list_recorded_addresses(variable):
+            hosts[str(key)] = addresses
+    return hosts
+
+
+def record_confirmed_hosts(
+    data: dict[str, Any], possible_hosts: Mapping[str, list[str]], known_names: Container[str]
+) -> None:
+    """Store as ``hosts`` the values that consist of the names of objects. The others may be passwords."""
+    for key, addresses in possible_hosts.items():
+        if consist_of_known_names(addresses, known_names):
+            data.setdefault("hosts", {})[key] = addresses
+
+
 def list_config_map_uses(pod_spec: Mapping[str, Any]) -> list[ConfigMapUse]:
     """Return the references to ConfigMaps in a pod's environments and volumes."""
     uses: list[ConfigMapUse] = []
@@ -85,7 +114,8 @@ def _iter_environment_uses(container: Mapping[str, Any]) -> Iterator[ConfigMapUs
     variables = as_mappings(container.get("env"))
     for variable in variables:
         if reference := as_mapping(as_mapping(variable.get("valueFrom")).get("configMapKeyRef")):
-            yield ConfigMapUse(as_string(reference.get("name")), keys=(as_string(reference.get("key")),))
+            name, key = as_string(reference.get("name")), as_string(reference.get("key"))
+            yield ConfigMapUse(name, keys=(key,), variable=as_string(variable.get("name")))
     for source in as_mappings(container.get("envFrom")):
         prefix = as_string(source.get("prefix"))
         names = (as_string(variable.get("name")) for variable in variables)

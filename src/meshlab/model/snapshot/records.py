@@ -8,7 +8,7 @@ from functools import cached_property
 from typing import Any
 
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
-from meshlab.model.snapshot.config_maps import CONFIG_MAP, reduce_config_map
+from meshlab.model.snapshot.config_maps import CONFIG_MAP, find_possible_hosts, reduce_config_map
 from meshlab.model.snapshot.health import Health, derive_health, find_status_condition
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS
 from meshlab.model.snapshot.redaction import redact
@@ -39,6 +39,7 @@ class Record:
 
     `file` is the file or the live system that it was read from. Build records with `kubernetes_record`, which masks
     credentials, or with `system_record`. `fingerprints` stand for the masked values of a pod template, by field.
+    `possible_hosts` holds the values of a ConfigMap that a `Snapshot` has yet to confirm; they are never stored.
     """
 
     kind: str
@@ -47,6 +48,7 @@ class Record:
     line: int = 0
     detail: Detail = Detail.FULL
     fingerprints: dict[str, Fingerprint] = field(default_factory=dict, repr=False)
+    possible_hosts: dict[str, list[str]] = field(default_factory=dict, repr=False)
 
     def __repr__(self) -> str:
         return f"<Record {'/'.join(filter(None, self.key))}: {self.health.state}>"
@@ -156,7 +158,9 @@ def kubernetes_record(
     """
     fingerprints = fingerprint_template(get_pod_template(kind, data))
     keep_history(kind, data)
+    possible_hosts = {}
     if kind == CONFIG_MAP:
+        possible_hosts = find_possible_hosts(data)
         reduce_config_map(data)
     redact(data)
     data["kind"] = kind
@@ -167,7 +171,7 @@ def kubernetes_record(
             kind = f"{kind}.{group}"
     elif kind in SYSTEM_KINDS:
         kind = f"{kind}.{group}"
-    return Record(kind, data, file, line, detail, fingerprints)
+    return Record(kind, data, file, line, detail, fingerprints, possible_hosts)
 
 
 def system_record(

@@ -11,6 +11,7 @@ from functools import cached_property
 from itertools import groupby
 
 from meshlab.model.parsing.coercion import as_mapping, as_string
+from meshlab.model.snapshot.config_maps import CONFIG_MAP, record_confirmed_hosts
 from meshlab.model.snapshot.coverage import Coverage
 from meshlab.model.snapshot.health import Health
 from meshlab.model.snapshot.records import Detail, Key, Record, resolve_namespace
@@ -69,6 +70,11 @@ class Snapshot:
         self._reads_by_kind: dict[str, list[Coverage]] = {}
         for read in self.reads:
             self._reads_by_kind.setdefault(read.kind, []).append(read)
+        service_names = {
+            name for service in self.get_records("Service") for name in (service.name, service.namespace)
+        }
+        for record in self.get_records(CONFIG_MAP):
+            record_confirmed_hosts(record.data, record.possible_hosts, service_names)
 
     def __iter__(self) -> Iterator[Record]:
         return iter(self._records.values())
