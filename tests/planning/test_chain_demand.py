@@ -16,10 +16,12 @@ import meshlab
 from fakes.fake_operations import make_fast_target
 from meshlab.cli import app
 from meshlab.model import InputError, State
-from meshlab.model.chains.load import build_chain_load, compute_load_after_loss
+from meshlab.model.chains.load import build_chain_load
 from meshlab.model.chains.recovery import estimate_recovery
+from meshlab.model.chains.serving import count_serving, count_survivors
 from meshlab.model.environment.clock import today
 from meshlab.planning.capacity.exhaustion import list_exhaustions
+from meshlab.planning.capacity.overloads import list_overloads
 from meshlab.planning.explore.sizing import size_workers
 from meshlab.planning.purchasing.schedule import build_schedule
 from meshlab.provision.bringup import plan_bringup
@@ -51,8 +53,10 @@ def by_day(day, night):
     return np.where((HOURS.hour >= 8) & (HOURS.hour < 20), day, night)
 
 
-def get_load(cluster, **options):
-    return compute_load_after_loss(cluster, cluster.workload("ethereum"), **options)
+def get_load(cluster, days=0, day=None):
+    """Return the load after the worst single loss."""
+    chain = cluster.workload("ethereum")
+    return build_chain_load(cluster, chain, day).get_load(count_survivors(cluster, chain), days)
 
 
 def test_without_a_limit_the_capacity_is_unknown_and_nothing_is_ordered_for_it(pair):
@@ -100,6 +104,26 @@ def test_fail_moves_the_load_to_the_serving_replicas(pair, rate, lost, state, lo
 def test_a_stale_replica_takes_no_requests(pair):
     slow = pair.update("worker-2", disks=[{"name": "sda", "size": "8TB", "medium": "hdd", "system": True}])
     assert with_requests(slow, 6000).fail().workloads().loc["ethereum", "load"] == 1.5
+
+
+@pytest.mark.parametrize(("rate", "replicas"), [(3000, 2), (6000, 3)])
+def test_a_stale_replica_is_no_spare_until_its_disk_is_replaced(pair, rate, replicas):
+    disks = [{"name": "sda", "size": "8TB", "medium": "hdd", "system": True}]
+    slow = with_requests(pair.update("worker-2", disks=disks), rate)
+    assert [(overload.domain, overload.date) for overload in list_overloads(slow, DAY, 30)] == [
+        ("worker-5", DAY)
+    ]
+    fixed = size_workers(slow, horizon=30 * 86_400.0).fix.apply(slow)
+    assert count_serving(fixed, fixed.workload("ethereum")) == fixed.workload("ethereum").replicas == replicas
+    assert get_load(fixed) == rate / 4000 / (replicas - 1)
+    assert list_overloads(fixed, DAY, 30) == ()
+
+
+def test_a_replica_that_stays_down_is_replaced_by_a_copy_of_one_that_serves(pair):
+    broken = with_requests(pair.update("ethereum", not_ready=["worker-2"]), 3000)
+    fix = size_workers(broken, horizon=30 * 86_400.0).fix
+    assert [replica.machine.name for replica in fix.replicas] == ["worker-5"]
+    assert get_load(fix.apply(broken)) == 0.75
 
 
 @pytest.mark.parametrize(("rate", "count"), [(3000, 0), (6000, 2)])

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left
-from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -249,52 +248,6 @@ def _list_cpu_series(topology: Topology, workload: Workload) -> list[Measurement
     if any(topology.workload(name).controller not in ("daemonset", "static") for name in neighbours):
         return []
     return [series[name] for name in machines]
-
-
-def list_ready_machines(topology: Topology, workload: Workload) -> list[str]:
-    """Return the machine of each replica, except for those that the spec states to be down."""
-    unready = workload.unready_replicas
-    pods = enumerate(workload.bound)
-    return [
-        name for pod, name in pods if name and pod not in unready and not topology.machine(name).not_ready
-    ]
-
-
-def find_worst_loss(
-    topology: Topology, workload: Workload, domains: Sequence[str] | None = None
-) -> tuple[int, str, str]:
-    """Return the fewest replicas that one loss leaves, and the kind and the name of that loss.
-
-    The loss of a host, zone or site that has all replicas is an outage that no spare capacity helps; it is left out.
-    """
-    from meshlab.model.scheduling.redundancy import DOMAINS, group_by_domain
-
-    pods = Counter(list_ready_machines(topology, workload))
-    total = pods.total() or workload.replicas
-    worst = (total, "", "") if pods else (max(total - 1, 0), "", "")
-    for (domain, name), machines in group_by_domain(topology, domains or DOMAINS).items():
-        remaining = total - sum(pods[machine] for machine in machines)
-        if remaining < worst[0] and (remaining or domain == "node"):
-            worst = remaining, domain, name
-    return worst
-
-
-def compute_load_after_loss(
-    topology: Topology, workload: Workload, *, days: float = 0, day: date | None = None
-) -> float | None:
-    """Return a chain's peak load after its worst single loss, `days` after `day` (default: today), at median growth.
-
-    1.0 is full. The load is None if it is unknown, and infinite if the chain has one replica.
-
-    Examples
-    --------
-    >>> import meshlab
-    >>> cluster = meshlab.load("hardened").update("tron", requests_per_second=300, max_requests_per_second=400)
-    >>> [compute_load_after_loss(cluster, cluster.workload(name)) for name in ("tron", "solana")]
-    [0.75, None]
-    """
-    load = build_chain_load(topology, workload, day)
-    return load.get_load(find_worst_loss(topology, workload)[0], days) if load.is_known else None
 
 
 def describe_unknown_loads(loads: Sequence[ChainLoad], *, only_limits: bool = False) -> str:

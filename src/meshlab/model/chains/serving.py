@@ -1,45 +1,75 @@
-"""The replicas of a chain that serve while nothing has failed, and why the others do not."""
+"""The replicas of a chain that serve while nothing has failed, and how many of them the worst loss leaves."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections import Counter
+from collections.abc import Sequence
 
-from meshlab.model.chains.load import build_chain_load, find_worst_loss
+from meshlab.model.chains.load import build_chain_load
 from meshlab.model.components.workload import Workload
 from meshlab.model.health.shortages import get_chain_shortages
 from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.network.reachability import cannot_join_cluster
+from meshlab.model.scheduling.redundancy import DOMAINS, group_by_domain
 from meshlab.model.topology import Topology
 
 
-def _list_outages(topology: Topology, workload: Workload) -> list[tuple[str, str]]:
-    """Return the machine of each replica that does not serve, and the reason."""
+def _find_outages(topology: Topology, workload: Workload) -> dict[int, str]:
+    """Return why each replica that does not serve is out, by its position in `Workload.bound`."""
     unready = workload.unready_replicas
-    outages = []
+    outages = {}
     for pod, name in enumerate(workload.bound):
         if not name:
             continue
         machine = topology.machine(name)
         if pod in unready or machine.not_ready:
-            outages.append((name, "is not Ready"))
+            outages[pod] = "is not Ready"
         elif cannot_join_cluster(topology, machine):
-            outages.append((name, "cannot reach the control plane"))
+            outages[pod] = "cannot reach the control plane"
         elif load := get_chain_shortages(topology).stale.get((workload.name, name)):
-            outages.append((name, f"cannot keep up ({load.describe()})"))
+            outages[pod] = f"cannot keep up ({load.describe()})"
     return outages
 
 
 def count_serving(topology: Topology, workload: Workload) -> int:
     """Return how many replicas serve while nothing has failed."""
-    return workload.replicas - len(_list_outages(topology, workload))
+    return workload.replicas - len(_find_outages(topology, workload))
+
+
+def list_loaded_machines(topology: Topology, workload: Workload) -> list[str]:
+    """Return the machine of each replica that takes a share of the requests in a capacity plan.
+
+    These are the replicas that serve. If none does, the chain needs a repair first, so all of them are counted.
+    """
+    outages = _find_outages(topology, workload)
+    serving = [name for pod, name in enumerate(workload.bound) if name and pod not in outages]
+    return serving or [name for name in workload.bound if name]
+
+
+def find_worst_loss(
+    topology: Topology,
+    workload: Workload,
+    domains: Sequence[str] = DOMAINS,
+    machines: Sequence[str] | None = None,
+) -> tuple[int, str, str]:
+    """Return the fewest replicas that one loss leaves, and the kind and the name of that loss.
+
+    The replicas are on `machines`, by default those of `list_loaded_machines`. The loss of a host, zone or site that
+    has all of them is an outage that no spare capacity helps; it is left out.
+    """
+    pods = Counter(list_loaded_machines(topology, workload) if machines is None else machines)
+    total = pods.total() or workload.replicas
+    worst = (total, "", "") if pods else (max(total - 1, 0), "", "")
+    for (domain, name), lost in group_by_domain(topology, domains or DOMAINS).items():
+        remaining = total - sum(pods[machine] for machine in lost)
+        if remaining < worst[0] and (remaining or domain == "node"):
+            worst = remaining, domain, name
+    return worst
 
 
 def count_survivors(topology: Topology, workload: Workload) -> int:
     """Return how many replicas serve after the worst single loss."""
-    if count_serving(topology, workload) < 2:
-        return 0
-    down = tuple(machine for machine, _ in _list_outages(topology, workload))
-    return find_worst_loss(topology, replace(workload, not_ready=down, not_started=()))[0]
+    return find_worst_loss(topology, workload)[0] if count_serving(topology, workload) > 1 else 0
 
 
 def is_always_overloaded(topology: Topology, workload: Workload) -> bool:
@@ -51,7 +81,7 @@ def is_always_overloaded(topology: Topology, workload: Workload) -> bool:
 
 def describe_outages(topology: Topology, workload: Workload) -> str:
     """Return which replicas do not serve, and why; empty if all do."""
-    if not (outages := _list_outages(topology, workload)):
+    if not (outages := _find_outages(topology, workload)):
         return ""
-    reasons = join_truncated([f"the one on {machine} {reason}" for machine, reason in outages], 3)
+    reasons = join_truncated([f"the one on {workload.bound[pod]} {why}" for pod, why in outages.items()], 3)
     return f"Not counted as serving replicas of {workload.name}: {reasons}. See `meshlab review`"

@@ -9,7 +9,8 @@ from functools import cache, cached_property, partial
 from typing import NamedTuple
 
 from meshlab.model import Topology, Workload
-from meshlab.model.chains.load import ChainLoad, list_ready_machines
+from meshlab.model.chains.load import ChainLoad
+from meshlab.model.chains.serving import list_loaded_machines
 from meshlab.model.scheduling import Loss, Placement, iter_losses
 from meshlab.model.scheduling.compiled import CompiledCluster
 from meshlab.model.scheduling.excepted_pods import ExceptionRules
@@ -150,7 +151,7 @@ class ClusterDemand:
         """Add the chains whose remaining replicas are too few today, as in `find_worst_loss`."""
         for load in (load for load in self.chain_loads if load.needs_spare):
             serving = sum(
-                name not in loss.machines for name in list_ready_machines(self.design, load.workload)
+                name not in loss.machines for name in list_loaded_machines(self.design, load.workload)
             )
             if (serving or loss.domain == "node") and load.is_overloaded(serving):
                 loss = replace(loss, overloaded=(*loss.overloaded, f"replicas of {load.workload.name}"))

@@ -8,7 +8,8 @@ from datetime import date as Date
 from datetime import timedelta
 
 from meshlab.model import Topology
-from meshlab.model.chains.load import FULL, ChainLoad, build_chain_load, find_worst_loss, list_ready_machines
+from meshlab.model.chains.load import FULL, ChainLoad, build_chain_load
+from meshlab.model.chains.serving import describe_outages, find_worst_loss, list_loaded_machines
 from meshlab.model.scheduling.redundancy import DOMAINS
 
 REQUEST_LOAD = "request load"
@@ -37,13 +38,17 @@ def iter_chain_loads(
 
 
 def find_planned_loss(
-    design: Topology, load: ChainLoad, domains: Sequence[str] = DOMAINS
+    design: Topology, load: ChainLoad, domains: Sequence[str] = DOMAINS, machines: Sequence[str] = ()
 ) -> tuple[int, str, str]:
-    """Return how many replicas of a design must serve a chain's peak, and the loss that leaves them, if any."""
+    """Return how many replicas of a design must serve a chain's peak, and the loss that leaves them, if any.
+
+    The replicas are on `machines`, by default those of `list_loaded_machines`.
+    """
     workload = design.workload(load.workload.name)
+    machines = machines or list_loaded_machines(design, workload)
     if load.needs_spare:
-        return find_worst_loss(design, workload, domains)
-    return len(list_ready_machines(design, workload)), "", ""
+        return find_worst_loss(design, workload, domains, machines)
+    return len(machines), "", ""
 
 
 def describe_possible_overloads(
@@ -87,5 +92,7 @@ def list_overloads(
         if serving:
             detail = (load if median else fast).describe(serving, ((median or earliest) - day).days)
             cause = f"{name} is overloaded ({detail})"
+        if outages := describe_outages(design, load.workload):
+            cause = f"{cause}. {outages}"
         overloads.append(Overload(name, lost, earliest, median, latest, f"{claim}: {condition}, {cause}"))
     return tuple(sorted(overloads, key=lambda overload: (overload.date or Date.max, overload.earliest)))

@@ -14,8 +14,9 @@ from datetime import timedelta
 from functools import cache, partial
 
 from meshlab.model import Firewall, InputError, Machine, Topology, Workload
-from meshlab.model.chains.load import ChainLoad, list_ready_machines
+from meshlab.model.chains.load import ChainLoad
 from meshlab.model.chains.replicas import get_pod_limit
+from meshlab.model.chains.serving import list_loaded_machines
 from meshlab.model.scheduling import place
 from meshlab.model.scheduling.redundancy import DOMAINS
 from meshlab.planning.capacity.chain_machines import find_smallest_size
@@ -141,17 +142,27 @@ class ReplicaSearch:
             return None
         parts: list[tuple[int, WorkerChange]] = []
         name = load.workload.name
-        templates = set(design.workload(name).machines)
+        # The new replicas may outgrow an uplink, which `_with_links` enlarges. So only today's outages count.
+        machines = list_loaded_machines(design, design.workload(name))
+        templates = set(machines)
+        out_of_service = set(design.workload(name).machines) - templates
         choose_size = cache(partial(self._choose_size, design, design.workload(name)))
         while (
-            days := load.find_overload_day(find_planned_loss(design, load)[0], self._last_day)
+            days := load.find_overload_day(
+                find_planned_loss(design, load, machines=machines)[0], self._last_day
+            )
         ) is not None:
             if len(parts) == MAX_REPLICAS:
                 return None
-            smallest, cheapest = choose_size(_choose_template(design, design.workload(name), templates))
+            smallest, cheapest = choose_size(_choose_template(design, machines, templates))
             spare = self._find_spare(design, smallest)
             change = WorkerChange(replicas=(NewReplica(name, spare or cheapest, is_bought=not spare),))
             design = change.apply_to_machines(design)
+            machines = [
+                machine
+                for machine in design.workload(name).bound
+                if machine and machine not in out_of_service
+            ]
             parts.append((days, change))
         return tuple(parts)
 
@@ -210,9 +221,9 @@ class ReplicaSearch:
         return replace(fix, upgrades=tuple(upgrades))
 
 
-def _choose_template(design: Topology, workload: Workload, templates: set[str]) -> str:
-    """Return the machine among `templates` in the zone, and on the host, with the fewest replicas."""
-    machines = [design.machine(name) for name in list_ready_machines(design, workload) or workload.machines]
+def _choose_template(design: Topology, names: Sequence[str], templates: set[str]) -> str:
+    """Return the machine among `templates` in the zone, and on the host, with the fewest of the named machines."""
+    machines = [design.machine(name) for name in names]
     counts = Counter(name for machine in machines for name in (machine.place, machine.host) if name)
     return min(
         (machine for machine in machines if machine.name in templates),

@@ -225,8 +225,10 @@ class Sizing:
                 if shortfall := find_future_shortfall(self.demand, check, (self.end - self.day).days, name):
                     return (self._build_violation(shortfall, topology),)
         for load in iter_chain_loads(topology, self.day, CONFIDENCE, self.demand.growth_factor):
+            if not load.is_planned:
+                continue
             serving, last_day = find_planned_loss(topology, load)[0], (self.end - self.day).days
-            if load.is_planned and load.is_overloaded(serving, last_day):
+            if load.is_overloaded(serving, last_day):
                 reason = f"by {self.end}, a single loss overloads {load.workload.name}"
                 return (
                     ConstraintViolation("n+1", 1, 0, reason, 1 - 1 / (load.get_load(serving, last_day) or 1)),

@@ -14,7 +14,8 @@ from datetime import date
 from typing import Any
 
 from meshlab.model import Topology, Workload
-from meshlab.model.chains.load import build_chain_load, find_worst_loss
+from meshlab.model.chains.load import build_chain_load
+from meshlab.model.chains.serving import find_worst_loss
 from meshlab.model.constraints import Container, RequestRule
 from meshlab.model.inputs import ContainerUse, Measurement
 from meshlab.model.scheduling.placement import place_on_ready_nodes
