@@ -217,7 +217,8 @@ def test_retirement():
 
 
 def test_snapshots():
-    run_example("--snapshot etcd --yes")
+    for system in ("etcd", "vault"):
+        run_script("--snapshot etcd --approve", {"etcd": system})
     status, _, restore = read_example("# names the last snapshots")
     name = re.search(r"vault-\d{8}T\w+-\w+", run(status))[0]
     assert name in json.dumps(run_json(["meshlab", "plan", *restore[2:-1], name])["steps"])

@@ -112,8 +112,8 @@ def test_bring_up(night):
 
 
 def test_backups(night):
-    for command in read_example("--snapshot etcd --yes"):
-        run(night.alice, command)
+    for system in ("etcd", "vault"):
+        night.alice.apply("--snapshot", system)
     backups = night.alice.run("status")["backups"]
     assert backups["etcd"]["location"] == backups["vault"]["location"] == "bucket" and not backups["failing"]
     objects = night.server.read_all_versions("prod/hardened/snapshots/")
@@ -194,8 +194,8 @@ def test_cluster_is_whole(night):
 
 def test_backups_alone_restore_the_whole_control_plane(night):
     bob = night.bob
-    for command in read_example("--snapshot etcd --yes"):
-        run(bob, command)
+    for system in ("etcd", "vault"):
+        bob.apply("--snapshot", system)
     backups = bob.run("status")["backups"]
     for node in night.spec.control_plane:
         terminate_instance(night.spec, load_target(bob), node.name)
