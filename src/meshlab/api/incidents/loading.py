@@ -66,8 +66,9 @@ def load_incident(
     source
         A log file, folder, archive (such as a ``talosctl support`` bundle) or glob pattern, or a list of them;
         a snapshot, or the file that ``meshlab snapshot`` wrote;
-        a folder written by ``meshlab observe``, ``meshlab incident ingest`` or `store`; or ``"slow-disk"``, a
-        bundled synthetic example. If only the subfolders tell which machine wrote a file, pass their parent folder.
+        a folder written by ``meshlab observe``, ``meshlab incident ingest`` or `store`; or a bundled synthetic
+        example: ``"slow-disk"``, or ``"lost-replica"``, whose cluster is ``"hardened"``. If only the subfolders tell
+        which machine wrote a file, pass their parent folder.
     cluster
         The cluster that wrote the logs, or the path of its spec. By default it is derived from the evidence.
         An incident folder remembers its cluster.
