@@ -1,4 +1,4 @@
-"""Take the manual's screenshot of the design editor in JupyterLab. Needs Chromium."""
+"""Draw the README's diagram, and take the manual's screenshot of the design editor. That needs Chromium."""
 
 from __future__ import annotations
 
@@ -9,6 +9,9 @@ from pathlib import Path
 
 import nbformat
 
+import meshlab
+from meshlab.views.topology.plot import plot_topology
+
 ROOT = Path(__file__).resolve().parents[1]
 CELL = """import meshlab
 
@@ -17,6 +20,11 @@ editor.edit(editor.cluster.add_machine("worker-3", like="worker-2"), "added work
 editor.failures.set("us-east-1a", True)
 editor
 """
+
+
+def save_diagram(output: Path) -> None:
+    """Save the compact diagram of `hardened`."""
+    plot_topology(meshlab.load("hardened").topology, compact=True).savefig(output, dpi=100)
 
 
 def save_screenshot(output: Path, scratch: Path) -> None:
@@ -44,6 +52,8 @@ def save_screenshot(output: Path, scratch: Path) -> None:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--output", type=Path, default=ROOT / "docs" / "images" / "editor.png")
+    parser.add_argument("--output", type=Path, default=ROOT / "docs" / "images", help="the folder for both")
+    images = parser.parse_args().output
+    save_diagram(images / "hardened.png")
     with tempfile.TemporaryDirectory() as directory:
-        save_screenshot(parser.parse_args().output, Path(directory))
+        save_screenshot(images / "editor.png", Path(directory))

@@ -1,4 +1,4 @@
-"""MkDocs hook that adds the pages kept outside docs/ to the manual."""
+"""MkDocs hook that adds the pages and notebooks kept outside docs/ to the manual."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ OUTSIDE = {
     ROOT / "CHANGELOG.md": "changelog.md",
     ROOT / "SECURITY.md": "security.md",
     ROOT / "data" / "README.md": "data-sources.md",
+    **{notebook: notebook.name for notebook in sorted((ROOT / "notebooks").glob("*.ipynb"))},
 }
 
 

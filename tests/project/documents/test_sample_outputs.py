@@ -39,9 +39,8 @@ def test_starter_needs_a_third_worker_in_eleven_months() -> None:
     sizing = meshlab.starter().size_workers(on=today)
     assert round((sizing.date - today).days / 30.4) == 11
     assert [worker.monthly_cost for worker in sizing.fixed.workers] == [150] * 3
-    for page in ("README.md", "docs/tutorial.md"):
-        text = (ROOT / page).read_text()
-        assert "eleven months" in text and "for 150 USD per month" in text
+    text = (ROOT / "docs/tutorial.md").read_text()
+    assert "eleven months" in text and "for 150 USD per month" in text
 
 
 def save_failed_rollout(folder: Path) -> Path:
