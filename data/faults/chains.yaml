@@ -8,7 +8,7 @@ unclean-shutdown:
   persistent: true
   leads-to: [chain-stands, chain-behind]
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: let it replay, and raise terminationGracePeriodSeconds
@@ -36,7 +36,7 @@ missed-fork:
   persistent: true
   leads-to: [chain-stands, bad-block, timeout, unhealthy, crash]
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: upgrade the {component} node
@@ -71,7 +71,7 @@ missed-upgrade:
       matches: "03:04:05.120 INFO  [peer-1] [net](HandshakeService.java:60) Handshake Receive from /192.0.2.9:18888, type: P2P_DISCONNECT\nreason: INCOMPATIBLE_VERSION"
       ignores: 'reason: TOO_MANY_PEERS'
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: upgrade the {component} node
@@ -97,7 +97,7 @@ bad-block:
       matches: '[2026-05-02T03:04:05.120000000Z WARN  solana_core::repair] Cluster duplicate confirmed slot 17 with hash 7q2Z, but our version has hash 6aw1'
       ignores: '[2026-05-02T03:04:05.120000000Z WARN  solana_core::repair] Cluster duplicate confirmed slot 17 with hash 7q2Z'
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: compare its version with the network's
@@ -136,7 +136,7 @@ damaged-chain:
         - 'May 02 03:04:05.000 CRIT Failed to start beacon node             reason: Unable to open database: HotColdDBError(MissingSplitState(0x01, Slot(64)))'
         - 'Fatal: Failed to register the Ethereum service: pebble/table: invalid table 000123 (checksum mismatch at 0/4096)'
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: check the disk and how the node last stopped
@@ -171,7 +171,7 @@ bad-snapshot:
       error: 'failed to load bank(?:: .*snapshot archive| from snapshot)|there is no local state to startup from'
       matches: '[2026-05-02T03:04:05.120000000Z ERROR agave_validator] Failed to start validator: failed to load bank from snapshot ''/ledger/snapshots/90'': I/O error: unexpected end of file'
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: move the archive aside, download one from a known validator, and check that the version matches the network's
@@ -256,7 +256,7 @@ snapshot:
     - error: 'snapshot untar took'
       matches: '[2026-05-02T03:04:05.120000000Z WARN  solana_runtime::snapshot_utils] snapshot untar took 59.3s'
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: configure known validators with fast downloads
@@ -305,7 +305,7 @@ chain-stands:
   subject: chain
   state: syncing
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: check its peers and, for Ethereum, its other client
@@ -324,7 +324,7 @@ chain-halted:
   state: syncing
   leads-to: [unhealthy]
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: compare the height with a public source; if the network went on, check whether the clients' version supports its latest fork
@@ -361,7 +361,7 @@ chain-lags:
   state: syncing
   leads-to: [unhealthy]
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: keep clients away from it until it has caught up; if the lag does not shrink, check its disk latency, CPU and peers
@@ -380,7 +380,7 @@ chain-no-peers:
   state: syncing
   leads-to: [chain-stands, unhealthy]
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: check its site's uplink, its peer-to-peer ports for TCP and UDP, and its clock
@@ -399,7 +399,7 @@ chain-client-missing:
   state: syncing
   leads-to: [chain-stands, unhealthy]
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: check that the other client runs and is synced, and that both use the same Engine API address and JWT secret
@@ -429,7 +429,7 @@ chain-network:
     - error: 'Imported new (?:potential )?chain segment|Validator initialized|Beacon chain initialized|PushBlock block number'
       matches: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] Validator initialized'
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: 'compare its network flag, genesis and expected shred version with the data directory or checkpoint URL that it uses'
@@ -463,7 +463,7 @@ chain-database-format:
     - error: 'Imported new (?:potential )?chain segment|Validator initialized|Beacon chain initialized|PushBlock block number'
       matches: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] Validator initialized'
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: 'use a client version, database engine, state scheme and paths that can read the data; if the version that wrote it failed, use a newer release with the fix'
@@ -499,7 +499,7 @@ chain-data-directory:
     - error: 'Imported new (?:potential )?chain segment|Validator initialized|Beacon chain initialized|PushBlock block number'
       matches: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] Validator initialized'
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: 'check that no second process uses the directory, and that its owner matches the runAsUser and fsGroup of the pod'
@@ -531,7 +531,7 @@ engine-jwt:
     - error: 'Execution engine online'
       matches: 'May 02 03:04:05.000 INFO Execution engine online                 service: exec'
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: 'give both clients the same 32-byte secret (--authrpc.jwtsecret and --execution-jwt), and compare their clocks'
@@ -562,7 +562,7 @@ checkpoint-sync:
     - error: 'Imported new (?:potential )?chain segment|Validator initialized|Beacon chain initialized|PushBlock block number'
       matches: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] Validator initialized'
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: 'set --checkpoint-sync-url to a reachable, trusted beacon node of the same network'
@@ -592,7 +592,7 @@ chain-host:
     - error: 'Imported new (?:potential )?chain segment|Validator initialized|Beacon chain initialized|PushBlock block number'
       matches: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] Validator initialized'
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: 'raise the limit or sysctl in the quoted line, or use a CPU with the required speed and instructions'
@@ -623,7 +623,7 @@ chain-ports:
     - error: 'Imported new (?:potential )?chain segment|Validator initialized|Beacon chain initialized|PushBlock block number'
       matches: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] Validator initialized'
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: 'open and forward the gossip port and the dynamic port range, for TCP and UDP'
@@ -654,7 +654,7 @@ chain-signing-state:
     - error: 'Imported new (?:potential )?chain segment|Validator initialized|Beacon chain initialized|PushBlock block number'
       matches: '[2026-05-02T03:04:05.120000000Z INFO  agave_validator] Validator initialized'
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: 'restore the keys and the latest tower file or slashing protection database, and check that no other node signs with them'

@@ -556,8 +556,8 @@ ends-again:
       matches: 'E0502 03:04:05.000000 7 pod_workers.go:1] Error syncing pod: CrashLoopBackOff: "back-off 5m0s restarting failed container=web pod=web-0_shop(ab12)"'
       ignores: Back-off pulling image "web:1"
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --previous
-    - kubectl logs {pod} --all-containers --previous
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --previous
+    - kubectl logs {pod} --all-containers --ignore-errors --previous
     - kubectl get pods -A -o wide
   advice:
     do: read the log of the previous container

@@ -722,7 +722,7 @@ service-degrades:
   subject: pod
   leads-to: [timeout, unhealthy]
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: check the network, disk and servers of {component}, and what changed at that time
@@ -738,7 +738,7 @@ progress-stops:
   severity: major
   subject: pod
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: check whether {component} still receives work, and what it is waiting for
@@ -755,7 +755,7 @@ activity-changes:
   subject: pod
   state: none
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: check whether a change in load or configuration explains it

@@ -82,8 +82,8 @@ container-exits:
   persistent: true
   leads-to: [unhealthy, crash, refused, timeout]
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --previous
-    - kubectl logs {pod} --all-containers --previous
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --previous
+    - kubectl logs {pod} --all-containers --ignore-errors --previous
     - kubectl get pods -A -o wide
   advice:
     do: fix the quoted error
@@ -251,7 +251,7 @@ dependency-fails:
   persistent: true
   leads-to: [crash, refused, timeout, unhealthy]
   check:
-    - kubectl -n {namespace} logs service/{name} --all-containers --tail=100
+    - kubectl -n {namespace} logs service/{name} --all-containers --ignore-errors --tail=100
     - kubectl get networkpolicies -A
   advice:
     do: check the server's log, connection limit and credentials, and the network path to it
@@ -281,7 +281,7 @@ errors-repeat:
   persistent: true
   leads-to: [crash, refused, timeout, unhealthy]
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: fix the quoted error; if a change preceded it, revert that
@@ -295,7 +295,7 @@ requests-fail:
   subject: pod
   persistent: true
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers --tail=100
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100
     - kubectl get pods -A -o wide
   advice:
     do: repeat the quoted request, and read the response and the logs of the servers behind it
@@ -337,9 +337,9 @@ job-failed:
   persistent: true
   leads-to: [crash, unhealthy]
   check:
-    - kubectl -n {namespace} logs {pod} --all-containers
+    - kubectl -n {namespace} logs {pod} --all-containers --ignore-errors
     - kubectl -n {namespace} describe job {name}
-    - kubectl logs {pod} --all-containers
+    - kubectl logs {pod} --all-containers --ignore-errors
     - kubectl get jobs -A
   advice:
     do: fix the error of the failed run, and check what it left unfinished before you run it again

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from pathlib import Path
@@ -31,7 +32,7 @@ from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.record import SAMPLES_FILE
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.model import State, Timeline, Topology
-from meshlab.model.chains.states import StateInterval
+from meshlab.model.chains.states import ReplicaState, StateInterval
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target
@@ -61,6 +62,14 @@ def _describe_replicas(intervals: Iterable[StateInterval]) -> Iterator[str]:
     for last in {(one.workload, one.replica): one for one in intervals}.values():
         if last.state in FAULT_BY_STATE:
             yield f"{last.replica} is {last.state}: {FAULTS[FAULT_BY_STATE[last.state]].advice.do}"
+
+
+def _describe_unknown_chains(replicas: Iterable[StateInterval], topology: Topology) -> Iterator[str]:
+    """Name the chains with a replica whose state the probes did not establish."""
+    known = Counter(replica.workload for replica in replicas if replica.state is not ReplicaState.UNKNOWN)
+    chains = (workload for workload in topology.workloads if workload.is_blockchain)
+    if names := ", ".join(chain.name for chain in chains if known[chain.name] < chain.replicas):
+        yield f"the state of some replicas of {names} is unknown"
 
 
 def probe_state(
@@ -108,9 +117,11 @@ def infer_state_from_samples(
     collector = ReadingCollector(Evidence((), topology))
     collector.add_probes(samples)
     histories = build_histories(collector.replicas.values(), Capture(), UNBOUNDED_WINDOW)
+    replicas = [history.intervals[-1] for history in histories]
     return removed.merge(infer_condition_from_recording(timeline, topology)), (
-        *_describe_replicas(history.intervals[-1] for history in histories),
+        *_describe_replicas(replicas),
         *_list_caveats(timeline, topology),
+        *_describe_unknown_chains(replicas, topology),
         *get_overload_notes(timeline),
     )
 

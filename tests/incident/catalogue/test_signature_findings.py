@@ -153,4 +153,7 @@ def test_a_kubelet_line_yields_a_command_for_its_pod() -> None:
     (finding,) = run_detectors(
         detect_findings, {"kubelet-worker-1.log": f"E0502 03:04:05.000000 7 pod_workers.go:1] {error}\n"}
     )
-    assert build_check_command(finding) == "kubectl -n shop logs web-0 --all-containers --previous"
+    assert (
+        build_check_command(finding)
+        == "kubectl -n shop logs web-0 --all-containers --ignore-errors --previous"
+    )

@@ -164,7 +164,8 @@ def test_no_responses_produce_a_caveat(cluster: Topology) -> None:
         *(sample_probe("machine", name, 6.0, lambda _: TIMED_OUT) for name in MACHINES), end=6.0
     )
     _, caveats = infer_state_from_samples(samples, cluster)
-    assert caveats[0].startswith("no machine responded") and caveats[-1].startswith("vault ")
+    assert caveats[0].startswith("no machine responded") and caveats[-2].startswith("vault ")
+    assert all(chain in caveats[-1] for chain in ("solana", "ethereum", "tron"))
 
 
 def test_probing_continues_until_all_machines_respond(cluster: Topology) -> None:

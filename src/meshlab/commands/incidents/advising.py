@@ -186,7 +186,7 @@ def _format_condition(condition: ClusterCondition) -> str:
     )
     options = {"--down": ",".join(condition.down), "--state": ",".join(states)}
     arguments = " ".join(f"{option} {value}" for option, value in options.items() if value)
-    return f"based on: {arguments or 'no failed or unhealthy components'}"
+    return f"based on: {arguments or 'no failed machine and no unhealthy voter'}"
 
 
 def _format_contacts(contacts: Sequence[Escalation]) -> str:

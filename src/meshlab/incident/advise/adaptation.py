@@ -74,7 +74,7 @@ def adapt_to_error(fault: FaultDefinition, text: str) -> FaultDefinition:
     for pattern, action in _ACTIONS.get(fault.id, {}).items():
         if re.search(pattern, text, re.IGNORECASE):
             logs = (
-                ("kubectl -n {namespace} logs {pod} --all-containers --tail=100",)
+                ("kubectl -n {namespace} logs {pod} --all-containers --ignore-errors --tail=100",)
                 if action == _READ_LOG
                 else ()
             )
