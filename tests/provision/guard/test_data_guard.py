@@ -231,6 +231,8 @@ def test_wipe_lists_what_is_on_ephemeral_and_where_it_remains(topology, plan):
     assert Plan.from_dict(json.loads(json.dumps(wipe.to_dict()))).losses == wipe.losses
     assert replace(wipe, losses=()).hash != wipe.hash
     assert "wipe app/only" in format_data_losses(wipe.losses)[-1]
+    many = [replace(wipe.losses[0], name=f"app/{n}", needs_consent=True) for n in range(20)]
+    assert [line.strip() for line in format_data_losses(many)[1:-1]] == list(map(str, many))
     require_data_consent(wipe, wipe.last_copies)
     with pytest.raises(NotApproved):
         require_data_consent(wipe, wipe.last_copies[1:])

@@ -64,5 +64,7 @@ def share(
     if new_key:
         text += (
             "\nIt has a new data key: tell the other operators if the passphrase or the KMS key has changed."
+            "\nExported kubeconfigs, talosconfigs and Vault tokens stay valid. To revoke them, see"
+            " docs/team.md#when-a-colleague-leaves."
         )
     print_result({"state": url, "revision": revision.serial}, as_json, text)

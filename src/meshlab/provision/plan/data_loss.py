@@ -24,7 +24,7 @@ class DataLoss:
     kind
         What the copy is, such as ``Longhorn replica``.
     other_copies
-        The nodes that have a healthy copy and that the plan does not erase.
+        The nodes that have a healthy copy and that the plan does not erase. A chain's copy may have yet to sync.
     needs_consent
         Whether the approval must contain ``wipe NAME``.
     """
@@ -38,9 +38,11 @@ class DataLoss:
 
     def __str__(self) -> str:
         remaining = "no other healthy copy is known"
-        if self.other_copies:
+        if self.other_copies and self.kind == CHAIN_DATA:
+            remaining = f"erased only once a synced replica serves on {' or '.join(self.other_copies)}"
+        elif self.other_copies:
             remaining = f"a healthy copy remains on {', '.join(self.other_copies)}"
-            remaining += ", but no quorum" if self.needs_consent and self.kind != CHAIN_DATA else ""
+            remaining += ", but no quorum" if self.needs_consent else ""
         location = "" if self.name.startswith(f"{self.machine}:") else f" on {self.machine}"
         return f"{self.name}{location} ({self.kind}): {remaining}"
 
@@ -61,13 +63,14 @@ def format_consent(names: Iterable[str]) -> str:
 
 
 def format_data_losses(losses: Sequence[DataLoss]) -> list[str]:
-    """List the data, last copies first, and end with the consent that the approval needs."""
+    """List the data, and end with the consent that the approval needs. What needs consent is first, and never cut."""
     if not losses:
         return []
     ordered = sorted(losses, key=lambda loss: not loss.needs_consent)
-    lines = ["the cluster loses this data:", *(f"  {loss}" for loss in ordered[:_MAX_LISTED])]
-    if len(ordered) > _MAX_LISTED:
-        lines.append(f"  and {len(ordered) - _MAX_LISTED} more; the preview of each step lists its data")
+    listed = max(_MAX_LISTED, sum(loss.needs_consent for loss in losses))
+    lines = ["the cluster loses this data:", *(f"  {loss}" for loss in ordered[:listed])]
+    if len(ordered) > listed:
+        lines.append(f"  and {len(ordered) - listed} more; the preview of each step lists its data")
     if names := list_last_copies(losses):
         is_copied = all(
             loss.kind == CHAIN_DATA and loss.other_copies for loss in losses if loss.needs_consent

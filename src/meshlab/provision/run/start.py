@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict, dataclass
+from typing import Literal
 
 from meshlab.provision.doctor.preflight import preflight
 from meshlab.provision.guard.live_membership import open_live_guard
 from meshlab.provision.guard.rule import GuardVerdict
+from meshlab.provision.plan.data_loss import format_data_losses
+from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import RunHandle, attach, list_open_runs, start_or_attach
 from meshlab.provision.run.checkpoints import describe_offline_refusal
 from meshlab.provision.run.handover import NO_LEASE_WARNING
@@ -93,9 +96,9 @@ def start_if_new(
     if plan.empty and split_phrase(phrase or "")[0] != format_approval_phrase(plan):
         phrase = None  # a repeated command still carries the phrase of the plan that did the work
     if phrase is not None or (is_new and plan.changes and prompt is None):
-        _require_phrase(split_phrase(phrase or "")[0], format_approval_phrase(plan))
+        _require_phrase(split_phrase(phrase or "")[0], plan)
     if override is not None:
-        _require_phrase(override, format_approval_phrase(plan, "override"))
+        _require_phrase(override, plan, "override")
     if not is_new:
         _extend_consent(handle, phrase, override)
         return False
@@ -115,7 +118,7 @@ def start_if_new(
         if phrase is None and prompt is not None:
             phrase = prompt(format_approval_phrase(plan))
         typed, wipes = split_phrase(phrase or "")
-        _require_phrase(typed, format_approval_phrase(plan))
+        _require_phrase(typed, plan)
         checks.require(wipes)
         require_data_consent(plan, wipes)
     if handle.target.state is not None:  # The prompt may have waited for a long time.
@@ -142,10 +145,15 @@ def _require_current_state(handle: RunHandle, report: LineReporter) -> None:
             raise StaleState(refusal)
 
 
-def _require_phrase(typed: str, expected: str) -> None:
-    if typed.split() != expected.split():
-        verb = "override" if expected.startswith("override") else "apply"
-        raise NotApproved(f"to {verb} this plan, type exactly: {expected}")
+def _require_phrase(typed: str, plan: Plan, purpose: Literal["apply", "override"] = "apply") -> None:
+    expected = format_approval_phrase(plan, purpose)
+    if typed.split() == expected.split():
+        return
+    lines = [f"to {purpose} this plan, type exactly: {expected}"]
+    if typed:
+        lines.insert(0, "the phrase does not match; it is mistyped, or the plan has changed")
+        lines += format_data_losses(plan.losses) if purpose == "apply" else []
+    raise NotApproved("\n".join(lines))
 
 
 def _extend_consent(handle: RunHandle, phrase: str | None, override: str | None) -> None:

@@ -30,8 +30,6 @@ from meshlab.provision.systems.chains.replica_steps import (
 )
 from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION, add_apply_step
 
-_MIGRATION_WARNING = "A newer client may migrate its database, which the older one may then be unable to open"
-
 
 @dataclass(frozen=True)
 class ReplicaChange:
@@ -184,7 +182,9 @@ def _add_apply_step(builder: PlanBuilder, change: ReplicaChange, guard: dict[str
         elif len(guard["spares"]) == 1:
             cautions.append(f"{workload} has no spare replica while each one restarts, for {duration}")
     if change.list_old_images():
-        cautions.append(_MIGRATION_WARNING)
+        cautions.append(
+            f"A newer {workload} client may migrate its database, which an older one may then be unable to open"
+        )
     return builder.add(
         f"kubernetes/{replica.name}-statefulset",
         "chains.replica" if change.deployed or get_deployed(builder).read_error else "kubernetes.apply",
