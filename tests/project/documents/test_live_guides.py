@@ -17,6 +17,7 @@ import pytest
 
 from meshlab.emulate import lifecycle
 from meshlab.emulate.network.ports import free_port
+from meshlab.incident.catalogue.table import FAULTS
 from meshlab.live.aws.credentials import AwsCredentials
 from meshlab.live.target import Target
 from meshlab.model.spec import dump, load
@@ -122,6 +123,14 @@ def test_triage(admin):
     shutil.copy("credentials/talosconfig", "talosconfig")
     assert "6/6 nodes" in run(without_talos)
     assert "6/6 Talos machines" in " ".join(run(with_talos).split())
+
+
+@pytest.mark.parametrize(("command", "expected"), [("services", "kubelet"), ("mounts", "/var")])
+def test_talos_commands_that_triage_prints(admin, command, expected):
+    check = f"talosctl -n {{address}} {command}"
+    assert any(check in fault.check for fault in FAULTS.values())
+    _, *arguments = check.format(address=load(SPEC).machine("worker-2").address).split()
+    assert expected in run([needs.require_program("talosctl"), *arguments])
 
 
 def test_own_clients(vault_url, monkeypatch):
