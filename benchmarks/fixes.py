@@ -4,7 +4,8 @@ The exhaustive search tries every mix of new workers of any priced type in any z
 are or all resized to one larger type. It shares only the pod scheduler with the search under test. Target: within 5 %.
 
 `--scheduler N` gives kube-scheduler the first N fixed clusters after their worst loss. `--export FILE` instead times
-`size_workers` and `report` on a kubectl export; the targets are 5 and 10 times the CPU time of `availability`.
+`size_workers` and `report` on a kubectl export; when repeated, the targets are 3 and 10 times the CPU time of
+`availability`. Set NUMBA_CACHE_DIR to a new folder to measure with an empty cache.
 """
 
 from __future__ import annotations
@@ -251,23 +252,27 @@ def compare_with_scheduler(first_seed: int, count: int) -> Document:
 
 
 def time_export(export: Path, growth: Path | None) -> Document:
-    """Time each analysis on a fresh copy of the cluster, in one process. The first round only loads the kernels."""
+    """Time each analysis twice in one process, each time on a fresh copy of the cluster.
+
+    `report` comes last, because its time in the scheduler counts towards compiling the kernel.
+    """
     cluster = meshlab.load(export) if export.suffix == ".yaml" else meshlab.load_snapshot(export).cluster()
-    cpu_s = {}
-    for name in 2 * ("availability", "size_workers", "report"):
+    cpu_s: dict[str, list[float]] = {}
+    for name in (*2 * ("availability", "size_workers"), "report", "report"):
         copy = replace(cluster).with_inputs(growth=growth)
         start = time.process_time()
         repr(getattr(copy, name)())
-        cpu_s[name] = time.process_time() - start
+        cpu_s.setdefault(name, []).append(time.process_time() - start)
     rows = [
         Row(
-            f"{name}, {len(cluster.workers)} workers",
+            f"{name}, {len(cluster.workers)} workers, {run}",
             seconds,
             None,
             "s",
-            note=f"{seconds / cpu_s['availability']:.1f} times availability; targets: 5 and 10",
+            note=f"{seconds / baseline:.1f} times availability; targets when repeated: 3 and 10",
         )
-        for name, seconds in cpu_s.items()
+        for name, runs in cpu_s.items()
+        for run, seconds, baseline in zip(("first", "repeated"), runs, cpu_s["availability"], strict=True)
     ]
     return {
         "benchmark": "fixes-speed",

@@ -97,7 +97,7 @@ def test_the_kernel_leaves_the_same_pods_unscheduled(draw_cluster, monkeypatch):
         cluster = CompiledCluster(topology)
         losses = FailureDomains(topology, dict.fromkeys(cluster.names, "all"), DOMAINS)
         not_ready = [cluster.node_index[name] for name in topology.not_ready]
-        plain = PlainTrials(topology, losses.machines)
+        plain = PlainTrials(topology, cluster, losses.machines)
         kernels = []
         for block_nodes, coarse_domains in GROUPINGS:
             monkeypatch.setattr(arrays, "MAX_BLOCK_NODES", block_nodes)

@@ -49,6 +49,8 @@ IMPORT_GAP_DESCRIPTIONS = {
     WORKLOADS: "workloads that the import could not read",
 }
 DEFAULT_SPREAD_WEIGHT = 0.5
+_MIN_NODES_FOR_SPARSE_SUM = 200
+"""Few nodes have a pod of any one group, but selecting them takes longer than a sum over a small cluster."""
 _PLACEMENT_KEYS = ("cores", "memory", "replicas", "volume", "affinity")
 _DAEMON_TOLERATIONS = tuple(
     f"node.kubernetes.io/{name}"
@@ -79,8 +81,11 @@ class Domains(NamedTuple):
         """Return, for each node, the sum of `counts` over its domain."""
         if self.per_node:
             return counts
-        [nodes] = counts.astype(bool).nonzero()  # few nodes have a pod of any one group
-        sums: Array = np.bincount(self.ids[nodes], counts[nodes], self.size + 1)
+        ids = self.ids
+        if len(ids) >= _MIN_NODES_FOR_SPARSE_SUM:
+            [nodes] = counts.astype(bool).nonzero()
+            ids, counts = ids[nodes], counts[nodes]
+        sums: Array = np.bincount(ids, counts, self.size + 1)
         sums[0] = 0
         return sums[self.ids]
 
@@ -106,7 +111,7 @@ class PodTemplate:
     `selected_nodes` match the node selector and affinity. `tolerated_nodes` have no taint that excludes the
     pod, and `avoided_nodes` have an untolerated PreferNoSchedule taint. `tier` is the rank of the pod's
     priority in the cluster, 0 being the lowest. A group is a set of workloads whose pods are counted together
-    for affinity and spread rules.
+    for affinity and spread rules. `stated_machines` is the workload's `bound`.
     """
 
     workload: Workload
@@ -126,8 +131,10 @@ class PodTemplate:
     """Soft rules as (group, domains, weight). A positive weight repels the pod and a negative one attracts it."""
 
     def __post_init__(self) -> None:
-        self.set_request(self.request)
         self.eligible_node_count = int(np.count_nonzero(self.selected_nodes & self.tolerated_nodes))
+        self._set_request(self.request)
+        self.evictable = self.workload.evictable
+        self.stated_machines = self.workload.bound
         self.local_storage = self.workload.local_storage()
         # Where a new pod may run, given the volumes that it shares with the running ones.
         shared_types = {claim.type for claim in self.workload.extra_volumes if claim.shared}
@@ -135,10 +142,33 @@ class PodTemplate:
             "none" if shared_types & {"local", "attached"} else "zone" if "zonal" in shared_types else "any"
         )
 
-    def set_request(self, request: Array) -> None:
-        """Set the request, and list its nonzero `amounts` with their resource index."""
+    def _set_request(self, request: Array) -> None:
+        """Set the request, its nonzero `amounts` with their resource index, and the `queue_key`.
+
+        DaemonSets are scheduled first, and then pods by priority, constraints and size.
+        """
+        amounts = request.tolist()
         self.request = request
-        self.amounts = [(r, amount) for r, amount in enumerate(request.tolist()) if amount]
+        self.amounts = [(r, amount) for r, amount in enumerate(amounts) if amount]
+        self.queue_key = (
+            self.workload.controller != "daemonset",
+            -self.tier,
+            self.eligible_node_count,
+            -amounts[1],
+            -amounts[0],
+        )
+
+    def with_request(self, request: Array) -> PodTemplate:
+        """Return a copy with another request."""
+        other = object.__new__(PodTemplate)  # several times quicker than `copy.copy`
+        other.__dict__ = self.__dict__.copy()
+        other._set_request(request)
+        return other
+
+    @property
+    def depends_on_other_pods(self) -> bool:
+        """Whether other pods can rule out a node that has the resources."""
+        return bool(self.exclusions or self.spread or self.affinity)
 
     @property
     def is_one_per_node(self) -> bool:
@@ -227,14 +257,15 @@ class CompiledCluster:
     def with_requests(self, cores: Array, memory: Array) -> CompiledCluster:
         """Return a copy whose pods request these cores and bytes, by workload. Its `workloads` are unchanged."""
         other = copy.copy(self)
-        other.templates = [copy.copy(template) for template in self.templates]
         requests = np.array([template.request for template in self.templates]).reshape(
             -1, len(self.resources)
         )
         requests[:, 0] = [round(pod_cores * 1000, 6) for pod_cores in cores.tolist()]
         requests[:, 1] = memory
-        for template, request in zip(other.templates, np.ceil(requests), strict=True):
-            template.set_request(request)
+        other.templates = [
+            template.with_request(request)
+            for template, request in zip(self.templates, np.ceil(requests), strict=True)
+        ]
         return other
 
     def _build_resource_matrix(self, rows: list[dict[str, float]]) -> Array:

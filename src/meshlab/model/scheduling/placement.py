@@ -67,7 +67,8 @@ class Pending:
     @property
     def insufficient(self) -> tuple[str, ...]:
         """The resources that otherwise suitable nodes lack."""
-        return _list_insufficient(cause for cause, _ in self.causes)
+        prefix = "insufficient-"
+        return tuple(cause.removeprefix(prefix) for cause, _ in self.causes if cause.startswith(prefix))
 
     @property
     def pinned(self) -> bool:
@@ -169,7 +170,7 @@ class Placement:
         for pod in sorted(self._previous_nodes):
             if pod in state.homes and pod not in self._pinned_causes:
                 if (key := state.get_equivalence_key(pod)) not in insufficient:
-                    insufficient[key] = _list_insufficient(state.causes(pod))
+                    insufficient[key] = state.list_insufficient(pod)
                 pods.append(UnscheduledPod(pod[0], state.homes[pod], insufficient[key]))
         return pods
 
@@ -288,8 +289,7 @@ class Placement:
         previous_nodes = {}
         pinned_causes = {}
         for node in lost_nodes:
-            for pod in state.pods[node]:
-                state.remove(pod)
+            for pod in state.remove_all(node):
                 template = self._cluster.templates[pod[0]]
                 if template.workload.controller in ("daemonset", "static"):
                     continue
@@ -298,7 +298,7 @@ class Placement:
                     pinned_causes[pod] = (
                         "no-controller" if template.workload.controller == "none" else "local-volume"
                     )
-                elif not drain and not template.workload.evictable:
+                elif not drain and not template.evictable:
                     pinned_causes[pod] = "not-evicted"
                 elif (
                     template.mobility == "zone"
@@ -313,10 +313,6 @@ def _lookup_index(index_by_name: Mapping[str, int], name: str) -> int:
     if name not in index_by_name:
         raise UnknownComponent(name, index_by_name)
     return index_by_name[name]
-
-
-def _list_insufficient(causes: Iterable[str]) -> tuple[str, ...]:
-    return tuple(cause.removeprefix("insufficient-") for cause in causes if cause.startswith("insufficient-"))
 
 
 def _describe_causes(causes: tuple[tuple[str, int], ...], node_count: int) -> str:
@@ -380,29 +376,25 @@ def place_compiled(
     scheduler = Scheduler(cluster)
     templates = cluster.templates
     scheduler.open[[cluster.node_index[name] for name in unavailable_machines]] = False
-    for workload_index in sorted(
-        range(len(templates)),
-        key=lambda workload_index: (
-            templates[workload_index].mobility != "none",
-            scheduler.get_queue_key(workload_index),
-        ),
-    ):
-        template = templates[workload_index]
-        specified_nodes = [cluster.node_index.get(name, UNBOUND) for name in template.workload.bound]
-        for specified_node in specified_nodes:
-            pod = scheduler.add(workload_index, specified_node)
-            if specified_node != UNBOUND and (
-                not reschedule
-                or not scheduler.open[specified_node]
-                or scheduler.has_resources_for(workload_index, specified_node)
-            ):
-                scheduler.bind(pod, specified_node)
-        if template.workload.controller == "daemonset":
-            eligible_nodes = np.flatnonzero(
-                template.selected_nodes & template.tolerated_nodes & scheduler.open
-            ).tolist()
-            for node in sorted(set(eligible_nodes) - set(specified_nodes)):
-                pod = scheduler.add(workload_index, node)
+    order = sorted(
+        range(len(templates)), key=lambda w: (templates[w].mobility != "none", templates[w].queue_key)
+    )
+    homes: dict[int, list[int]] = {}  # Of the pods that are still to be added
+    for w in order:
+        template = templates[w]
+        homes[w] = [cluster.node_index.get(name, UNBOUND) for name in template.stated_machines]
+        if template.workload.controller != "daemonset":
+            continue
+        eligible_nodes = np.flatnonzero(template.selected_nodes & template.tolerated_nodes & scheduler.open)
+        other_nodes = sorted(set(eligible_nodes.tolist()) - set(homes[w]))
+        if reschedule and not template.depends_on_other_pods:
+            homes[w] += other_nodes
+        elif other_nodes:
+            scheduler.add_at_homes(homes, must_fit=reschedule)
+            homes = {}
+            for node in other_nodes:
+                pod = scheduler.add(w, node)
                 if reschedule and scheduler.feasible(pod)[node]:
                     scheduler.bind(pod, node)
+    scheduler.add_at_homes(homes, must_fit=reschedule)
     return Placement(scheduler, scheduler.run(list(scheduler.homes)), {})

@@ -9,7 +9,7 @@ lowest. A group is a set of workloads whose pods are counted together for affini
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from heapq import heapify, heappop, heappush
 
 import numpy as np
@@ -82,6 +82,33 @@ class Scheduler:
         self.homes[pod] = home
         return pod
 
+    def add_at_homes(self, homes_by_workload: Mapping[int, Sequence[int]], must_fit: bool) -> None:
+        """Create pods in the given order, and bind each to its home if it has one.
+
+        With `must_fit`, a pod stays unbound if its home is open and lacks the resources. The result is that of `add`
+        and `bind` for each pod, but the amounts are summed in lists, which is several times quicker.
+        """
+        used = self.used.T.tolist()
+        limits = np.where(self.open & must_fit, self.cluster.allocatable, np.inf).T.tolist()
+        pods = [list(pods_on_node) for pods_on_node in self.pods]
+        for workload_index, homes in homes_by_workload.items():
+            self._unshare(workload_index)
+            template = self.cluster.templates[workload_index]
+            where = self.where[workload_index]
+            nodes = []
+            for replica, home in enumerate(homes, len(where)):
+                if home != UNBOUND and _reserve(template, used[home], limits[home]):
+                    where.append(home)
+                    pods[home].append((workload_index, replica))
+                    nodes.append(home)
+                else:
+                    where.append(UNBOUND)
+                    self.homes[workload_index, replica] = home
+            self._update_counts(workload_index, nodes, 1)
+        self.pods = [tuple(pods_on_node) for pods_on_node in pods]
+        self.used.T[:] = np.reshape(used, self.used.T.shape)
+        self.free = self.cluster.allocatable - self.used
+
     def bind(self, pod: Pod, node: int) -> None:
         """Put an unbound pod on a node, whether or not it fits."""
         self._update_usage(pod[0], node, 1)
@@ -97,6 +124,17 @@ class Scheduler:
         position = self.pods[node].index(pod)
         self.pods[node] = self.pods[node][:position] + self.pods[node][position + 1 :]
 
+    def remove_all(self, node: int) -> tuple[Pod, ...]:
+        """Take all pods off a node, and return them."""
+        pods, self.pods[node] = self.pods[node], ()
+        for pod in pods:
+            self._update_counts(pod[0], (node,), -1)
+            self.where[pod[0]][pod[1]] = UNBOUND
+            self.homes[pod] = node
+        self.used[:, node] = self.cluster.system[:, node]
+        self.free[:, node] = self.cluster.allocatable[:, node] - self.used[:, node]
+        return pods
+
     def _unshare(self, workload_index: int) -> None:
         """Copy a workload's data before its first change, so that copies of this scheduler are unaffected."""
         if workload_index not in self._unshared_workloads:
@@ -106,23 +144,31 @@ class Scheduler:
                 self._counts[group] = self._counts[group].copy()
 
     def _update_usage(self, workload_index: int, node: int, sign: int) -> None:
-        self._unshare(workload_index)
-        self._changed_nodes.add(node)
-        self.running[workload_index] += sign
-        template = self.cluster.templates[workload_index]
+        self._update_counts(workload_index, (node,), sign)
         # One element changes much faster through a memoryview than through its array.
-        used, free, tiers = self.used.data, self.free.data, self._tiers.data
-        is_preemptible = template.tier < len(tiers)
-        for resource_index, amount in template.amounts:
-            change = sign * amount
-            used[resource_index, node] += change
-            free[resource_index, node] -= change
-            if is_preemptible:
-                tiers[template.tier, resource_index, node] += change
-        if template.local_storage:
-            self._disk_space[node] -= sign * template.local_storage
+        used, free = self.used.data, self.free.data
+        for resource_index, amount in self.cluster.templates[workload_index].amounts:
+            used[resource_index, node] += sign * amount
+            free[resource_index, node] -= sign * amount
+
+    def _update_counts(self, workload_index: int, nodes: Sequence[int], sign: int) -> None:
+        """Add or subtract a pod on each of the nodes, in everything except `used` and `free`."""
+        self._unshare(workload_index)
+        self._changed_nodes.update(nodes)
+        self.running[workload_index] += sign * len(nodes)
+        template = self.cluster.templates[workload_index]
         for group in template.groups:
-            self._counts[group][node] += sign
+            counts = self._counts[group].data
+            for node in nodes:
+                counts[node] += sign
+        if template.local_storage:
+            for node in nodes:
+                self._disk_space[node] -= sign * template.local_storage
+        if template.tier < len(self._tiers):
+            tiers = self._tiers.data
+            for node in nodes:
+                for resource_index, amount in template.amounts:
+                    tiers[template.tier, resource_index, node] += sign * amount
 
     def has_resources_for(self, workload_index: int, node: int) -> bool:
         """Return whether a node has the resources for one more pod of a workload."""
@@ -131,16 +177,23 @@ class Scheduler:
                 return False
         return True
 
-    def filters(self, pod: Pod, preempting: bool = False) -> Iterator[tuple[str, Array]]:
-        """Yield each filter's cause id and the nodes that pass it, resources last.
-
-        With `preempting`, omit the filters that evicting pods of lower priority could satisfy.
-        """
-        cluster = self.cluster
+    def filters(self, pod: Pod) -> Iterator[tuple[str, Array]]:
+        """Yield each filter's cause id and the nodes that pass it, resources last."""
         template = self.cluster.templates[pod[0]]
         yield "node-down", self.open
         yield "taint", template.tolerated_nodes
         yield "node-selector", template.selected_nodes
+        yield from self._iter_rule_filters(pod)
+        for resource_index, amount in template.amounts:
+            yield (
+                f"insufficient-{self.cluster.resources[resource_index]}",
+                self.free[resource_index] >= amount,
+            )
+
+    def _iter_rule_filters(self, pod: Pod, preempting: bool = False) -> Iterator[tuple[str, Array]]:
+        """Yield the filters for volumes and other pods. `preempting` omits those that evictions could satisfy."""
+        cluster = self.cluster
+        template = cluster.templates[pod[0]]
         home = self.homes.get(pod, UNBOUND)
         mobility = template.mobility
         if home == UNBOUND and template.shared_mobility != "any":
@@ -165,11 +218,8 @@ class Scheduler:
                     spread.min_domains == 1
                     or len(np.unique(spread.domains.ids[counted_nodes])) >= spread.min_domains
                 )
-                yield (
-                    "topology-spread",
-                    spread.domains.labelled
-                    & (totals <= (domain_counts.min() if has_enough_domains else 0) + spread.slack),
-                )
+                minimum = domain_counts[domain_counts.argmin()] if has_enough_domains else 0
+                yield "topology-spread", spread.domains.labelled & (totals <= minimum + spread.slack)
         if template.affinity:
             affinity_masks = [
                 domains.sum_by_domain(self._counts[group]) > 0 for group, domains in template.affinity
@@ -178,15 +228,32 @@ class Scheduler:
             if not np.any(affinity_masks) and template.affinity[0][0] in template.groups:
                 affinity_masks = [domains.labelled for _, domains in template.affinity]
             yield "affinity", np.all(affinity_masks, axis=0)
-        for resource_index, amount in () if preempting else template.amounts:
-            yield f"insufficient-{cluster.resources[resource_index]}", self.free[resource_index] >= amount
 
-    def feasible(self, pod: Pod, preempting: bool = False) -> Array:
-        """Return the mask of nodes that an unbound pod can be scheduled on."""
-        mask = self.open.copy()
-        for _, passed in self.filters(pod, preempting):
+    def _find_allowed_nodes(self, pod: Pod, preempting: bool = False) -> Array:
+        """Return the mask of nodes that pass every filter except those for resources."""
+        template = self.cluster.templates[pod[0]]
+        mask: Array = self.open & template.tolerated_nodes & template.selected_nodes
+        for _, passed in self._iter_rule_filters(pod, preempting):
             mask &= passed
         return mask
+
+    def feasible(self, pod: Pod) -> Array:
+        """Return the mask of nodes that an unbound pod can be scheduled on."""
+        return self._keep_nodes_with_resources(pod[0], self._find_allowed_nodes(pod))
+
+    def _keep_nodes_with_resources(self, workload_index: int, mask: Array) -> Array:
+        for resource_index, amount in self.cluster.templates[workload_index].amounts:
+            mask = mask & (self.free[resource_index] >= amount)
+        return mask
+
+    def list_insufficient(self, pod: Pod) -> tuple[str, ...]:
+        """Return the resources that otherwise suitable nodes lack for an unbound pod."""
+        [nodes] = self._find_allowed_nodes(pod).nonzero()
+        if not len(nodes):
+            return ()
+        least_free = self.free[:, nodes].min(axis=1)
+        amounts = self.cluster.templates[pod[0]].amounts
+        return tuple(self.cluster.resources[r] for r, amount in amounts if least_free[r] < amount)
 
     def bindable(self, pod: Pod) -> Array:
         """Return the feasible nodes and the lost nodes that kube-scheduler could bind the pod to all the same."""
@@ -206,23 +273,31 @@ class Scheduler:
 
     def schedule(self, pod: Pod) -> int:
         """Bind a pod to its best feasible node and return that node, or `UNBOUND`."""
-        [nodes] = self.feasible(pod).nonzero()
+        allowed = self._find_allowed_nodes(pod)
+        [nodes] = allowed.nonzero()
         if not len(nodes):
             return UNBOUND
         cost = self._score_nodes(self.cluster.templates[pod[0]])
-        node = int(nodes[cost[nodes].argmin()])
+        node: int = nodes.item(cost[nodes].argmin())
+        # The best node is among the emptiest, so the resources of the others seldom matter.
+        if not self.has_resources_for(pod[0], node):
+            [nodes] = self._keep_nodes_with_resources(pod[0], allowed).nonzero()
+            if not len(nodes):
+                return UNBOUND
+            node = nodes.item(cost[nodes].argmin())
         self.bind(pod, node)
         return node
 
     def _score_nodes(self, template: PodTemplate) -> Array:
         """Return each node's cost for a pod; lower is better."""
         cluster = self.cluster
+        cores, memory = template.request.item(0), template.request.item(1)
         # LeastAllocated and BalancedAllocation add up to the larger of the CPU and memory shares.
         cost: Array = np.maximum(
-            (self.used[0] + template.request[0]) * cluster.inverse_allocatable[0],
-            (self.used[1] + template.request[1]) * cluster.inverse_allocatable[1],
+            (self.used[0] + cores) * cluster.inverse_allocatable[0],
+            (self.used[1] + memory) * cluster.inverse_allocatable[1],
         )
-        if not (template.request[0] and template.request[1]) or any(cluster.any_unsized[:2]):
+        if not (cores and memory) or any(cluster.any_unsized[:2]):
             # Without requests or node sizes the shares cannot rank nodes, so prefer those with fewer pods.
             cost += 0.02 * self.used[3]
         if template.avoided_nodes is not None:
@@ -244,7 +319,7 @@ class Scheduler:
         template = self.cluster.templates[pod[0]]
         if not template.tier or not template.workload.preempts:
             return []
-        mask = self.feasible(pod, preempting=True)
+        mask = self._find_allowed_nodes(pod, preempting=True)
         freed_by_tier = self._tiers[: template.tier].cumsum(axis=0)
         fits_by_tier = freed_by_tier[:, 3] > 0
         for resource_index, amount in template.amounts:
@@ -291,41 +366,53 @@ class Scheduler:
 
     def run(self, pods: Iterable[Pod]) -> dict[Pod, int]:
         """Schedule unbound pods until no more fit. Return the previous node of each, and of each preempted pod."""
+        templates = self.cluster.templates
         previous_nodes = {pod: self.homes[pod] for pod in pods}
         pending_pods = list(previous_nodes)
+        failures: dict[tuple[int, int], list[object]] = {}  # The peers at the time, by equivalence key
         made_progress = True
         while pending_pods and made_progress:
-            queue = [(self.get_queue_key(pod[0]), pod) for pod in pending_pods]
+            queue = [(templates[pod[0]].queue_key, pod) for pod in pending_pods]
             heapify(queue)
             pending_pods = []
             made_progress = False
-            last_failed_key = None
             while queue:
                 pod = heappop(queue)[1]
-                if self.get_equivalence_key(pod) != last_failed_key and self.schedule(pod) == UNBOUND:
+                key = self.get_equivalence_key(pod)
+                fails_again = key in failures and failures[key] == self._describe_peers(pod[0])
+                if not fails_again and self.schedule(pod) == UNBOUND:
                     for victim in self.preempt(pod):
                         previous_nodes.setdefault(victim, self.homes[victim])
-                        heappush(queue, (self.get_queue_key(victim[0]), victim))
+                        heappush(queue, (templates[victim[0]].queue_key, victim))
+                        failures.clear()
+                    if pod in self.homes:
+                        failures[key] = self._describe_peers(pod[0])
                 if pod in self.homes:
                     pending_pods.append(pod)
-                    last_failed_key = self.get_equivalence_key(pod)
                 else:
                     # Another round can only help the pods that failed before this one was bound.
                     made_progress = bool(pending_pods)
-                    last_failed_key = None
         return previous_nodes
 
-    def get_queue_key(self, workload_index: int) -> tuple[float, ...]:
-        """Return the queue position of a workload: DaemonSets, then by priority, constraints and size."""
+    def _describe_peers(self, workload_index: int) -> list[object]:
+        """Return a value that changes when a pod is bound that may allow a workload more nodes.
+
+        Those are its own pods, which may share a volume, and those that its spread and affinity rules count.
+        """
         template = self.cluster.templates[workload_index]
-        return (
-            template.workload.controller != "daemonset",
-            -template.tier,
-            template.eligible_node_count,
-            -template.request.item(1),
-            -template.request.item(0),
-        )
+        groups = [spread.group for spread in template.spread] + [group for group, _ in template.affinity]
+        return [self.running.item(workload_index), *(self._counts[group].tobytes() for group in groups)]
 
     def get_equivalence_key(self, pod: Pod) -> tuple[int, int]:
         """Return a key shared by unbound pods that pass the same filters."""
         return pod[0], UNBOUND if self.cluster.templates[pod[0]].mobility == "any" else self.homes[pod]
+
+
+def _reserve(template: PodTemplate, used: list[float], limits: Sequence[float]) -> bool:
+    """Add a pod's requests to the amounts that a node uses, unless that exceeds a limit. Return whether it fits."""
+    for resource_index, amount in template.amounts:
+        if used[resource_index] + amount > limits[resource_index]:
+            return False
+    for resource_index, amount in template.amounts:
+        used[resource_index] += amount
+    return True

@@ -33,7 +33,7 @@ MIN_PODS_FOR_KERNEL = 300
 MIN_PODS_TO_COMPILE = 2_000
 """With fewer pods, a search ends sooner than the kernel compiles."""
 _PYTHON_BUDGET = SharedPythonBudget(
-    Path(__file__).parent / "kernels" / "scheduling.py", "find_step_with_unscheduled_pods", seconds=30.0
+    Path(__file__).parent / "kernels" / "scheduling.py", "find_step_with_unscheduled_pods", seconds=20.0
 )
 _UNLIMITED = 2.0**50
 
@@ -127,7 +127,7 @@ class PodCheck:
         self._losses = losses
         self._rules = rules
         self._count_needed_pods = count_needed_pods
-        self._plain_trials = PlainTrials(topology, losses.machines)
+        self._plain_trials = PlainTrials(topology, cluster, losses.machines)
         self._pod_count = sum(workload.replicas for workload in cluster.workloads)
         self._last_failed_loss: dict[str, int] = {}
         self._main_pools: dict[int, str] = {}

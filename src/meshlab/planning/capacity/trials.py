@@ -13,6 +13,8 @@ from meshlab.model.scheduling.compiled import Array, CompiledCluster
 from meshlab.model.scheduling.placement import Placement, UnscheduledPod, place_compiled
 
 BEFORE_ANY_LOSS = -1
+_MAX_KEPT_PLACEMENTS = 12
+"""A search for a date returns to a day of its last bisection, to try the other losses."""
 
 
 class WorkloadSizes(NamedTuple):
@@ -73,19 +75,23 @@ class LossOutcome(NamedTuple):
 class PlainTrials:
     """Runs the readable scheduler. `losses` holds the machines of each failure domain."""
 
-    def __init__(self, topology: Topology, losses: Sequence[Sequence[str]]) -> None:
+    def __init__(self, topology: Topology, cluster: CompiledCluster, losses: Sequence[Sequence[str]]) -> None:
         self._topology = topology
         self._losses = losses
-        self._clusters: dict[bytes, CompiledCluster] = {}  # The latest one, by added replicas
+        self._cluster = cluster
+        self._added_replicas = np.zeros(len(cluster.workloads), np.int64)  # Those that `_cluster` has
+        self._starts: dict[bytes, Placement] = {}  # The latest placements before any loss, by sizes
         self._outcomes: dict[bytes, dict[int, LossOutcome]] = {}  # By sizes, then by loss
 
     def iter_outcomes(self, sizes: WorkloadSizes, losses: Sequence[int]) -> Iterator[LossOutcome]:
         """Yield the state before any loss and after each of `losses`, if it leaves pods unscheduled."""
-        outcomes = self._outcomes.setdefault(b"".join(column.tobytes() for column in sizes), {})
-        start = None
+        key = b"".join(column.tobytes() for column in sizes)
+        outcomes = self._outcomes.setdefault(key, {})
+        start = self._starts.get(key)
         for loss in (BEFORE_ANY_LOSS, *losses):
             if start is None and loss not in outcomes:
                 start, outcomes[BEFORE_ANY_LOSS] = self._place(sizes)
+                self._starts = dict([*self._starts.items(), (key, start)][-_MAX_KEPT_PLACEMENTS:])
             if start is not None and loss not in outcomes:
                 placement = start.after_loss(self._losses[loss])
                 outcomes[loss] = _build_outcome(loss, placement.list_unscheduled(), placement)
@@ -93,11 +99,11 @@ class PlainTrials:
                 yield outcomes[loss]
 
     def _place(self, sizes: WorkloadSizes) -> tuple[Placement, LossOutcome]:
-        key = sizes.added_replicas.tobytes()
-        if key not in self._clusters:
-            self._clusters = {key: CompiledCluster(sizes.apply(self._topology))}
+        if not np.array_equal(sizes.added_replicas, self._added_replicas):
+            self._cluster = CompiledCluster(sizes.apply(self._topology))
+            self._added_replicas = sizes.added_replicas.copy()
         not_ready = self._topology.not_ready
-        start = place_compiled(self._clusters[key].with_requests(sizes.cores, sizes.memory), True, not_ready)
+        start = place_compiled(self._cluster.with_requests(sizes.cores, sizes.memory), True, not_ready)
         unscheduled = start.list_unscheduled()
         if not_ready:
             start = start.after_loss(not_ready)

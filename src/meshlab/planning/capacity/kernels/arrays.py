@@ -43,7 +43,7 @@ class KernelTrials:
         self._requests = np.array([t.request for t in templates]).reshape(
             len(templates), len(cluster.resources)
         )
-        homes = [[cluster.node_index.get(name, UNBOUND) for name in t.workload.bound] for t in templates]
+        homes = [[cluster.node_index.get(name, UNBOUND) for name in t.stated_machines] for t in templates]
         self._stated_counts = np.array([len(nodes) for nodes in homes], np.int64)
         for template, nodes in zip(templates, homes, strict=True):
             if template.workload.controller == "daemonset":
@@ -87,7 +87,7 @@ class KernelTrials:
         requests[:, 0] = np.ceil(np.round(sizes.cores * 1000, 6))
         requests[:, 1] = np.ceil(sizes.memory)
         traits = self._arrays.traits
-        # As `Scheduler.get_queue_key`; the last key is the most significant.
+        # As `PodTemplate.queue_key`; the last key is the most significant.
         keys = (
             -requests[:, 0],
             -requests[:, 1],
@@ -283,6 +283,6 @@ def _list_traits(template: PodTemplate, masks: _RowIndex) -> tuple[int, ...]:
         _MOBILITY[template.mobility],
         _MOBILITY[template.shared_mobility],
         _CONTROLLERS.get(template.workload.controller, layout.OTHER_CONTROLLER),
-        template.workload.evictable,
+        template.evictable,
         bool(template.affinity) and template.affinity[0][0] in template.groups,
     )
