@@ -12,8 +12,10 @@ import meshlab
 from fakes.probe_samples import REFUSED, merge_samples, sample_probe
 from meshlab.incident.collect.observe.connections import ObserverConnections
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
-from meshlab.model import State
+from meshlab.incident.rank.simulation.visibility import predict_observations
+from meshlab.model import Interval, State, Timeline
 from meshlab.provision.manifests.chains import build_labels
+from meshlab.simulate.run.parts import ClusterPart
 
 HARDENED = meshlab.load("hardened").topology
 SYNCED = ("answered", {"healthy": True, "syncing": False, "lag": 0.0}, 0.02)
@@ -63,3 +65,21 @@ def test_chain_state_combines_its_replicas(
         ("tron", state) for state in states
     ]
     assert [series.values[-1] for series in timeline.series] == lags
+
+
+@pytest.mark.parametrize(
+    ("cut_off", "state"),
+    [
+        (["worker-3"], State.DEGRADED),
+        (["worker-6"], State.DEGRADED),
+        (["worker-3", "worker-6"], State.UNREACHABLE),
+    ],
+)
+def test_replay_expects_a_chain_to_answer_while_any_replica_is_reachable(
+    cut_off: list[str], state: State
+) -> None:
+    paths = (ClusterPart.create("way", machine).name for machine in cut_off)
+    history = Timeline(
+        origin="simulated", horizon=10.0, parts=tuple(Interval(path, State.DOWN, 0.0, 10.0) for path in paths)
+    )
+    assert predict_observations(history, HARDENED, (), "outside")["tron"].at(5.0) is state

@@ -89,11 +89,12 @@ def predict_observations(
                 )
                 pods.append(get_part("vault", name))
         elif workload.machines:
+            probed = workload.machines[: max(1, workload.replicas) if workload.is_blockchain else 1]
             derive(
                 workload.name,
-                _observe_pod,
+                _observe_replicas,
                 series.get(workload.name, _HEALTHY),
-                get_part("way", workload.machines[0]),
+                *(get_part("way", name) for name in probed),
             )
     for machine in topology.machines:
         derive(
@@ -141,6 +142,12 @@ def _observe_machine_directly(state: State, *services: State) -> State:
 
 def _observe_pod(state: State, path: State) -> State:
     return _UNREACHABLE if path is _DOWN else state
+
+
+def _observe_replicas(state: State, *paths: State) -> State:
+    if all(path is _DOWN for path in paths):
+        return _UNREACHABLE
+    return _DEGRADED if state is _UP and _DOWN in paths else state
 
 
 def _observe_vault(state: State, *pods: State) -> State:

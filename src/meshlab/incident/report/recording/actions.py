@@ -272,9 +272,9 @@ def _list_model_errors(outages: Sequence[Outage]) -> list[Action]:
     return [
         Action(
             "model",
-            f"find out why {outage.service} was unavailable for {humanize_duration(outage.observed or 0.0)},"
+            f"find out why {outage.service} was unavailable for {humanize_duration(outage.measured or 0.0)},"
             " then calibrate",
-            f"predicted {format_range(outage.predicted.low, outage.predicted.high)} (90 % interval)",
+            f"predicted {format_range(outage.expected.low, outage.expected.high)} (90 % interval)",
             (REPLAY,),
         )
         for outage in wrong
