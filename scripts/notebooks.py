@@ -7,10 +7,12 @@
     python scripts/notebooks.py check --run    # also execute and compare the outputs
 
 The py:percent files are the source of truth. Cells tagged `varies` are nondeterministic. One recorded output is
-stored for readers and is never compared. Recording executes a notebook twice and saves the second run, whose
-panels show the outcome. Widget views and state are dropped, but a panel's plain HTML is saved.
+stored for readers and is never compared. Widget views and state are dropped, but a panel's plain HTML is saved as it
+is after the last cell.
 
-Notebooks 02 and 05 modify the emulated cluster, which `run` approves with MESHLAB_APPROVE=embedded.
+Notebooks 02 and 05 modify the emulated cluster, which `run` approves with MESHLAB_APPROVE=embedded. Readers must see
+a first run, so record both in that order, after `meshlab emulate down`. Use an idle computer: the drill measures
+timeouts.
 """
 
 from __future__ import annotations
@@ -31,6 +33,10 @@ SOURCE = NOTEBOOKS / "source"
 VARIES = "varies"
 WIDGET_VIEW = "application/vnd.jupyter.widget-view+json"
 CELL_TIMEOUT_S = 600
+STEP_TABLE = re.compile(r"<table [^>]*meshlab-steps.*?</table>", re.DOTALL)
+FOLDED_STEP_TABLE = r"<details><summary>All steps</summary>\g<0></details>"
+SHOW_PANELS = """from meshlab.views.panels.components.panel import Panel
+display(*(value for name, value in list(globals().items()) if isinstance(value, Panel) and name[0] != "_"))"""
 
 Notebook = Any
 
@@ -208,16 +214,46 @@ def has_same_renderer(*pictures: str) -> bool:
     return len({version and version.group(1) for version in versions}) == 1
 
 
-def run(name: str, folder: Path | None = None, times: int = 1) -> Notebook:
-    """Execute a notebook's source `times` times in a separate folder. Return the last run, stripped."""
+def refresh_panels(notebook: Notebook, latest_outputs: Iterable[Any]) -> None:
+    """Replace the plain HTML of the panels in nondeterministic cells with a later display of the same panels."""
+    latest = {output.data[WIDGET_VIEW]["model_id"]: output.data for output in _select_panels(latest_outputs)}
+    for cell in filter(is_nondeterministic, notebook.cells):
+        for output in _select_panels(cell.outputs):
+            output.data = latest.get(output.data[WIDGET_VIEW]["model_id"], output.data)
+
+
+def tidy_recorded_outputs(notebook: Notebook, working_dir: Path) -> None:
+    """Make paths relative and fold the long lists of steps, in the outputs of nondeterministic cells."""
+    for cell in filter(is_nondeterministic, notebook.cells):
+        for data in (output.data for output in cell.outputs if "text/html" in output.get("data", {})):
+            data["text/plain"] = data["text/plain"].replace(f"{working_dir.resolve()}/", "")
+            data["text/html"] = STEP_TABLE.sub(FOLDED_STEP_TABLE, data["text/html"])
+
+
+def _select_panels(outputs: Iterable[Any]) -> list[Any]:
+    return [output for output in outputs if WIDGET_VIEW in output.get("data", {})]
+
+
+def run(name: str, folder: Path | None = None, *, record: bool = False) -> Notebook:
+    """Execute a notebook's source in a separate folder and return it, stripped.
+
+    With `record`, panels show the outcome of the run that they started, instead of their initial state.
+    """
+    import nbformat
+
     if folder is None:
         with tempfile.TemporaryDirectory() as scratch:
-            return run(name, Path(scratch), times)
+            return run(name, Path(scratch), record=record)
     working_dir = folder / "notebooks"
     working_dir.mkdir(parents=True, exist_ok=True)
-    for _ in range(times):
-        notebook = strip_transient_output(execute(from_source(name), working_dir))
-    return notebook
+    notebook = from_source(name)
+    if record:
+        notebook.cells.append(nbformat.v4.new_code_cell(SHOW_PANELS))
+    execute(notebook, working_dir)
+    if record:
+        refresh_panels(notebook, notebook.cells.pop().outputs)
+        tidy_recorded_outputs(notebook, working_dir)
+    return strip_transient_output(notebook)
 
 
 def build(name: str) -> None:
@@ -254,7 +290,7 @@ def main(arguments: list[str] | None = None) -> int:
         elif options.what == "run":
             write(
                 name,
-                run(name, times=2)
+                run(name, record=True)
                 if options.record
                 else restore_recorded_outputs(run(name), read_committed(name)),
             )

@@ -13,6 +13,12 @@
 # %% [markdown]
 # # Capacity planning
 #
+# Part 1 of 4: **plan the cluster** → [build it](02-guided-bring-up.ipynb) →
+# [upgrade a client and lose a replica](05-day-two.ipynb) → [write the post-mortem](03-incident-post-mortem.ipynb)
+#
+# The example in all four parts is `hardened`: a Talos cluster that Omni manages and KubeSpan connects. Three EC2
+# control-plane nodes run etcd and Vault. Six bare-metal workers run two replicas each of Solana, Ethereum and Tron.
+#
 # How many servers does this cluster need, when must you order them, and what can you promise its users?
 # Set `SPEC` and `USAGE` to your own files and run all cells. No live system is contacted.
 
@@ -150,4 +156,4 @@ report.links
 # | What should I do while a node is down? | `cluster.advise(node)` |
 # | Which of many variants is best? | `cluster.explore(masters=[3, 5])` |
 #
-# Next: [bring the cluster up](02-guided-bring-up.ipynb) in the emulator.
+# Next: [build the cluster](02-guided-bring-up.ipynb) in the emulator.

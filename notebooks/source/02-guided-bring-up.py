@@ -13,23 +13,39 @@
 # %% [markdown]
 # # Guided bring-up
 #
-# Go from an empty AWS account and unconfigured machines to a verified cluster, one step at a time. Omni configures the
-# machines if the spec has an orchestrator; otherwise meshlab calls the Talos API directly.
+# Part 2 of 4: [plan the cluster](01-capacity-planning.ipynb) → **build it** →
+# [upgrade a client and lose a replica](05-day-two.ipynb) → [write the post-mortem](03-incident-post-mortem.ipynb)
+#
+# Go from an empty AWS account and unconfigured machines to a verified cluster with Vault and its chain nodes, one step
+# at a time. Omni configures the machines if the spec has an orchestrator; otherwise meshlab calls the Talos API.
 #
 # By default everything runs **on this computer**, in the embedded cluster: real etcd and OpenBao, with emulated AWS,
-# Omni, Talos and Kubernetes APIs. No step runs until you approve the plan. You can restart the kernel and run all
-# cells again at any time: the notebook reattaches to the run and applies nothing twice.
+# Omni, Talos and Kubernetes APIs and emulated chain nodes. No step runs until you approve the plan. You can restart
+# the kernel and run all cells again: the notebook reattaches to the run and applies nothing twice.
 #
 # **Already have a Kubernetes cluster?** Set `KUBECONFIG` to deploy only the spec's Vault and chain nodes to it, without
 # AWS, Omni or Talos. The spec's machines must be named after its Nodes, and each workload needs a `storage-class`, or
 # folders under its `storage-path`.
 
 # %% tags=["parameters"]
-SPEC = None
+SPEC = None  # your spec; None: "hardened"
 OUT = "../out"
 TARGET = None  # None: the embedded cluster. For real infrastructure, the path of a target file.
 MODE = None  # "omni" or "direct" to override the default
 KUBECONFIG = None  # the kubeconfig of a running cluster, to deploy only Vault and the chain nodes there
+
+# %% [markdown]
+# The example starts with the previous release of geth, so that part 3 has a client to upgrade.
+
+# %%
+from pathlib import Path
+
+import meshlab
+
+cluster = meshlab.load(SPEC or "hardened")
+if not SPEC:
+    cluster = cluster.update("ethereum", image="ethereum/client-go:v1.17.11")
+only = "workloads" if KUBECONFIG else None
 
 # %% [markdown]
 # ## Connect and check
@@ -39,12 +55,6 @@ KUBECONFIG = None  # the kubeconfig of a running cluster, to deploy only Vault a
 # For a running cluster, this cell shows its status instead.
 
 # %% tags=["varies"]
-from pathlib import Path
-
-import meshlab
-
-cluster = meshlab.load(SPEC) if SPEC else meshlab.reference()
-only = "workloads" if KUBECONFIG else None
 live = cluster.bind(TARGET, kubernetes=KUBECONFIG) if TARGET or KUBECONFIG else cluster.emulate(mode=MODE)
 live.status() if only else live.doctor(mode=MODE)
 
@@ -102,6 +112,8 @@ plan
 # - **Run all** runs the rest. Like Run to here, it pauses before each irreversible step; press it again to confirm.
 # - **Pause** lets running steps finish. **Abort** stops the runner without waiting for them. Neither rolls anything
 #   back.
+#
+# Without a kernel, the panel is a folded list of the steps and a picture of the cluster.
 
 # %% tags=["varies"]
 panel = plan.widget()
@@ -135,11 +147,11 @@ run.to_csv(Path(OUT) / "bring-up.csv")
 run.plot()
 
 # %% [markdown]
-# ## Next
+# ## Next steps
+#
+# The cluster is running. Next: [upgrade a client and lose a replica](05-day-two.ipynb).
 #
 # - Inspect the cluster with `live.status()` and `live.drift()`. A bring-up does not deploy the spec's `applications`,
 #   so both report them as missing until you do.
-# - [Reboot, upgrade or back it up](05-day-two.ipynb), or [inject a fault and diagnose
-#   it](03-incident-post-mortem.ipynb).
 # - `live.plan(destroy=True).widget()` deletes the cluster, or with `KUBECONFIG` only what this notebook deployed.
 # - The embedded cluster keeps running after you close JupyterLab. `live.stop_emulator()` stops it and deletes its data.

@@ -13,13 +13,18 @@
 # %% [markdown]
 # # What happened, why, and what should change?
 #
-# This notebook turns saved logs into a timeline, a ranked list of causes and a post-mortem report. It needs no access
-# to the cluster and does not modify the logs.
+# Part 4 of 4: [plan the cluster](01-capacity-planning.ipynb) → [build it](02-guided-bring-up.ipynb) →
+# [upgrade a client and lose a replica](05-day-two.ipynb) → **write the post-mortem**
+#
+# Two weeks after the drill, an Ethereum replica of `hardened` drops out for eleven minutes. This notebook turns saved
+# logs into a timeline, a ranked list of causes and a post-mortem report. It needs no access to the cluster and does
+# not modify the logs.
 #
 # - `LOGS`: a log folder, a `talosctl support` bundle, a file, a list of them, or a recording from `meshlab observe`.
-#   `None` loads a small synthetic example.
+#   `None` loads the example, which is **synthetic**: half an hour of generated logs of both geth replicas, and one
+#   Kubernetes Event.
 # - `SPEC`: the cluster that wrote your logs. Without it, the cluster is derived from the logs.
-# - `AT`: a time in the episode to analyse, such as `"2026-03-10 03:15"` (UTC). `None` selects the ongoing or most
+# - `AT`: a time in the episode to analyse, such as `"2026-12-14 09:05"` (UTC). `None` selects the ongoing or most
 #   severe one.
 # - `OPTIONS`: further arguments of `load_incident`, such as `{"baseline": "yesterday.zip", "about": "shop/api"}`.
 # - `OUT`: the folder for the report.
@@ -35,7 +40,7 @@ OUT = "../out"
 # ## Load the logs
 #
 # Secrets in known formats are masked, and timestamps are converted to UTC. For timestamps in local time, pass
-# `timezone=`; for your own fault rules, `rules=`.
+# `timezone=`; for your own fault rules, `rules=`. The example has logs of only two machines, which a note points out.
 
 # %%
 import pandas as pd
@@ -43,20 +48,22 @@ from IPython.display import HTML
 
 import meshlab
 
+# %%
 pd.set_option("display.max_colwidth", 200)
 
 
 def table(frame):
     """Show a DataFrame with a single header row and left-aligned text."""
     frame = frame.rename_axis(index=None, columns=frame.index.name or "row")
+    for column in frame.select_dtypes("datetimetz"):
+        frame[column] = frame[column].dt.strftime("%Y-%m-%d %H:%M:%S")
     html = frame.to_html(border=0, na_rep="", classes="left")
     return HTML(f"<style>table.left :is(th, td) {{ text-align: left !important }}</style>{html}")
 
 
 # %%
-cluster = meshlab.load(SPEC) if SPEC else meshlab.reference()
 incident = meshlab.load_incident(
-    LOGS or "slow-disk", cluster=cluster if LOGS and SPEC else None, at=AT, **OPTIONS
+    LOGS or "lost-replica", cluster=SPEC if LOGS else "hardened", at=AT, **OPTIONS
 )
 table(pd.DataFrame({"summary": [incident.title, *incident.notes]}))
 
@@ -79,6 +86,13 @@ incident if incident.recorded else incident.widget("episodes")
 # %% [markdown]
 # ## What happened?
 #
+# The state of each chain replica follows from its block heights. A chain is served while one replica follows it.
+
+# %%
+replicas = incident.replicas()[["replica", "machine", "state", "start", "duration_s", "evidence"]]
+table(replicas.head(20)) if len(replicas) else HTML("<p>The evidence shows no chain replica.</p>")
+
+# %% [markdown]
 # A *finding* is a symptom or a change detected in the logs. `incident.to_frame()` lists all of them, with their
 # evidence.
 
@@ -113,7 +127,7 @@ table(incident.logs(cause=1)[["time", "message", "file", "line"]].head(30))
 
 # %%
 changes = incident.changes()[["time", "description", "trigger", "undo"]]
-table(changes.head(10)) if len(changes) else HTML("<p>The evidence shows no change.</p>")
+table(changes.head(10)) if len(changes) else HTML("<p>The evidence shows no earlier change.</p>")
 
 # %% [markdown]
 # ## Explore the logs
@@ -137,8 +151,8 @@ incident.widget("logs")
 #
 # The ranking is a proposal; the report should state your conclusion. Write it in the next cell:
 #
-# - `with_cause` takes a rank to confirm, a fault of the catalog such as `"machine-lost=cp-2"`, or your own words.
-#   Its `evidence=` takes lines such as `["etcd.log:43-49"]`, or rows of `incident.logs()`.
+# - `with_cause` takes a rank to confirm, a fault of the catalog such as `"machine-lost=worker-2"`, or your own words.
+#   Its `evidence=` takes lines such as `["ethereum-0-0.log:22-23"]`, or rows of `incident.logs()`.
 # - `without_cause` takes the ranks that you have ruled out.
 # - `with_actions` adds your follow-up actions, and `without_action` removes a recommendation.
 #
@@ -148,9 +162,9 @@ incident.widget("logs")
 # %%
 final = incident  # to confirm the first cause: incident.with_cause(1)
 if not LOGS:
-    slow_writes = incident.logs(contains="slow fdatasync").head(3)
-    final = final.with_cause("A backup job saturated the disk of cp-1", fault=1, evidence=slow_writes)
-    final = final.with_actions("Move the backup job off the control plane")
+    shutdown = incident.logs(contains="Low disk space")
+    final = final.with_cause("Debug traces filled the volume of ethereum-0", fault=1, evidence=shutdown)
+    final = final.with_actions("Write debug traces to a separate volume")
 table(final.causes()[["cause", "confidence", "evidence"]].head(2).fillna(""))
 
 # %% [markdown]
@@ -169,13 +183,14 @@ final.outages()
 final.counterfactuals()
 
 # %% [markdown]
-# Would another design have prevented it? For the example, the cell tries five control-plane nodes.
+# How would another design have fared? For the example, the cell asks what the second replica was worth.
 
 # %%
 designs = {}  # your own clusters or spec files, by name
 if not (LOGS or designs):
-    five = meshlab.load(incident.topology).add_machine("cp-4", like="cp-2").add_machine("cp-5", like="cp-3")
-    designs = {"five control-plane nodes": five}
+    design = meshlab.load(incident.topology)
+    single = design.update("ethereum", replicas=1, machines=design["ethereum"].machines[:1])
+    designs = {"one Ethereum replica": single}
 final.counterfactuals(designs=designs) if designs else "Set designs to try your own."
 
 # %%
@@ -190,8 +205,8 @@ final.actions()
 
 # %%
 if not LOGS:
-    final = final.with_details(owner="Platform team", resolution="The backup job was stopped.")
-    final = final.with_event("03:15", "On-call paged")
+    final = final.with_details(owner="Platform team", resolution="The volume was enlarged.")
+    final = final.with_event("09:06", "On-call paged")
 table(final.timeline())
 
 # %% [markdown]
@@ -205,6 +220,9 @@ table(final.timeline())
 final.report(f"{OUT}/post-mortem.html")
 
 # %% [markdown]
-# On a real cluster, `meshlab observe` records an incident while it happens, and `meshlab incident collect` saves the
-# logs afterwards. Set `LOGS` to the folder that either command writes. To rehearse an incident, run the drill in
-# [day-two operations](05-day-two.ipynb).
+# This ends the example. On a real cluster, `meshlab observe` records an incident while it happens, and
+# `meshlab incident collect` saves the logs afterwards. Set `LOGS` to the folder that either command writes, or to the
+# recording of the [drill](05-day-two.ipynb), `"../out/incident-notebook"`.
+#
+# Next: update the [capacity plan](01-capacity-planning.ipynb) with what you have learned, or check [how accurate the
+# simulator is](04-model-validation.ipynb).

@@ -15,7 +15,8 @@
 #
 # Faults were injected into real etcd, OpenBao, WireGuard and kube-apiserver processes on one machine, and the recovery
 # was timed. The simulator was given the same configuration and faults. Its only measured inputs, such as fsync and
-# round-trip times, were taken beforehand. This notebook does not depend on your spec.
+# round-trip times, were taken beforehand. This notebook is an appendix to the other four, and does not depend on
+# your spec.
 
 # %% tags=["parameters"]
 EXPERIMENT = "vault-3-kill-leadership-delay0"  # shown first in the panel; see accuracy.experiments

@@ -228,7 +228,6 @@ def upgrade_with_the_notebook(operator, tmp_path, monkeypatch):
     text = notebook.read_text()
     for default, parameter in {
         "KUBECONFIG = None": f"KUBECONFIG = '{operator.cluster.kubeconfig}'",
-        'OPERATION = \\"reboot\\"': "OPERATION = 'chain-image'",
         "IMAGE = None": f"IMAGE = '{NEW}'; import meshlab; assert '{tmp_path}' in meshlab.__file__",
     }.items():
         assert default in text

@@ -9,7 +9,10 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+import nbformat
 import pytest
+
+from meshlab.api.scaffold import init_project
 
 pytestmark = pytest.mark.long
 
@@ -21,7 +24,8 @@ NAMES = (
     "04-model-validation",
     "05-day-two",
 )
-ROOT = Path(__file__).resolve().parents[2]
+PLANNING, BRING_UP, POST_MORTEM, VALIDATION, DAY_TWO = NAMES
+STORY = (PLANNING, BRING_UP, DAY_TWO, POST_MORTEM)
 
 
 def test_expected_notebooks_exist(script: ModuleType) -> None:
@@ -43,7 +47,7 @@ def test_saved_outputs_have_no_volatile_data(script: ModuleType, name: str) -> N
     text = json.dumps(committed)
     assert script.WIDGET_VIEW not in text
     assert not re.search(r"/(work|root|home|tmp|Users)/", text), "a path of somebody's machine"
-    text = text.replace("2026-03-10T", "")  # quoted lines of the example logs
+    text = json.dumps(select_offline_cells(script, script.read_committed(name)))
     assert not re.search(r"\b20\d\d-\d\d-\d\dT\d\d:", text), "a time of day"
     assert not [
         output
@@ -81,7 +85,7 @@ def test_images_have_alt_text(script: ModuleType, name: str) -> None:
     assert "image/png" not in [
         kind for output in collect_outputs(script.read_committed(name)) for kind in output.get("data", {})
     ]
-    assert len(pictures) >= {NAMES[0]: 2, NAMES[3]: 5}.get(name, 0)
+    assert len(pictures) >= {PLANNING: 2, VALIDATION: 5}.get(name, 0)
 
 
 def collect_outputs(notebook: Any) -> list[Any]:
@@ -104,9 +108,41 @@ def test_headings_skip_no_level(script: ModuleType, name: str) -> None:
     assert all(after - before <= 1 for before, after in itertools.pairwise(levels))
 
 
+def read_saved_html(script: ModuleType, name: str, code: str = "") -> str:
+    """Return the saved HTML of the cells that contain `code`, without its images."""
+    cells = (cell for cell in script.read_committed(name).cells if code in cell.source)
+    html = "".join(output.data["text/html"] for cell in cells for output in cell.get("outputs", ()))
+    return str(script.split_images(html)[0])
+
+
+@pytest.mark.parametrize("name", STORY)
+def test_saved_outputs_are_about_the_three_chains(script: ModuleType, name: str) -> None:
+    html = read_saved_html(script, name)
+    assert [word for word in ("solana", "ethereum", "tron") if word not in html] == []
+
+
+@pytest.mark.parametrize(("name", "call"), [(BRING_UP, "live.plan(mode"), (DAY_TWO, "desired.plan(")])
+def test_saved_plan_is_of_a_first_run_that_finished(script: ModuleType, name: str, call: str) -> None:
+    assert re.search(r"\b[1-9]\d* changes in \d+ steps", read_saved_html(script, name, call))
+    assert "pending" not in read_saved_html(script, name, "plan.widget()")
+    assert re.search(r"\b([1-9]\d*) of \1 checks passed", read_saved_html(script, name, "run.checks()"))
+
+
+def test_saved_drill_finds_the_lost_replica(script: ModuleType) -> None:
+    assert "worker-2 loses power: incident recorded" in read_saved_html(script, DAY_TWO, ".drill(")
+    assert re.search(
+        r"Most likely cause: [^<]*worker-2", read_saved_html(script, DAY_TWO, "drill.incident()")
+    )
+
+
+def test_each_part_of_the_story_links_to_the_next(script: ModuleType) -> None:
+    for name, following in itertools.pairwise(STORY):
+        assert f"({following}.ipynb)" in script.from_source(name).cells[-1].source, name
+
+
 def test_variable_outputs_are_saved_but_not_compared(script: ModuleType) -> None:
-    committed = script.read_committed(NAMES[3])
-    current = script.read_committed(NAMES[3])
+    committed = script.read_committed(VALIDATION)
+    current = script.read_committed(VALIDATION)
     varying = next(
         c for c in current.cells if c.cell_type == "code" and script.is_nondeterministic(c) and c.outputs
     )
@@ -125,21 +161,49 @@ def test_cells_are_short(script: ModuleType, name: str) -> None:
 
 
 def test_capacity_planning_is_reproducible(script: ModuleType, tmp_path: Path) -> None:
-    committed = script.read_committed(NAMES[0])
-    assert script.diff_notebooks(committed, script.run(NAMES[0], tmp_path)) == []
+    committed = script.read_committed(PLANNING)
+    assert script.diff_notebooks(committed, script.run(PLANNING, tmp_path)) == []
 
 
 def test_model_validation_is_reproducible(script: ModuleType, tmp_path: Path) -> None:
     """The notebook runs a real etcd and reports pass/fail checks that do not depend on the host."""
-    committed = script.read_committed(NAMES[3])
-    current = script.run(NAMES[3], tmp_path)
+    committed = script.read_committed(VALIDATION)
+    current = script.run(VALIDATION, tmp_path)
     assert script.diff_notebooks(committed, current) == []
     assert collect_outputs(current)[-1].data["text/html"].count(">True<") == 5
 
 
 def test_example_post_mortem_is_reproducible(script: ModuleType, tmp_path: Path) -> None:
-    committed = script.read_committed(NAMES[2])
-    assert script.diff_notebooks(committed, script.run(NAMES[2], tmp_path)) == []
+    committed = script.read_committed(POST_MORTEM)
+    assert script.diff_notebooks(committed, script.run(POST_MORTEM, tmp_path)) == []
+
+
+def select_offline_cells(script: ModuleType, notebook: Any) -> Any:
+    """Remove the nondeterministic cells, which include all that need a running cluster."""
+    notebook.cells = [cell for cell in notebook.cells if not script.is_nondeterministic(cell)]
+    return notebook
+
+
+@pytest.mark.parametrize("name", [BRING_UP, DAY_TWO])
+def test_offline_cells_are_reproducible(script: ModuleType, tmp_path: Path, name: str) -> None:
+    current = script.execute(select_offline_cells(script, script.from_source(name)), tmp_path)
+    committed = select_offline_cells(script, script.read_committed(name))
+    assert script.diff_notebooks(committed, script.strip_transient_output(current)) == []
+
+
+def test_starter_project_has_no_chain_so_it_reboots_and_drills_the_control_plane(
+    script: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    project = init_project(tmp_path)
+    monkeypatch.chdir(tmp_path / "notebooks")
+    variables: dict[str, Any] = {}
+    for name in (BRING_UP, DAY_TWO):
+        for cell in select_offline_cells(script, nbformat.read(f"{name}.ipynb", as_version=4)).cells:
+            if cell.cell_type == "code":
+                exec(cell.source, variables)
+        assert variables["cluster"].name == project.topology.name
+    assert (variables["chain"], variables["operation"]) == (None, "reboot")
+    assert variables["victim"] in variables["control_plane"]
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -152,15 +216,15 @@ def test_notebook_is_parameterised_and_generic(script: ModuleType, name: str) ->
 
 
 def test_post_mortem_has_at_most_five_parameters_and_no_drill(script: ModuleType) -> None:
-    cells = script.from_source(NAMES[2]).cells
+    cells = script.from_source(POST_MORTEM).cells
     (parameters,) = (cell for cell in cells if "parameters" in cell.metadata.get("tags", []))
     assert len(parameters.source.splitlines()) <= 5
     assert not any(".emulate(" in cell.source for cell in cells)
 
 
 def test_changed_output_is_reported(script: ModuleType) -> None:
-    committed = script.read_committed(NAMES[0])
-    current = script.read_committed(NAMES[0])
+    committed = script.read_committed(PLANNING)
+    current = script.read_committed(PLANNING)
     table = next(
         c
         for c in current.cells
