@@ -1,31 +1,36 @@
 """Backtest the usage forecast against PromQL's predict_linear (least squares), on synthetic and real series.
 
-    python benchmarks/backtest.py [--seed N] [FOLDER ...]
+    python benchmarks/backtest.py [--seed N] [--load] [FOLDER ...]
 
 Each folder holds CSV files with a time column followed by a value column. Every method sees the same history and
 predicts the peak of the last day (or week, or pruning cycle) before a horizon of half and of one history length.
 predict_linear runs on the raw series and, its better mode, on daily maxima; "last peak" assumes no growth.
 Errors are mean absolute errors in percent of the highest value. Windows of one series overlap, so the standard
 error of the coverage is computed over series.
+
+The default fit is that of stored data. `--load` selects the fit of CPU, memory and request rates. It gives an
+irregular series its highest value without an interval, which is scored like any other forecast.
 """
 
 from __future__ import annotations
 
 import argparse
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 import numpy as np
 from common import Document, Row, parse_options, print_results, time_best_of
 
+from meshlab.model.inputs import Trend
 from meshlab.planning.usage.series import read_series
-from meshlab.planning.usage.trend import Values, fit_trend
+from meshlab.planning.usage.trend import Values, fit_load_trend, fit_trend
 
 DAY = 86_400.0
 KINDS = ("linear", "daily", "weekly", "gaps", "drifting", "step", "sawtooth", "threshold-sawtooth")
 METHODS = ("ours", "predict_linear", "predict_linear_daily_max", "last_peak")
 Case = tuple[Values, Values, float]
 """Days, values, and the true cycle length in days (0: use the one that the fit reports)."""
+Fit = Callable[[Values, Values], Trend]
 
 
 def generate_series(kind: str, rng: np.random.Generator) -> Case:
@@ -66,14 +71,17 @@ def read_real_series(folder: Path) -> Iterator[Case]:
             yield (series.times - series.times[0]) / DAY, series.values, 0.0
 
 
-def iter_forecasts(days: Values, values: Values, cycle: float) -> Iterator[list[float]]:
-    """Yield, for each origin and horizon, whether the interval covers the peak and each method's error."""
+def iter_forecasts(fit: Fit, days: Values, values: Values, cycle: float) -> Iterator[list[float]]:
+    """Yield, for each origin and horizon, whether the peak is in or above the interval, and each method's error."""
     history_days = min(30.0, round(days[-1]) // 2)
     for origin in np.arange(history_days, days[-1] - history_days + 0.51, history_days):
         in_history = (days >= origin - history_days) & (days <= origin)
         past_days = days[in_history]
         past_values = values[in_history]
-        if not len(past_days) or not (trend := fit_trend(past_days * DAY, past_values)).fitted:
+        if not len(past_days):
+            continue
+        trend = fit(past_days * DAY, past_values)
+        if not trend.fitted and trend.pattern != "irregular":
             continue
         window = cycle or trend.window_days
         days_ago = np.floor(past_days[-1] - past_days)
@@ -94,16 +102,17 @@ def iter_forecasts(days: Values, values: Values, cycle: float) -> Iterator[list[
                     np.array([mid, *linear_forecasts, past_values[past_days > past_days[-1] - window].max()])
                     - values[peak]
                 )
-                yield [low <= values[peak] <= high, *(errors / max(past_values.max(), values[peak]))]
+                relative_errors = errors / max(past_values.max(), values[peak])
+                yield [low <= values[peak] <= high, values[peak] > high, *relative_errors]
 
 
-def score_cases(name: str, cases: Iterable[Case]) -> Document:
+def score_cases(name: str, cases: Iterable[Case], fit: Fit) -> Document:
     """Return coverage and errors, with each series weighted equally."""
-    per_series = [results for case in cases if (results := list(iter_forecasts(*case)))]
+    per_series = [results for case in cases if (results := list(iter_forecasts(fit, *case)))]
     if not per_series:
         raise SystemExit(f"{name}: no series covers two weeks")
     means = 100 * np.array([np.mean(results, axis=0) for results in per_series])
-    coverage, *errors = means.mean(axis=0).round(2).tolist()
+    coverage, exceeded, *errors = means.mean(axis=0).round(2).tolist()
     return {
         "benchmark": "backtest",
         "set": name,
@@ -111,6 +120,7 @@ def score_cases(name: str, cases: Iterable[Case]) -> Document:
         "forecasts": sum(map(len, per_series)),
         "coverage_percent": coverage,
         "coverage_standard_error": round(float(means[:, 0].std() / np.sqrt(len(per_series))), 1),
+        "above_interval_percent": exceeded,
         "error_percent": dict(zip(METHODS, errors, strict=True)),
         "rows": [Row(f"backtest, {name}", errors[0], errors[1], "% error", note="predict_linear")],
     }
@@ -125,13 +135,13 @@ def time_fit(days: int) -> Row:
     return Row(f"trend fit, {days} days", meshlab_s, polyfit_s, "s", note="numpy.polyfit")
 
 
-def measure(small: bool, seed: int = 1, folders: Iterable[Path] = ()) -> list[Document]:
+def measure(small: bool, seed: int = 1, folders: Iterable[Path] = (), fit: Fit = fit_trend) -> list[Document]:
     """Return one document per kind of synthetic series and per folder. Seed 0 was used in development."""
     rng = np.random.default_rng(seed)
     results = [
-        score_cases(kind, (generate_series(kind, rng) for _ in range(3 if small else 200))) for kind in KINDS
+        score_cases(kind, (generate_series(kind, rng) for _ in range(3 if small else 200)), fit) for kind in KINDS
     ]
-    results += [score_cases(folder.name, read_real_series(folder)) for folder in folders]
+    results += [score_cases(folder.name, read_real_series(folder), fit) for folder in folders]
     return [*results, {"benchmark": "backtest", "rows": [time_fit(30), time_fit(300)]}]
 
 
@@ -139,5 +149,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser()
     parser.add_argument("folders", nargs="*", type=Path)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--load", action="store_true", help="use the fit of CPU, memory and request rates")
     args = parse_options(parser)
-    print_results(measure(args.small, args.seed, args.folders), "numpy", "scipy")
+    chosen_fit = fit_load_trend if args.load else fit_trend
+    print_results(measure(args.small, args.seed, args.folders, chosen_fit), "numpy", "scipy")
