@@ -8,6 +8,7 @@ PATH.
 
 from __future__ import annotations
 
+import argparse
 import os
 import subprocess
 import sys
@@ -70,6 +71,10 @@ def measure(node_count: int, runs: int) -> Document:
 
 
 if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--nodes", type=int, nargs="+", default=(60, 600))
+    parser.add_argument("--runs", type=int, default=5, help="pairs of runs; each side's best counts")
+    args = parse_options(parser)
     print_results(
-        [measure(6, 1)] if parse_options().small else (measure(count, 5) for count in (60, 600)), "urllib3"
+        [measure(6, 1)] if args.small else (measure(count, args.runs) for count in args.nodes), "urllib3"
     )
