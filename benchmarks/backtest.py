@@ -139,7 +139,8 @@ def measure(small: bool, seed: int = 1, folders: Iterable[Path] = (), fit: Fit =
     """Return one document per kind of synthetic series and per folder. Seed 0 was used in development."""
     rng = np.random.default_rng(seed)
     results = [
-        score_cases(kind, (generate_series(kind, rng) for _ in range(3 if small else 200)), fit) for kind in KINDS
+        score_cases(kind, (generate_series(kind, rng) for _ in range(3 if small else 200)), fit)
+        for kind in KINDS
     ]
     results += [score_cases(folder.name, read_real_series(folder), fit) for folder in folders]
     return [*results, {"benchmark": "backtest", "rows": [time_fit(30), time_fit(300)]}]

@@ -33,27 +33,23 @@ conformance-live.md:
   - test_network_change_that_cuts_off_a_machine_is_reverted
   Install disk selector:
   - test_talos_is_installed_on_the_selected_disk
-  Inline manifests, etcd flags:
-  - test_cilium_cluster_comes_up_and_takes_a_change_one_node_at_a_time
   Installer of 1.14:
   - test_the_installer_comes_from_image_factory_since_1_14
   ApplyConfiguration with acceptedCAs:
   - test_talos_ca_rotation_revokes_old_credentials
   - test_kubernetes_ca_rotation_reaches_all_nodes
-  State.List of DiscoveredVolumes.block.talos.dev, BlockDevices.block.talos.dev:
+  Disks and discovered volumes:
   - test_occupied_install_disk_needs_approval
+  - test_pulled_disk_is_replaced_empty_when_healed
   Installation:
   - test_a_machine_is_not_configured_until_talos_is_installed
   - test_the_guard_holds_in_both_modes
   - test_uninspected_disk_is_never_wiped
+  - test_emulator_matches_talos_1_13_9
   VolumeStatuses:
   - test_vault_volumes_fit_beside_ephemeral
   - test_the_data_disk_is_selected_by_its_medium
   - test_the_wait_for_a_volume_quotes_talos
-  Observed on 1.13.9:
-  - test_emulator_matches_talos_1_13_9
-  State.List of Disks.block.talos.dev:
-  - test_pulled_disk_is_replaced_empty_when_healed
   Bootstrap:
   - test_bootstrap_works_once_and_only_on_control_plane
   EtcdMemberList:
@@ -75,8 +71,10 @@ conformance-live.md:
   ServiceList:
   - test_bootstrap_works_once_and_only_on_control_plane
   - test_etcd_crash_loop_is_ranked_first
-  State.List of KubeSpan's peers, State.Watch:
+  Hostname, Memory:
   - test_only_control_planes_forward_calls
+  - test_bare_metal_installs_from_maintenance_mode
+  - test_talos_health_check_detects_cordoned_node
   Pull, Upgrade:
   - test_only_published_images_can_be_pulled
   - test_missing_image_blocks_boot
@@ -96,7 +94,6 @@ conformance-live.md:
   Events, Logs:
   - test_reboot_changes_boot_id_and_reports_actor
   - test_collected_logs_show_election_after_leader_loss
-  Containers, Logs in k8s.io:
   - test_container_log_is_found_by_id
   Mounts:
   - test_a_larger_ephemeral_limit_does_not_displace_user_volumes
@@ -104,11 +101,6 @@ conformance-live.md:
   Time:
   - test_clock_skew_on_two_nodes
   - test_collected_logs_show_election_after_leader_loss
-  State.List of ResourceDefinitions.meta.cosi.dev:
-  - test_collected_logs_show_election_after_leader_loss
-  Hostname, Memory:
-  - test_bare_metal_installs_from_maintenance_mode
-  - test_talos_health_check_detects_cordoned_node
   Client certificates:
   - test_rejected_credentials_are_reported
   Maintenance certificate:
@@ -117,14 +109,12 @@ conformance-live.md:
   Node metadata:
   - test_only_owned_keys_are_changed_or_removed
   - test_node_follows_config_except_worker_taints
-  kube-system:
-  - test_kubernetes_ca_rotation_reaches_all_nodes
   Readiness:
   - test_run_waits_for_manual_cni_install
   Forwarding:
   - test_only_control_planes_forward_calls
   - test_maintenance_mode_ignores_node_routing
-  talosctl 1.12.6, 1.13.9:
+  talosctl 1.12.6 and 1.13.9:
   - test_talosctl_inspects_cluster_and_manages_worker
   - test_talosctl_configures_and_resets_machine
   - test_talosctl_recovers_etcd_from_snapshot
@@ -143,18 +133,18 @@ conformance-live.md:
   - test_console_output_requires_latest
   run_instances:
   - test_token_stays_bound_after_termination
-  run_instances with network interfaces:
   - test_template_groups_conflict_with_interfaces
   - test_description_matches_launch_parameters
-  authorize_security_group_ingress with a description:
+  Limits:
   - test_rule_port_and_description_are_validated
+  - test_every_exported_iam_policy_fits_a_managed_policy
   create_route_table, create_launch_template:
   - test_route_tables_and_templates_honour_tokens
   create_vpc, create_subnet:
   - test_sdk_retry_duplicates_vpc_after_lost_reply
   attach_internet_gateway, associate_route_table:
   - test_route_needs_gateway_in_same_vpc
-  describe_volumes, modify_volume:
+  modify_volume:
   - test_volume_cannot_shrink_or_change_twice
   - test_instance_type_and_volume_changes_are_applied
   start_instances, stop_instances:
@@ -167,7 +157,6 @@ conformance-live.md:
   create_key, create_alias:
   - test_resources_are_created_once_despite_read_lag
   - test_kms_seal_gets_key_and_scoped_role
-  cancel_key_deletion, enable_key:
   - test_key_lookup_skips_unreadable_aws_managed_key
   - test_disabled_or_deleted_key_is_restored
   Launch with an unusable disk key:
@@ -203,13 +192,11 @@ conformance-live.md:
   - test_apply_fills_exported_groups_and_terraform_sees_no_drift
   - test_group_lifecycle_keeps_instances
   - test_destroy_reports_instance_from_resumed_group
-  Limits:
-  - test_every_exported_iam_policy_fits_a_managed_policy
   Tagging in create_key:
   - test_the_plans_own_policy_and_exact_quotas_pass
   Talos AMI:
   - test_all_account_problems_are_reported_together
-  Authorization:
+  Its authorization agrees:
   - test_independent_iam_evaluator_agrees
   - test_a_denial_fails_only_the_skippable_check
   - test_scp_for_other_region_does_not_block
@@ -219,26 +206,15 @@ conformance-live.md:
   AWS CLI:
   - test_cli_launches_waits_and_terminates
   - test_cli_follows_pagination
-  Applying the export:
+  creates the same resources from the export:
   - test_terraform_matches_run_and_destroys_cleanly
-  Importing it again:
-  - test_terraform_plan_and_state_round_trip
   HCL expressions:
   - test_recorded_results_match_opentofu
   - test_random_expressions_match_opentofu
-  Typed variables, count:
-  - test_expected_inputs_match_opentofu
-  Real API server:
-  - test_real_api_server_serves_logs_and_restarts
-  - test_kubectl_output_matches_real_server
-  Real controller manager and scheduler, 1.34.3:
+  Kubernetes 1.34.3 control plane:
   - test_reference_cluster_comes_up_with_real_managers
   - test_two_replicas_are_never_down
   - test_partitioned_controller_manager_fails_over
-  Server-side apply:
-  - test_server_side_apply_conflicts_unless_forced
-  Get, list:
-  - test_list_pagination
   Watch:
   - test_raw_watch_gets_410_for_expired_revision
   - test_interrupted_watch_converges
@@ -250,17 +226,14 @@ conformance-live.md:
   - test_deleted_node_reregisters_only_on_kubelet_restart
   Unresponsive node:
   - test_real_managers_match_simulated_node_failure_timing
-  etcd metrics on port 2381:
+  etcd's /metrics:
   - test_hiding_metrics_does_not_affect_health
+  - test_collected_logs_show_election_after_leader_loss
   /readyz at etcd's quota:
   - test_storage_health_ignores_quota_but_needs_quorum
   No quorum:
   - test_storage_without_quorum_is_a_500_and_not_ready
   - test_health_endpoints_require_authentication
-  Exec, port forward:
-  - test_exec_returns_output
-  - test_kubectl_port_forward_handles_repeated_connections
-  - test_pod_certificate_is_readable_through_port_forward
   RBAC:
   - test_apply_permissions_are_sufficient_and_minimal
   - test_port_forward_requires_get_and_create
@@ -278,19 +251,10 @@ conformance-live.md:
   - test_files_merge_like_kubectl
   Pod proxy:
   - test_pod_proxy_forwards_request
-  Kubelet permissions:
-  - test_kubelet_can_access_only_its_pods_objects
-  - test_node_follows_config_except_worker_taints
-  Pod logs:
-  - test_logs_support_previous_since_and_timestamps
-  - test_pod_logs_fall_back_to_kubernetes_api
-  Validation:
-  - test_webhooks_and_flow_schemas_are_rejected
-  - test_validation_reports_every_invalid_field
   meshlab incident serve:
   - test_k9s_shows_pods_logs_nodes_and_events
   - test_stern_prints_logs_of_every_pod
-  Containers:
+  checks a container's options:
   - test_exposed_ports_follow_listen_options
   - test_non_root_volume_access_needs_fs_group
   - test_data_directory_outside_volume_is_rejected
@@ -301,13 +265,14 @@ conformance-live.md:
   geth 1.17.12:
   - test_the_service_always_has_a_current_block
   - test_geth_accepts_the_generated_flags_and_probes
-  OpenBao 2.7.2:
+  seal "awskms":
   - test_openbao_2_7_has_no_built_in_kms_seal
   - test_plugin_is_downloaded_again_only_if_its_cache_is_damaged
   - test_real_plugin_unseals_without_its_registry
+  - test_seal_migration_survives_runner_kills
   Distribution 2.8.2:
   - test_the_client_reads_a_real_registry
-  Probe pod:
+  Pod Security:
   - test_the_real_control_plane_admits_and_schedules_the_probes
   - test_busybox_serves_and_downloads_as_a_probe_pod
   sys/health:
@@ -317,23 +282,16 @@ conformance-live.md:
   Joining:
   - test_three_servers_become_three_voters
   - test_wiped_pod_rejoins_and_catches_up
-  sys/seal-status, sys/ha-status:
-  - test_vault_token_bypasses_api_proxy
-  sys/unseal while joining:
   - test_only_matching_key_sets_are_submitted
   SIGHUP:
   - test_renewed_at_two_thirds_without_downtime
-  sys/rotate/root, sys/rotate/recovery with require_verification:
+  sys/rotate/root, sys/rotate/recovery:
   - test_interrupted_rekey_keeps_keys_and_resumes
   sys/unseal with migrate:
   - test_seal_round_trip_survives_crashes
-  seal "awskms":
-  - test_seal_migration_survives_runner_kills
   sys/audit:
   - test_audit_rotation_loses_no_entry
   - test_empty_data_is_not_replaced_by_envelope
-  Scheduled snapshots:
-  - test_standby_snapshot_can_be_restored
   hashicorp/vault:2.0.1:
   - test_image_that_requires_mlock_is_refused
   sys/storage/raft/snapshot, snapshot-force:
@@ -341,13 +299,8 @@ conformance-live.md:
   - test_restore_to_empty_disks_survives_crash
   service_registration "kubernetes":
   - test_leader_label_exists_in_server_binary
-  auth/kubernetes/login:
-  - test_vault_login_requires_token_review_permission
   auth/kubernetes/config:
   - test_kubernetes_ca_change_is_applied
-  Policies:
-  - test_step_policy_is_sufficient_and_minimal
-  - test_configuration_persists
   Authentication:
   - test_a_signed_call_is_verified
   - test_bad_credentials_and_resources_are_rejected
@@ -421,35 +374,15 @@ conformance-live.md:
   - test_omni_provides_machine_logs_and_resources
   Locks:
   - test_update_respects_locks_and_foreign_settings
-  etcd's /metrics:
-  - test_collected_logs_show_election_after_leader_loss
   Prometheus' /api/v1/query_range:
   - test_range_query_parameters_are_formatted
   - test_real_prometheus_identifies_killed_member
-  etcd_network_peer_round_trip_time_seconds:
+  Latency histograms:
   - test_member_with_high_peer_rtt_is_identified
-  istio_request_duration_milliseconds, traces_service_graph_request_client_seconds and …_server_seconds:
   - test_slow_paths_are_attributed_to_common_endpoint
-  Random API faults (meshlab emulate up --api-faults SEED):
-  - test_bring_up_survives_three_runner_kills
-  - test_bring_up_survives_api_faults_and_no_capacity
-  No VPN to a new VPC:
-  - test_plan_with_unreachable_machines_is_rejected
-  - test_bring_up_and_destroy_through_jump_host
-  Configuration drift; Talos 1.12:
-  - test_config_is_readable_as_resource_but_not_as_file
-  - test_config_drift_is_fixed_by_reapplying
-  - test_talos_1_12_accepts_its_config
-  Boot media and access:
-  - test_boot_media_has_valid_token_and_private_mode
-  - test_endpoint_resolves_to_control_plane
-  - test_export_needs_approval_and_writes_private_files
-  Chain nodes:
+  fakes that check option names:
   - test_manifest_commands_are_valid
   - test_real_bring_up_ends_with_chains_syncing
-  Blocked destroy:
-  - test_resource_in_use_gets_deletion_timeout
-  - test_skipped_machine_does_not_block_aws_destroy
 threat-model.md:
   Secrets leak into logs or temporary files:
   - test_killed_runner_leaves_no_plaintext_secret
