@@ -47,7 +47,7 @@ from meshlab.provision.state.shared.encryption import Envelope
 from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.state.workspace import Workspace
 from meshlab.simulate import load_scenario
-from support.clock import retry_timeouts
+from support.e2e_cluster import plan_completely
 from support.s3_server import PASSPHRASE, make_environment, run_s3_server
 
 DATA = Path(__file__).parent / "data"
@@ -171,10 +171,6 @@ def test_paused_run_keeps_its_plan_and_stop_points(
     assert plan_bringup(load(state / "reference.yaml"), target, compare_live=False).run == name
 
 
-def has_missing_responses(preview):
-    return preview.plan.unreachable_steps or any(step.settings.get("unchecked") for step in preview.plan)
-
-
 @pytest.mark.long
 @pytest.mark.embedded
 @pytest.mark.parametrize("release", [FOURTH])
@@ -189,11 +185,11 @@ def test_killed_run_finishes_and_then_gets_the_current_vault_pods(state: Path, t
         run = live.plan().run.resume(wait=True)
         assert (run.id, run.state) == (run_folder.name, "done")
 
-        update = retry_timeouts(live.plan, has_missing_responses)
+        update = plan_completely(live)
         restarts = [step.id for step in update.plan.changes if step.operation == "vault.update"]
         assert list(update.to_frame()["guard"][restarts]) == ["safe"] * 3
         assert update.apply(update.approval).state == "done"
-        assert retry_timeouts(live.plan, has_missing_responses).empty
+        assert plan_completely(live).empty
     finally:
         lifecycle.down(tmp_path / "emulator")
 
@@ -217,7 +213,7 @@ def test_killed_run_moves_to_a_bucket_and_another_operator_finishes_it(state, tm
             live = cluster.bind(target, state=location)
             run = live.plan().run.resume(wait=True)
             assert (run.id, run.state) == (run_folder.name, "done")
-            assert retry_timeouts(live.plan, has_missing_responses).empty
+            assert plan_completely(live).empty
     finally:
         lifecycle.down(tmp_path / "emulator")
 

@@ -6,6 +6,7 @@ import os
 import signal
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import Any
 from unittest import mock
 
 from fakes.fake_operations import get_crash_marker
@@ -23,6 +24,7 @@ from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.aws.instances import find_live_instances
 from meshlab.provision.systems.session import open_context
 from support.addresses import network
+from support.clock import retry_timeouts
 
 FULL_CRASH_MATRIX = os.environ.get("MESHLAB_CRASHES") == "all"
 """Whether to crash at all five points of each step, and also inject API faults."""
@@ -42,6 +44,25 @@ def load_isolated_reference(folder: Path) -> Topology:
     path = folder / "moved.yaml"
     path.write_text(text)
     return load(path)
+
+
+def write_isolated_hardened(path: Path) -> Path:
+    """Write the hardened cluster's spec, readdressed in the same way."""
+    text = data_file("hardened.yaml").read_text()
+    text = text.replace("10.22.", f"{network(6)}.").replace("10.42.", f"{network(7)}.")
+    path.write_text(text.replace("\nnetworks:", f"\nnetworks:\n  pods: {network(8)}.0.0/16"))
+    return path
+
+
+def plan_completely(live: Any, **options: Any) -> Any:
+    """Plan again if a machine did not answer, which a busy host can cause."""
+
+    def has_missing_responses(preview: Any) -> bool:
+        return bool(preview.plan.unreachable_steps) or any(
+            step.settings.get("unchecked") for step in preview.plan
+        )
+
+    return retry_timeouts(lambda: live.plan(**options), has_missing_responses)
 
 
 def start(plan: Plan, topology: Topology, target: Target) -> RunHandle:

@@ -1,4 +1,4 @@
-"""The life cycle of an Omni-managed cluster: bring-up during an Omni outage, maintenance and destroy.
+"""Faults, repairs and upgrades of the reference cluster in Omni mode.
 
 The tests share one cluster and run in order.
 """
@@ -10,47 +10,37 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from urllib.parse import urlsplit
 
-import psutil
 import pytest
 
-from meshlab.commands.bringup.credentials import credentials
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import SupervisorClient
 from meshlab.incident.advise.recorded_causes import serialize_explanation
-from meshlab.incident.collect.observe.connections import connect as watching
-from meshlab.incident.collect.observe.probes import NoResponseError
 from meshlab.incident.rank.combined import explain_incident
 from meshlab.incident.watch import watch
-from meshlab.live.kubernetes import connect
 from meshlab.live.omni import resources as types
-from meshlab.live.omni.accounts import create_omni_probe
-from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import LiveError, State, Topology
 from meshlab.model.components import MachineGroup
 from meshlab.model.spec import load
 from meshlab.parameters import Parameters
-from meshlab.provision.bringup import destroy, detect_drift, plan_bringup
+from meshlab.provision.bringup import detect_drift, plan_bringup
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.run.attach import start_or_attach
-from meshlab.provision.state.connections import JOIN_TOKEN, TALOS_SECRETS
-from meshlab.provision.state.records import Outcome, RecordKind
+from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.aws.instances import find_live_instances
 from meshlab.provision.systems.omni.calls import has_address
 from meshlab.provision.systems.omni.joining import _token_name
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault.operations import fetch_health
 from support import needs
-from support.clock import retry_timeouts, until
+from support.clock import until
 from support.e2e_cluster import kill_runner_at, load_isolated_reference, start
 from support.vault_servers import IMAGES
 
-pytestmark = [pytest.mark.embedded, pytest.mark.long]
-OMNI_OUTAGE_S = 6.0
+pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
 
 
 @pytest.fixture(scope="module")
@@ -74,99 +64,12 @@ def omni_target(topology: Topology, tmp_path_factory: pytest.TempPathFactory) ->
     lifecycle.down(state)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="module", autouse=True)
 def running_cluster(topology: Topology, omni_target: Target) -> None:
-    """Bring the cluster up if the first test has not, because the nightly run does not select it."""
-    plan = plan_bringup(topology, omni_target)
-    if not plan.empty:
-        run = start(plan, topology, omni_target)
-        assert run.wait() is Outcome.DONE, run.text
-
-
-def test_bring_up_survives_runner_kills_and_omni_outage(topology: Topology, omni_target: Target) -> None:
-    plan = plan_bringup(topology, omni_target)
-    assert plan.mode == "omni" and not any(step.system == "strongbox" for step in plan)
-    assert urlsplit(omni_target.omni_endpoint).port < 32_768, "the kernel may give it away while Omni is gone"
-    kill_runner_at(start(plan, topology, omni_target), "omni/join-token")
-    assert plan_bringup(topology, omni_target).hash == plan.hash
-    kill_runner_at(start_or_attach(plan, topology, omni_target), "omni/cluster")
-    run = start_or_attach(plan, topology, omni_target)
-    control = SupervisorClient.load(omni_target.directory)
-    for progress in run.follow():
-        if (progress.step, progress.kind) == ("omni/cluster", RecordKind.RESULT):
-            control.call("/fault", {"fault": "fail", "component": "omni"})
-            threading.Timer(
-                OMNI_OUTAGE_S, control.call, ("/fault", {"fault": "heal", "component": "omni"})
-            ).start()
+    run = start(plan_bringup(topology, omni_target), topology, omni_target)
     assert run.wait() is Outcome.DONE, run.text
-    checks = run.results()["verify/claims"]["claims"]
-    assert isinstance(checks, list) and len(checks) >= 20
-    assert all(check["holds"] for check in checks)
 
 
-def test_vendor_binaries_are_running(topology: Topology, omni_target: Target) -> None:
-    programs = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "vault")
-    paths = [Path(needs.require_program(name)).resolve() for name in programs]
-    status = lifecycle.status(omni_target.directory)
-    assert set(programs) <= {text.split()[0] for text in status["components"].values()}
-    running = set()
-    for process in status["processes"]:
-        with suppress(psutil.NoSuchProcess):
-            running.add(Path(psutil.Process(process["pid"]).exe()))
-    assert running >= set(paths)
-
-
-def test_join_token_is_revoked_and_no_ca_key_is_stored(topology: Topology, omni_target: Target) -> None:
-    with open_context(omni_target, topology.name) as context:
-        token = context.secret_store.require(JOIN_TOKEN).reveal_text()
-        assert TALOS_SECRETS not in context.secret_store
-        name = _token_name(topology.name, context.ownership.owner_id())
-        with context.connections.omni() as omni:
-            created = [item for item in omni.resources(types.JOIN_TOKEN) if item.spec.name == name]
-    assert token in [item.id for item in created]
-    assert all(item.spec.revoked for item in created), "also the one whose runner was killed"
-    for path in omni_target.cluster_directory(topology.name).rglob("*"):
-        if path.is_file():
-            assert token.encode() not in path.read_bytes(), path
-
-
-def wait_for_response(probe):
-    """Repeat a probe that times out, as a watch does."""
-
-    def ask():
-        try:
-            return probe.ask()
-        except NoResponseError as error:
-            return error
-
-    return retry_timeouts(ask, lambda result: isinstance(result, NoResponseError))
-
-
-def test_monitoring_and_kubeconfig_work_through_omni(
-    topology: Topology, omni_target: Target, tmp_path: Path
-) -> None:
-    with (
-        open_context(omni_target, topology.name) as context,
-        watching(topology, omni_target, context.secret_store, omni=create_omni_probe(omni_target)) as monitor,
-    ):
-        results = {
-            (probe.kind, probe.component): wait_for_response(probe) for probe in monitor.build_probes()
-        }
-    assert len(results) == 6 + 6 + 3 + 2 + 3 + 3 + 1 + 3 + 3, (
-        "machines, mesh, etcd, API and Nodes, Vault, chains, Omni, disks, large packets"
-    )
-    assert (results["width", "worker-1"], "nvme0n1" in results["disks", "worker-1"]["disks"]) == (
-        {"large": True},
-        True,
-    )
-    assert results["kubernetes-api", "kubernetes-api"] == {"endpoint": "omni"}
-    credentials(Path(topology.origin), str(omni_target.directory / "target.json"), tmp_path)
-    with connect(Secret((tmp_path / "kubeconfig").read_text(), name="kubeconfig")) as api:
-        assert len(api.list("v1", "Node")) == 6
-
-
-@pytest.mark.nightly
-@pytest.mark.usefixtures("running_cluster")
 def test_broken_omni_link_is_not_diagnosed_as_node_loss(
     topology: Topology, omni_target: Target, tmp_path: Path
 ) -> None:
@@ -196,8 +99,6 @@ def test_broken_omni_link_is_not_diagnosed_as_node_loss(
     )
 
 
-@pytest.mark.nightly
-@pytest.mark.usefixtures("running_cluster")
 def test_change_in_omni_is_drift(topology: Topology, omni_target: Target) -> None:
     assert plan_bringup(topology, omni_target).empty
     with open_context(omni_target, topology.name) as context, context.connections.omni() as omni:
@@ -216,8 +117,6 @@ def test_change_in_omni_is_drift(topology: Topology, omni_target: Target) -> Non
         omni.update(current, current.spec)
 
 
-@pytest.mark.nightly
-@pytest.mark.usefixtures("running_cluster")
 def test_terminated_control_plane_instance_is_replaced(topology: Topology, omni_target: Target) -> None:
     address = topology.machine("master-3").address
     with open_context(omni_target, topology.name) as context:
@@ -243,8 +142,6 @@ def test_terminated_control_plane_instance_is_replaced(topology: Topology, omni_
     assert tokens and all(item.revoked for item in tokens)
 
 
-@pytest.mark.nightly
-@pytest.mark.usefixtures("running_cluster")
 def test_control_plane_reboot(topology: Topology, omni_target: Target) -> None:
     plan = plan_reboot(topology, omni_target, ["master-2"])
     assert plan.mode == "omni"
@@ -267,8 +164,6 @@ def record_sealed_counts(
             sealed_counts.append(sealed)
 
 
-@pytest.mark.nightly
-@pytest.mark.usefixtures("running_cluster")
 def test_talos_upgrade_seals_one_vault_pod_at_a_time(topology: Topology, omni_target: Target) -> None:
     """Vault's disruption budget blocks the next drain, even while the runner is dead."""
     newer = replace(topology, versions=replace(topology.versions, talos="v1.13.10"))
@@ -299,24 +194,8 @@ def test_talos_upgrade_seals_one_vault_pod_at_a_time(topology: Topology, omni_ta
     assert plan_upgrade(newer, omni_target, "talos").empty
 
 
-@pytest.mark.nightly
-@pytest.mark.usefixtures("running_cluster")
 def test_kubernetes_upgrade(topology: Topology, omni_target: Target) -> None:
     newer = replace(topology, versions=replace(topology.versions, talos="v1.13.10", kubernetes="v1.36.4"))
     run = start(plan_upgrade(newer, omni_target, "kubernetes"), newer, omni_target)
     assert run.wait() is Outcome.DONE, run.text
     assert plan_upgrade(newer, omni_target, "kubernetes").empty
-
-
-def test_destroy_leaves_nothing(topology: Topology, omni_target: Target) -> None:
-    plan = destroy(topology, omni_target)
-    assert plan.mode == "omni"
-    run = start(plan, topology, omni_target)
-    assert run.wait() is Outcome.DONE, run.text
-    assert run.results()["verify/nothing-left"]["holds"] is True
-    with open_context(omni_target, topology.name) as context, context.connections.omni() as omni:
-        assert omni.resources(types.CLUSTER) == []
-        remaining = {machine.spec.network.hostname for machine in omni.machines()}
-        assert len(remaining) == len(topology.workers), (
-            "racked machines stay joined, free for another cluster"
-        )

@@ -20,16 +20,15 @@ from meshlab.live.aws.credentials import KEY_FILE
 from meshlab.live.state_location import PASSPHRASE_VARIABLE
 from meshlab.live.target import Target
 from meshlab.model import LiveError, Topology
-from meshlab.model.spec import data_file, load
+from meshlab.model.spec import load
 from meshlab.provision.state.lease import is_lock_held
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.vault.operations import connect_to_active, fetch_health
 from support import needs
-from support.addresses import network
 from support.clock import until
 from support.doc_snippets import read_example
-from support.e2e_cluster import terminate_instance
+from support.e2e_cluster import terminate_instance, write_isolated_hardened
 from support.s3_server import S3Server, run_s3_server
 from support.two_operators import Laptop, install_wheel
 
@@ -53,10 +52,7 @@ class Night:
 @pytest.fixture(scope="module")
 def night(tmp_path_factory):
     folder = tmp_path_factory.mktemp("night")
-    text = data_file("hardened.yaml").read_text()
-    text = text.replace("10.22.", f"{network(6)}.").replace("10.42.", f"{network(7)}.")
-    spec = folder / "cluster.yaml"
-    spec.write_text(text.replace("\nnetworks:", f"\nnetworks:\n  pods: {network(8)}.0.0/16"))
+    spec = write_isolated_hardened(folder / "cluster.yaml")
     with pytest.MonkeyPatch.context() as patch, run_s3_server() as server:
         patch.setenv("MESHLAB_VAULT", needs.require_program("vault"))
         python = install_wheel(folder / "venv")
