@@ -14,6 +14,7 @@ from command_line import CliResult
 
 from fakes import amber
 from meshlab.model.parsing import LIMITS_ENV_VAR
+from support.clock import WAIT_TIMEOUT_S
 
 SPEC = "data/reference.yaml"
 NESTED = "a: " + "[" * 300
@@ -97,7 +98,7 @@ def test_ctrl_c_during_import_exits_cleanly(module: str) -> None:
         if line.split("|")[-1].strip() == module:
             break
     process.send_signal(signal.SIGINT)
-    _, stderr = process.communicate(timeout=120)
+    _, stderr = process.communicate(timeout=WAIT_TIMEOUT_S)
     # If the signal arrives during exec(), which dataclasses use, Python kills itself with SIGINT. A shell
     # reports 130 in both cases.
     assert process.returncode in (130, -signal.SIGINT), stderr

@@ -21,7 +21,7 @@ from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.settings import INSTANT, AwsSettings
 from meshlab.live.aws.credentials import AwsCredentials
 from meshlab.live.secret import Secret
-from support.clock import ManualClock
+from support.clock import WAIT_TIMEOUT_S, ManualClock
 
 T = TypeVar("T")
 UNKNOWN_CREDENTIALS = AwsCredentials("AKIAANYBODYANYBODYAN", Secret("guessed"))
@@ -115,7 +115,7 @@ class AwsLab:
 
     def wait_for_state(self, instance: str, state: str) -> dict[str, Any]:
         """Return the instance's description once it reaches `state`."""
-        deadline = time.monotonic() + 120
+        deadline = time.monotonic() + WAIT_TIMEOUT_S
         while True:
             row = self.ec2.describe_instances(InstanceIds=[instance])["Reservations"][0]["Instances"][0]
             if row["State"]["Name"] == state:

@@ -621,7 +621,7 @@ def test_new_recording_does_not_overwrite_previous(
     for count in (2, 3):
         panel._button.click()
         if panel._worker is not None:
-            panel._worker.join(60)
+            panel._worker.join(WAIT_TIMEOUT_S)
         assert watched[-1] == panel.result() == tmp_path / f"incident-{count}"
     assert (first / HEADER_FILE).read_bytes() == before
 
@@ -665,7 +665,7 @@ def test_link_partition_can_be_injected(
     monkeypatch.setattr("meshlab.incident.watch.watch", watch)
     panel.start()
     if panel._worker is not None:
-        panel._worker.join(60)
+        panel._worker.join(WAIT_TIMEOUT_S)
     assert injected == [{"fault": "partition", "a": "us-east-1", "b": "dc-1"}]
 
 

@@ -136,7 +136,7 @@ def test_export_failure_is_shown(cluster: Topology, tmp_path: Path, monkeypatch:
     panel = WhatIfPanel(cluster, tmp_path / "taken" / "out")
     panel.widget()
     panel._start_export()
-    panel._writer.join(60)
+    panel._writer.join(WAIT_TIMEOUT_S)
     assert not panel._export_button.disabled
     assert 'role="alert"' in panel._status.value and "export failed" in panel._status.value
 
@@ -155,13 +155,13 @@ def test_background_export_writes_current_design(
     def blocking_export(progress: Progress) -> object:
         progress(3, 20, "availability")
         started.set()
-        assert gate.wait(60)
+        assert gate.wait(WAIT_TIMEOUT_S)
         written.extend(export(200, progress))
         return written
 
     monkeypatch.setattr(panel, "export", blocking_export)
     panel._start_export()
-    assert started.wait(60)
+    assert started.wait(WAIT_TIMEOUT_S)
     assert '<progress value="3" max="20"' in panel._status.value and panel._export_button.disabled
     panel._sliders[0].value = 2.0
     assert panel.change.growth == 2.0

@@ -17,7 +17,7 @@ from meshlab.live.aws.errors import AwsError, ErrorKind, classify
 from meshlab.live.aws.objects import GroupRule, Instance
 from meshlab.live.aws.session import AwsCallRecord, AwsSession, NotLoopback
 from meshlab.live.secret import Secret
-from support.clock import ManualClock
+from support.clock import WAIT_TIMEOUT_S, ManualClock
 
 __all__ = ["lab", "make_lab"]
 
@@ -34,7 +34,7 @@ CONTROL_PLANE_RULES = (
 
 
 def wait_for_state(aws: AwsSession, instance_id: str, state: str) -> Instance:
-    deadline = time.monotonic() + 120
+    deadline = time.monotonic() + WAIT_TIMEOUT_S
     while True:
         instance = compute.get_instance(aws, instance_id)
         if instance.state == state:

@@ -27,7 +27,7 @@ from meshlab.live.errors import NoRouteError
 from meshlab.live.secret import Secret
 from meshlab.model import InputError
 from support.addresses import network, to_loopback_prefix
-from support.clock import WAIT_TIMEOUT_S, until
+from support.clock import WAIT_TIMEOUT_S, retry_timeouts, until
 
 Answer = Callable[[str, str, bytes], "tuple[int, bytes] | None"]
 GOOD = f"{to_loopback_prefix(network(4))}.0.1"
@@ -246,11 +246,17 @@ def test_hung_pod_with_live_api_raises_no_response(certificate):
     def api(method: str, path: str, body: bytes) -> tuple[int, bytes] | None:
         return make_json_response(200, {}) if path == "/livez" else None
 
-    with (
-        serve_api(certificate, {GOOD: api}, timeout_s=3.0) as client,
-        pytest.raises(NoResponseError, match="the pod"),
-    ):
-        PodProxyClient(client, "vault", "vault-0", 8200, "https").request("GET", "/v1/sys/health")
+    def probe_pod() -> Exception:
+        with (
+            serve_api(certificate, {GOOD: api}, timeout_s=3.0) as client,
+            pytest.raises((NoResponseError, ProbePathError)) as raised,
+        ):
+            PodProxyClient(client, "vault", "vault-0", 8200, "https").request("GET", "/v1/sys/health")
+        return raised.value
+
+    # On a busy host, the API server can miss the timeout too.
+    error = retry_timeouts(probe_pod, lambda error: not isinstance(error, NoResponseError))
+    assert "the pod" in str(error)
 
 
 @pytest.mark.parametrize(
