@@ -9,7 +9,7 @@ READY := $(VENV)/.ready
 # Always cache bytecode: these commands start many Python processes.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo docs compiled test test-all test-busy test-cluster test-long test-vendor test-talos crash-matrix lab bench incidents fuzz lint lint-platforms lock wheel wheel-check clean
+.PHONY: demo docs compiled test test-all test-busy test-cluster cluster-programs test-slice test-long test-vendor test-talos crash-matrix lab bench incidents fuzz lint lint-platforms lock wheel wheel-check clean
 
 # --no-compile: most installed modules are never imported.
 PIP = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps
@@ -85,7 +85,15 @@ test-cluster: $(READY)
 	@$(BIN)/python -m pytest -q -n 3 --dist loadscope --no-loadscope-reorder --durations=$(SLOWEST) \
 	  -m "$(CLUSTER_WHICH)" $(or $(ONLY),tests/cluster)
 
-# Check generated configuration and the emulators against the vendors' programs, which docs/contributing.md lists:
+# Download these programs ahead of the tests. CI does this while other tests run.
+cluster-programs: $(READY)
+	@PYTHONPATH=tests $(BIN)/python -c 'from support.real_cluster.programs import install; install()'
+
+# The slice of the nightly tests that this commit selects. SLICE is passed to the script: a slice's name, --list or --all.
+test-slice: $(READY)
+	@$(BIN)/python scripts/nightly_slice.py $(SLICE)
+
+# Check generated configuration and the emulators against the vendors' programs, which tests/support/needs.py lists:
 # make test-vendor MESHLAB_TALOSCTL=/path/to/talosctl.
 test-vendor: $(READY)
 	@PATH="$$PATH$(if $(MESHLAB_VENDOR_BIN),:$(MESHLAB_VENDOR_BIN))" $(PYTEST) -m vendor

@@ -24,7 +24,7 @@ from meshlab.gc_tuning import reduce_gc_frequency
 from support import collection
 from support.cluster_lock import ClusterLock, find_cluster_files
 from support.isolation import Isolation
-from support.needs import summarize_skips
+from support.needs import STRICT, find_forbidden_skips, summarize_skips
 
 if TYPE_CHECKING:
     from fakes.awslab import BackgroundLoop
@@ -78,33 +78,83 @@ LONGEST_FIRST = (
     "emulate/test_etcd.py",
     "incident/rank/test_combined_ranking.py",
     "project/test_scripts.py",
+    "notebooks/test_browser.py",
+    "notebooks/test_diagram_browser.py",
+    "simulate/test_kube_controller_agreement.py",
+    "project/distribution/test_windows.py",
+    "provision/team/test_real_bucket.py",
+    "provision/systems/vault/test_vault_snapshots.py",
+    "validation/test_disk_stall.py",
+    "validation/test_real_groups.py",
 )
 BACKGROUND = (
+    "api/",
     "availability/",
+    "commands/",
+    "compat/",
+    "fuzz/",
     "importers/",
     "incident/",
     "model/",
+    "notebooks/test_notebooks.py",
+    "notebooks/test_planning_answers.py",
+    "parameters/",
     "planning/",
+    "project/distribution/",
+    "project/documents/",
+    "project/test_chain_clients.py",
+    "project/test_import_graph.py",
+    "provision/guard/test_brute_force.py",
+    "provision/guard/test_quorum_consistency.py",
+    "provision/plan/",
+    "provision/test_alert_rules.py",
+    "reporting/",
     "review/",
     "simulate/",
     "traces/",
+    "validation/test_models.py",
+    "validation/test_published_incidents.py",
+    "validation/test_stored_results.py",
+    "views/",
 )
-"""Folders whose tests only compute, so that they pass with a small share of the CPU."""
+"""Folders and files whose tests only compute, so that they pass with a small share of the CPU."""
 NOT_BACKGROUND = (
+    "api/test_bind",
+    "api/test_connect.py",
+    "api/test_plan_and_run.py",
+    "api/test_status_applications.py",
     "availability/test_counting.py",
     "availability/test_open_psa.py",
+    "commands/test_cli_invalid_input.py",
+    "commands/test_cli_terminal.py",
+    "commands/test_ctrl_c.py",
+    "commands/test_debug_log.py",
+    "commands/test_demo.py",
+    "commands/test_help_and_progress.py",
+    "commands/test_lab_shutdown.py",
+    "commands/test_live_screens.py",
+    "commands/test_status_and_drift.py",
+    "commands/test_support_bundle.py",
+    "commands/test_triage.py",
+    "compat/test_released_state.py",
     "importers/test_existing_faults.py",
     "incident/collect/",
     "incident/report/test_log_report.py",
     "incident/report/test_report_layout.py",
     "model/scheduling/test_kube_scheduler_agreement.py",
     "model/test_file_parsing.py",
+    "parameters/calibration/test_real_etcd.py",
     "planning/test_real_tcp.py",
     "planning/test_rightsizing_control_plane.py",
     "planning/usage/",
+    "project/distribution/test_windows.py",
     "simulate/test_kube_controller_agreement.py",
+    "views/test_design_page.py",
+    "views/test_incident_page.py",
+    "views/test_panel",
+    "views/test_whatif_panel.py",
 )
-"""The tests in these folders that use a server, a browser or a time limit."""
+"""The tests among these that use a server, a browser or a time limit."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -131,6 +181,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if " or " in expression or not collection_path.match("test_*.py"):
         return None
     terms = set(expression.split(" and "))
+    if "embedded" in terms:
+        return "mark.embedded" not in collection_path.read_text(encoding="utf-8") or None
     excluding_terms = {"not background", "not embedded"} if is_background(collection_path) else {"background"}
     return excluding_terms <= terms or None
 
@@ -209,9 +261,22 @@ def shared_simulations(simulations: list[tuple[object, dict]]) -> Iterator[None]
         yield
 
 
+def list_skip_reasons(config: pytest.Config) -> list[str]:
+    """Return the reasons of the skipped tests and modules. A parallel worker leaves that to its controller."""
+    reporter = config.pluginmanager.get_plugin("terminalreporter")
+    reports = reporter.stats.get("skipped", []) if reporter and not hasattr(config, "workerinput") else []
+    return [report.longrepr[2] for report in reports if isinstance(report.longrepr, tuple)]
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    if session.exitstatus == pytest.ExitCode.OK and find_forbidden_skips(list_skip_reasons(session.config)):
+        session.exitstatus = pytest.ExitCode.TESTS_FAILED
+
+
 @pytest.hookimpl(trylast=True)
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Summarize the missing dependencies of skipped tests, just above pytest's final line."""
-    reports = terminalreporter.stats.get("skipped", [])
-    reasons = [report.longrepr[2] for report in reports if isinstance(report.longrepr, tuple)]
+    reasons = list_skip_reasons(terminalreporter.config)
+    for reason in find_forbidden_skips(reasons):
+        terminalreporter.write_line(f"FAILED: {STRICT} forbids this skip (tests/support/needs.py): {reason}")
     terminalreporter.write_line(summarize_skips(reasons))

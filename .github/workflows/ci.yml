@@ -20,11 +20,12 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [lint, quick, long, cluster, lowest]
+        part: [lint, quick, long, cluster, lowest, slice]
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          fetch-depth: 0 # the number of commits selects the slice of the nightly tests
       # .ci/run uses micromamba to install Kubernetes, talosctl, Vault, Prometheus and SeaweedFS.
       - uses: mamba-org/setup-micromamba@v3
         with:

@@ -15,6 +15,7 @@ RUN = Path(__file__).parents[2] / ".ci" / "run"
 BROWSER = "chromium fonts-dejavu-core"
 NFTABLES = "nftables iproute2"
 SSH_HOST = "openssh-server"
+SINGLE_PROGRAMS = ["scram", "busybox", "jq"]
 MARKERS = ("long", "embedded", "background", "nightly", "vendor")
 
 
@@ -27,17 +28,17 @@ def link_programs(folder: Path) -> None:
 @pytest.mark.parametrize(
     ("installed", "expected"),
     [
-        ((), [BROWSER, NFTABLES, SSH_HOST]),
-        (("google-chrome", "nft"), [NFTABLES, SSH_HOST]),
-        (("sshd", "nft", "ip"), [BROWSER]),
-        (("chromium", "sshd", "nft", "ip"), []),
+        ((), [BROWSER, NFTABLES, SSH_HOST, *SINGLE_PROGRAMS]),
+        (("google-chrome", "nft", "jq"), [NFTABLES, SSH_HOST, "scram", "busybox"]),
+        (("sshd", "nft", "ip", *SINGLE_PROGRAMS), [BROWSER]),
+        (("chromium", "sshd", "nft", "ip", *SINGLE_PROGRAMS), []),
     ],
     ids=str,
 )
 def test_missing_programs_install_independently(
     installed: tuple[str, ...], expected: list[str], tmp_path: Path
 ) -> None:
-    """Every installation fails here, which must not stop the run."""
+    """Every installation fails here, which must not stop the run before the tests."""
     apt_log = tmp_path / "told"
     apt_log.touch()
     for program in ("make", *installed):
@@ -68,6 +69,7 @@ def test_missing_programs_install_independently(
         "*'and background'*",
         "*'and embedded'*",
         "test-cluster",
+        "test-slice",
         "wheel-check*",
         "compiled",
         "create*",
@@ -84,9 +86,9 @@ def test_any_failed_stage_fails_the_run(failing: str, tmp_path: Path) -> None:
 
 @pytest.fixture
 def list_targets(tmp_path: Path):
-    """Return a function that runs parts, and lists what they make and which dependencies they require."""
+    """Return a function that runs parts, and lists what they make."""
     (tmp_path / "make").write_text(
-        "#!/bin/sh\ncase $3 in ONLY=*) only=$3;; esac\necho make $1 $2 $only $MESHLAB_TEST_REQUIRES\n"
+        '#!/bin/sh\ncase $3 in ONLY=*) only=$3;; esac\necho make $1 $2 $only\n[ "$MESHLAB_TEST_STRICT" ]\n'
     )
     (tmp_path / "make").chmod(0o755)
     link_programs(tmp_path)
@@ -112,7 +114,8 @@ def test_each_test_runs_exactly_once(list_targets, jobs) -> None:
     selections = [target.removeprefix("test WHICH=") for target in targets if target.startswith("test ")]
     assert sorted(target for target in targets if not target.startswith("test ")) == [
         "lint docs",
-        "test-cluster a test cluster",
+        "test-cluster",
+        "test-slice",
         "wheel-check CHECK=--lowest jobs",
     ]
     for values in product((False, True), repeat=len(MARKERS)):
@@ -129,7 +132,7 @@ def test_nightly_jobs_cover_the_other_markers(list_targets) -> None:
         f"test WHICH=nightly and not vendor ONLY=--ignore={repairs}",
         f"test WHICH=nightly and not vendor ONLY={repairs}",
         "test-vendor",
-        "test-cluster CLUSTER_WHICH=nightly a test cluster",
+        "test-cluster CLUSTER_WHICH=nightly",
         "wheel-check",
     }
 

@@ -1,18 +1,24 @@
-"""Tests that skip reasons come from `NEEDS`, are documented, and are summarized after a run."""
+"""Tests that skip reasons come from `NEEDS`, are summarized after a run, and are limited in CI."""
 
 from __future__ import annotations
 
 import ast
-import re
 import shutil
 from pathlib import Path
 
 import pytest
 
-from support.needs import IN_CI, NEEDS, REQUIRED, format_skip_reason, skip, summarize_skips
+from support.needs import (
+    IN_CI,
+    MISSING_IN_CI,
+    NEEDS,
+    STRICT,
+    find_forbidden_skips,
+    format_skip_reason,
+    summarize_skips,
+)
 
 TESTS = Path(__file__).parents[1]
-PAGE = (TESTS.parent / "docs" / "contributing.md").read_text(encoding="utf-8")
 SKIP_FUNCTIONS = {"pytest.skip", "pytest.importorskip", "pytest.mark.skip", "pytest.mark.skipif"}
 pytest_plugins = ["pytester"]
 
@@ -66,21 +72,14 @@ def test_unregistered_skip_is_detected() -> None:
     )
 
 
-def test_contributing_lists_optional_dependencies() -> None:
-    table = PAGE.partition("## Optional test dependencies")[2]
-    rows = dict(re.findall(r"^\| ([^|]+?) \| [^|]+ \| ([^|]+?) \|$", table, re.MULTILINE))
-    del rows["Dependency"], rows["---"]
-    assert rows.keys() == NEEDS.keys()
-    for name, install_hint in NEEDS.items():
-        assert install_hint in rows[name].replace("`", ""), name
-
-
-@pytest.mark.parametrize(("name", "outcome"), [("a test cluster", pytest.fail), ("Go", pytest.skip)])
-def test_required_dependency_fails_instead_of_skipping(name, outcome, monkeypatch) -> None:
-    monkeypatch.setenv(REQUIRED, "Chromium,a test cluster")
-    with pytest.raises((pytest.fail.Exception, pytest.skip.Exception), match="the reason") as raised:
-        skip(name, "the reason")
-    assert raised.type is outcome.Exception
+def test_only_explained_skips_are_allowed_in_ci(monkeypatch) -> None:
+    assert MISSING_IN_CI.keys() <= NEEDS.keys()
+    forbidden = [format_skip_reason("a test cluster", "not root"), "odd"]
+    reasons = [format_skip_reason("a real Omni"), *forbidden]
+    monkeypatch.setenv(STRICT, "1")
+    assert find_forbidden_skips(reasons) == forbidden
+    monkeypatch.delenv(STRICT)
+    assert find_forbidden_skips(reasons) == []
 
 
 def test_skips_are_counted_by_dependency() -> None:
@@ -97,14 +96,17 @@ def test_skips_are_counted_by_dependency() -> None:
 
 
 @pytest.mark.long
-def test_skip_summary_precedes_final_line(pytester) -> None:
+@pytest.mark.parametrize(("options", "strict"), [((), ""), (("-n", "2"), "1")], ids=["serial", "strict"])
+def test_skip_is_summarized_and_fails_a_strict_run(pytester, monkeypatch, options, strict) -> None:
+    monkeypatch.setenv(STRICT, strict)
     pytester.maketxtfile(slow="# none")
     pytester.makeconftest((TESTS / "conftest.py").read_text(encoding="utf-8"))
     shutil.copytree(TESTS / "support", pytester.path / "support")
     pytester.makepyfile(
         "from support import needs\ndef test_one(): needs.skip('SCRAM')\ndef test_two(): pass\n"
     )
-    for options in ((), ("-n", "2")):
-        lines = pytester.runpytest_subprocess("-q", "-p", "no:cacheprovider", *options).outlines
-        assert lines[-1].startswith("1 passed, 1 skipped"), lines
-        assert "1 skipped: 1 for want of SCRAM (apt install scram)" in lines[-3:], lines
+    result = pytester.runpytest_subprocess("-q", "-p", "no:cacheprovider", *options)
+    lines = result.outlines
+    assert lines[-1].startswith("1 passed, 1 skipped"), lines
+    assert "1 skipped: 1 for want of SCRAM (apt install scram)" in lines[-3:], lines
+    assert result.ret == (pytest.ExitCode.TESTS_FAILED if strict else pytest.ExitCode.OK)

@@ -29,15 +29,16 @@ SMALL_RUN = {
     "editor_image": ("--help",),  # a real run needs Chromium
     "faults": ("--check",),
     "growth": ("--small",),
-    "incidents": ("--check",),
+    "incidents": ("--help",),  # tests/validation/test_published_incidents.py compares the page
     "instances": ("--output", "/dev/null"),
     "low_priority": (sys.executable, "-c", ""),
     "manual": (),
     "mutants": ("check",),
+    "nightly_slice": ("--all",),
     "notebooks": ("check",),
     "observer": (),
     "opsbench_accuracy": ("--help",),  # a real run needs the benchmark's repository
-    "protoc": ("--check",),
+    "protoc": ("--help",),  # tests/live/talos/test_talos_proto.py runs --check
     "published": ("--count", "2"),
     "real_faults": ("incidents", "--list"),
     "references": ("--help",),  # tests/project/documents/test_reference.py runs --check

@@ -1,6 +1,6 @@
 """The registry of optional test dependencies, and the source of all skip reasons.
 
-docs/contributing.md lists the same dependencies. The test summary counts skips by dependency.
+The test summary counts skips by dependency. CI fails on a skip that `MISSING_IN_CI` does not explain.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ NEEDS = {
     "stern": "conda install -c conda-forge stern",
     "tmux": "apt install tmux",
     "talosctl": "conda install -c conda-forge talosctl",
+    "a later talosctl": "from the Talos release page",
     "geth": "go install github.com/ethereum/go-ethereum/cmd/geth@v1.17.12",
     "Lighthouse": "MESHLAB_LIGHTHOUSE=FILE, from the Lighthouse release page",
     "Lodestar": "npm install @chainsafe/lodestar, and MESHLAB_LODESTAR=node_modules",
@@ -59,11 +60,11 @@ NEEDS = {
     "Prometheus": "conda install -c conda-forge prometheus",
     "promtool": "apt install prometheus",
     "OpenTofu": "conda install -c conda-forge opentofu",
-    "the provider for AWS": "conda install -c conda-forge terraform-provider-aws",
+    "the provider for AWS": "conda install -c conda-forge terraform-provider-aws, and MESHLAB_AWS_PROVIDER=FILE",
     "a real Omni": "MESHLAB_OMNI=https://…",
     "Go": "conda install -c conda-forge go",
-    "mermaid": "npm install mermaid@11 jsdom",
-    "iam-simulate": "npm install @cloud-copilot/iam-simulate",
+    "mermaid": "npm install mermaid@11 jsdom, in $MESHLAB_MERMAID",
+    "iam-simulate": "npm install @cloud-copilot/iam-simulate, in $MESHLAB_IAM_SIMULATE",
     "Linux": "kernel 5.5 or later",
     "nftables": "root on Linux, and apt install iproute2 nftables",
     "sshd": "apt install openssh-server",
@@ -81,8 +82,26 @@ NEEDS = {
 SHARED_DATA = Path(os.environ.get("MESHLAB_TEST_DATA") or Path(__file__).parents[3] / "shared" / "data")
 """Published data sets that are not distributed with meshlab."""
 
-REQUIRED = "MESHLAB_TEST_REQUIRES"
-"""The variable that lists keys of `NEEDS`, separated by commas."""
+MISSING_IN_CI = {
+    "shared data": "it is not distributed with meshlab",
+    "the data of Nezha": "no registry ships this data set",
+    "real incidents": "they are recordings of a fault campaign, which are not distributed",
+    "a real Omni": "it needs an account, and machines to wipe",
+    "a later talosctl": "conda-forge has only 1.12",
+    "omnictl": "it is published only as a download",
+    "OpenBao's KMS plugin": "it is published only as a download",
+    "Lighthouse": "it is published only as a download",
+    "java-tron": "it is published only as a download",
+    "Agave": "it must be built from source",
+    "Lodestar": "the tests have run only with 1.5.1, which needs a Node.js of its time",
+    "etcd in several versions": "the test is for a chosen upgrade path",
+    "a loop device": "a container may have none",
+    "a disk that takes time": "it depends on the host's disk",
+}
+"""The keys of `NEEDS` for which CI may skip a test, each with the reason. `.ci/run` installs the others."""
+
+STRICT = "MESHLAB_TEST_STRICT"
+"""If this variable is set, as in `.ci/run`, any other skip fails the run."""
 
 VENDOR_BIN = "MESHLAB_VENDOR_BIN"
 IN_CI = {
@@ -93,7 +112,7 @@ IN_CI = {
     "vault": "HashiCorp Vault",
     "weed": "SeaweedFS",
 }
-"""The programs that CI installs, each with its key in `NEEDS`."""
+"""The programs that CI installs into `VENDOR_BIN`, each with its key in `NEEDS`."""
 
 _REASON_PATTERN = re.compile(r"needs (?P<name>[^:]+): ")
 
@@ -104,9 +123,7 @@ def format_skip_reason(name: str, detail: str = "") -> str:
 
 
 def skip(name: str, detail: str = "") -> NoReturn:
-    """Skip the current test because a dependency is missing, or fail it if `REQUIRED` lists the dependency."""
-    if name in os.environ.get(REQUIRED, "").split(","):
-        pytest.fail(f"{REQUIRED} forbids a skip, but this test {format_skip_reason(name, detail)}")
+    """Skip the current test because a dependency is missing."""
     pytest.skip(format_skip_reason(name, detail))
 
 
@@ -122,11 +139,8 @@ def find_program(name: str) -> str | None:
 
 
 def require_program(program: str) -> str:
-    """Return the path of a program that CI installs. If it is missing, fail when `VENDOR_BIN` is set, else skip."""
-    executable = find_program(program)
-    if executable is None and os.environ.get(VENDOR_BIN):
-        pytest.fail(f"{VENDOR_BIN} is set, but {program} is missing: {NEEDS[IN_CI[program]]}")
-    return executable or skip(IN_CI[program])
+    """Return the path of a program in `IN_CI`, or skip the test."""
+    return find_program(program) or skip(IN_CI[program])
 
 
 @contextmanager
@@ -140,9 +154,21 @@ def on_path(*programs: str) -> Iterator[None]:
         yield
 
 
+def get_dependency(reason: str) -> str:
+    """Return the key of `NEEDS` that a skip reason names, or a question mark."""
+    return match["name"] if (match := _REASON_PATTERN.search(reason)) else "?"
+
+
+def find_forbidden_skips(reasons: Iterable[str]) -> list[str]:
+    """Return the distinct skip reasons that fail this run."""
+    if not os.environ.get(STRICT):
+        return []
+    return sorted({reason for reason in reasons if get_dependency(reason) not in MISSING_IN_CI})
+
+
 def summarize_skips(reasons: Iterable[str]) -> str:
     """Return one line of skip counts and installation hints, most frequent dependency first."""
-    names = [match["name"] if (match := _REASON_PATTERN.search(reason)) else "?" for reason in reasons]
+    names = [get_dependency(reason) for reason in reasons]
     parts = [
         f"{number} for want of {name} ({NEEDS.get(name, 'with reasons of their own')})"
         for name, number in sorted(Counter(names).items(), key=lambda item: (-item[1], item[0]))

@@ -28,8 +28,9 @@ from meshlab.model.components import ControlPlane
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.systems.talos.configuration import render_desired_config
+from support import needs
 from support.clock import WAIT_TIMEOUT_S
-from support.needs import require_program, skip
+from support.needs import require_program
 
 VERDICTS = yaml_text.load((Path(__file__).parents[2] / "data/talos-verdicts.yaml").read_text())
 REFUSED = {kind: [case for case in cases if not case["taken"]] for kind, cases in VERDICTS.items()}
@@ -182,7 +183,7 @@ def test_talosctl_accepts_generated_configs(tmp_path: Path, number: tuple[int, i
     require_program("talosctl")
     installed = require_talosctl_minor()
     if installed < number:
-        skip("talosctl", "this one knows no Talos after v{}.{}.x".format(*installed))
+        needs.skip("a later talosctl", "this one knows no Talos after v{}.{}.x".format(*installed))
     cluster = reference() if plain else with_every_setting(reference())
     configurations = dict(iter_planned_configs(cluster, f"v{number[0]}.{number[1]}.9", tmp_path))
     assert len(configurations) == 6

@@ -53,7 +53,7 @@ class Agave:
         return cls(*(Path(needs.find_program(name) or needs.skip("Agave")) for name in names))
 
     def build_image(self) -> Image:
-        """Return an image with the programs of the Dockerfile in docs/deploy.md."""
+        """Return an image with the programs of the Dockerfile in docs/reference/chains.md."""
         files = {f"/usr/bin/{name}": programs.find(name) for name in ("curl", "jq")}
         return Image(files | {"/usr/local/bin/agave-validator": self.validator})
 
