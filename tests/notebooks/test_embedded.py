@@ -309,7 +309,7 @@ def test_bring_up_shows_no_secret(cluster: BringUpObservations) -> None:
 def test_day_two_runs_an_operation(cluster: BringUpObservations, script: ModuleType) -> None:
     # A snapshot is the quickest of its operations.
     executed = execute(script, DAY_TWO, cluster.folder, OPERATION="snapshot", DRILL=False)
-    assert ",done," in (cluster.folder.parent / "out" / "snapshot.csv").read_text()
+    assert ',"done",' in (cluster.folder.parent / "out" / "snapshot.csv").read_text("utf-8")
     assert find_leaked_secrets(executed) == []
 
 
