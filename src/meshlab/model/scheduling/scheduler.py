@@ -403,6 +403,10 @@ class Scheduler:
         groups = [spread.group for spread in template.spread] + [group for group, _ in template.affinity]
         return [self.running.item(workload_index), *(self._counts[group].tobytes() for group in groups)]
 
+    def get_queue_key(self, workload_index: int) -> tuple[float, ...]:
+        """Return the queue position of a workload: DaemonSets, then by priority, constraints and size."""
+        return self.cluster.templates[workload_index].queue_key
+
     def get_equivalence_key(self, pod: Pod) -> tuple[int, int]:
         """Return a key shared by unbound pods that pass the same filters."""
         return pod[0], UNBOUND if self.cluster.templates[pod[0]].mobility == "any" else self.homes[pod]
