@@ -456,5 +456,6 @@ def test_overview_fits_one_screen_however_much_fails(shop, tmp_path):
     summary = shop.triage(tmp_path)
     lines = render_overview(summary).splitlines()
     assert len(summary["failing"]) == 90
-    assert len(lines) <= 30 and max(map(len, lines)) <= 120
-    assert summary["ranking"]["advice"][0]["commands"][0] in map(str.strip, lines)
+    command = summary["ranking"]["advice"][0]["commands"][0]
+    assert command in map(str.strip, lines), "a command is never wrapped, so that it can be copied"
+    assert len(lines) <= 30 and max(len(line) for line in lines if line.strip() != command) <= 120
