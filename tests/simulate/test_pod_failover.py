@@ -12,7 +12,7 @@ from meshlab.api.analysis.simulation import Simulation
 from meshlab.availability import availability, tolerance
 from meshlab.model import InputError, State, Topology
 from meshlab.model.components import LoadBalancer, RaftGroup, Workload
-from meshlab.model.scheduling.failover import failover_assumptions
+from meshlab.model.failover import failover_assumptions
 from meshlab.model.spec import reference
 from meshlab.planning.advise.workloads import advise_workloads
 from meshlab.simulate import Fault, Scenario, compute_steady_state, simulate

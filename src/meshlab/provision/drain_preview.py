@@ -12,10 +12,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Literal
 
+from meshlab.model.failover import failover_assumptions, initial_placement
 from meshlab.model.health.serving import HealthyCluster, list_dependency_edges
 from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.platform.budgets import find_budget
-from meshlab.model.scheduling.failover import failover_assumptions, initial_placement
 
 if TYPE_CHECKING:
     from meshlab.model import Topology, Workload

@@ -258,7 +258,7 @@ def check_webhook_blocks_recovery(topology: Topology) -> Iterator[Finding]:
 )
 def check_dependency_paths(topology: Topology) -> Iterator[Finding]:
     """Flag pods that have no network path to what they need, even when nothing has failed."""
-    from meshlab.model.scheduling.failover import initial_placement
+    from meshlab.model.failover import initial_placement
 
     if HealthyCluster(topology, {}).network_is_intact:
         return

@@ -24,10 +24,10 @@ from meshlab.model.assumptions.scope import (
 )
 from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.components import Uplink
+from meshlab.model.failover import failover_assumptions
 from meshlab.model.network.internet import list_uplink_assumptions
 from meshlab.model.network.reachability import cannot_join_cluster
 from meshlab.model.omissions import list_omissions
-from meshlab.model.scheduling.failover import failover_assumptions
 from meshlab.planning.assumptions import describe_assumed_fields
 from meshlab.review.interface import join_names
 from meshlab.views.shortlist import most_affected

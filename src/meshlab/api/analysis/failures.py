@@ -19,10 +19,10 @@ from meshlab.model.dependencies.edges import (
     list_dependency_notes,
     without_inferred_needs,
 )
+from meshlab.model.failover import failover_assumptions
 from meshlab.model.health.serving import NO_SERVICES
 from meshlab.model.network.internet import list_uplink_assumptions
 from meshlab.model.omissions import list_omissions
-from meshlab.model.scheduling.failover import failover_assumptions
 from meshlab.simulate.run.steady_state import (
     WorkloadState,
     compute_service_and_workload_states,

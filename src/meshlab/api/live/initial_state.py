@@ -10,7 +10,7 @@ from meshlab.api.live.assessment import Assessment
 from meshlab.api.live.readings import UNKNOWN
 from meshlab.api.result import format_name_list
 from meshlab.model import Topology
-from meshlab.model.scheduling.failover import with_ready_pods
+from meshlab.model.failover import with_ready_pods
 from meshlab.model.snapshot import Snapshot
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.simulate.scenario.scenario import Fault, Scenario

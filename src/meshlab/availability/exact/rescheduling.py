@@ -18,9 +18,9 @@ import numpy as np
 from meshlab.availability.trees.delays import delay_event, replacement_seconds
 from meshlab.availability.trees.formula import Formula, Works, all_of, any_of, at_least, holds, list_events
 from meshlab.model import Workload
+from meshlab.model.failover import Failover
 from meshlab.model.health.serving import Conditions, control_plane_available, node_ready
 from meshlab.model.platform.pod_replacement import find_failover_blocker
-from meshlab.model.scheduling.failover import Failover
 
 _SPARE_NODES = 3
 _MAX_PAIRED_DOMAINS = 10

@@ -16,6 +16,7 @@ from meshlab.availability.trees.restarts import ready_despite_restarts
 from meshlab.model import Component, MachineGroup, Overlay, RaftGroup, Service, Topology, Workload
 from meshlab.model.components import LoadBalancer
 from meshlab.model.dependencies.paths import Instance
+from meshlab.model.failover import with_ready_pods
 from meshlab.model.health.serving import (
     Conditions,
     control_plane_available,
@@ -24,7 +25,6 @@ from meshlab.model.health.serving import (
     services_available,
 )
 from meshlab.model.platform.platform import ServingGroup
-from meshlab.model.scheduling.failover import with_ready_pods
 from meshlab.simulate.run.steady_state import PermanentFailures
 
 _MAX_COMBINED_NODES = 12

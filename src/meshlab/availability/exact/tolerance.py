@@ -19,9 +19,9 @@ from meshlab.availability.trees.formula import (
 )
 from meshlab.model import Topology
 from meshlab.model.dependencies.edges import list_required_services
+from meshlab.model.failover import list_unready_members
 from meshlab.model.health.serving import BooleanConditions, list_dependency_edges
 from meshlab.model.platform.platform import ServingGroup
-from meshlab.model.scheduling.failover import list_unready_members
 
 _ALWAYS = AllOf(())
 _NEVER = AnyOf(())

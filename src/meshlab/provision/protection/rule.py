@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from meshlab.model import Topology
+from meshlab.model.failover import initial_placement
 from meshlab.model.platform.platform import ServingGroup
-from meshlab.model.scheduling.failover import initial_placement
 from meshlab.provision.drain_preview import DrainAction, take_down
 from meshlab.provision.protection.applications import (
     count_required_pods,

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model.components import Workload
 from meshlab.model.distribution import Distribution
-from meshlab.model.scheduling.failover import REASONS, find_failover_blocker, initial_placement, required_pods
+from meshlab.model.failover import REASONS, find_failover_blocker, initial_placement, required_pods
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder
 from meshlab.parameters.pod_timing import PodTiming

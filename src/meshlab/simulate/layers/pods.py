@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.components import Workload
 from meshlab.model.constraints import tolerates
-from meshlab.model.scheduling.failover import find_failover_blocker
+from meshlab.model.failover import find_failover_blocker
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
 from meshlab.simulate.layers.admission import PodAdmission

@@ -16,6 +16,7 @@ from meshlab.model.assumptions.scope import NODE_STATES, NODES, compute_scope
 from meshlab.model.chains.load import FULL, build_chain_load
 from meshlab.model.components import Component, LoadBalancer, RaftGroup, Workload
 from meshlab.model.dependencies.paths import Instance
+from meshlab.model.failover import Failover, list_unready_members
 from meshlab.model.health.serving import (
     BooleanConditions,
     control_plane_available,
@@ -33,7 +34,6 @@ from meshlab.model.health.shortages import get_chain_shortages
 from meshlab.model.network.internet import cuts_off_gateway
 from meshlab.model.network.reachability import network_classes
 from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
-from meshlab.model.scheduling.failover import Failover, list_unready_members
 from meshlab.model.states import State
 
 if TYPE_CHECKING:

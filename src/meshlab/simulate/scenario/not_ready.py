@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from meshlab.model.scheduling.failover import list_unready_members
+from meshlab.model.failover import list_unready_members
 from meshlab.model.topology import Topology
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.simulate.scenario.scenario import Fault, Scenario

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Machine, RaftGroup, Site, State, Topology, Zone
 from meshlab.model.components import LoadBalancer, Uplink
+from meshlab.model.failover import failover_assumptions
 from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.network.internet import list_uplink_assumptions
 from meshlab.model.omissions import list_omissions
-from meshlab.model.scheduling.failover import failover_assumptions
 from meshlab.reporting.html import html_table, render_message
 from meshlab.simulate.run.steady_state import (
     compute_service_and_workload_states,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from meshlab.model import State, Topology
-from meshlab.model.scheduling.failover import initial_placement
+from meshlab.model.failover import initial_placement
 from meshlab.views.topology.badges import arrange_badges
 from meshlab.views.topology.canvas import Canvas
 from meshlab.views.topology.dependencies import DependencyFocus, draw_dependencies

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from meshlab.model.failover import failover_assumptions
 from meshlab.model.omissions import list_omissions
-from meshlab.model.scheduling.failover import failover_assumptions
 from meshlab.planning.capacity import summarise_capacity
 from meshlab.planning.cost.price_notes import list_bill_notes
 from meshlab.planning.inputs import describe_unused_inputs
