@@ -213,6 +213,10 @@ def test_killed_run_moves_to_a_bucket_and_another_operator_finishes_it(state, tm
             live = cluster.bind(target, state=location)
             run = live.plan().run.resume(wait=True)
             assert (run.id, run.state) == (run_folder.name, "done")
+
+            update = plan_completely(live)  # to the chain pods of this release
+            assert not update.plan.losses
+            assert update.apply(update.approval).state == "done"
             assert plan_completely(live).empty
     finally:
         lifecycle.down(tmp_path / "emulator")
