@@ -1,1 +1,1 @@
-"""What a spec assumes or only observes, and how that limits the results of an analysis."""
+"""Track the assumed and observed values of a spec, and state the resulting limits of an analysis."""

@@ -1,1 +1,1 @@
-"""Chain replicas: what each one runs, the requests that it serves, and how it recovers. Start with `replicas`."""
+"""The configuration, request load, states and recovery of chain replicas. Start with `replicas`."""

@@ -1,4 +1,4 @@
-"""What carries and filters traffic: links, KubeSpan, load balancers and firewalls."""
+"""Network components: links, KubeSpan, load balancers and firewalls."""
 
 from __future__ import annotations
 

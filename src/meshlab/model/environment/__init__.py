@@ -1,1 +1,1 @@
-"""What meshlab finds where it runs: bundled data, extras, plug-ins, the cache and the date."""
+"""The runtime environment: bundled data, extras, plug-ins, the cache and the date."""

@@ -1,1 +1,1 @@
-"""What machines provide: instance sizes, disks, and the volumes on them."""
+"""Instance sizes, disks and the layout of volumes."""

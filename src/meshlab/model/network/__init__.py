@@ -1,1 +1,1 @@
-"""Which machines can connect to each other, and how each site reaches the internet."""
+"""Connectivity between machines, and each site's routes to the internet."""
