@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import weakref
 from collections.abc import Iterator
 
 import pytest
@@ -45,11 +46,13 @@ def test_frozen_cycles_are_collected_afterwards() -> None:
 
     cycle = Ring()
     cycle.itself = cycle  # type: ignore[attr-defined]
+    get_cycle = weakref.ref(cycle)
     with freeze_heap():
         del cycle
-        assert not any(isinstance(x, Ring) for x in gc.get_objects())
+        gc.collect()
+        assert get_cycle() is not None
     gc.collect()
-    assert not any(isinstance(x, Ring) for x in gc.get_objects())
+    assert get_cycle() is None
 
 
 def test_heap_is_unfrozen_after_error() -> None:
