@@ -113,8 +113,10 @@ def test_the_effect_of_a_click_is_beside_the_diagram_and_in_view(tab: Any) -> No
 def test_pool_is_operated_by_keyboard(tab: Any) -> None:
     panel = tab.locator(".meshlab-failure-panel")
     svg = panel.locator(".meshlab-stage > svg")
-    panel.get_by_label("Find a component").press_sequentially("worker-76")
-    tab.keyboard.press("Enter")
+    search = panel.get_by_label("Find a component")
+    search.fill("worker-76")
+    expect(search).to_have_value("worker-76")
+    search.press("Enter")
     expect(find_component(panel, "worker-76")).to_be_focused()
     tab.keyboard.press("ArrowRight")
     assert get_focused_name(tab) == "worker-77"
