@@ -14,6 +14,7 @@ from meshlab.incident.parse.located import LocatedRecord
 from meshlab.incident.parse.parsers.containers import ContainerParser
 from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.table import READERS
 from meshlab.incident.parse.records import FileParser
 
 LINE = "2026-03-05 07:01:09.250000 I | raft: ab12 became leader at term 9"
@@ -56,6 +57,25 @@ def test_inner_line_is_parsed_and_wrapper_kept(line, program, subject, stamp):
     assert (located.record.kind, located.reader, len(located.wrappers)) == ("election", "etcd", 1)
     wrapper = located.wrappers[0]
     assert (wrapper.program, wrapper.subject, format_timestamp(wrapper)) == (program, subject, stamp)
+
+
+@pytest.mark.parametrize("suffix", [".123456789Z ", ".123456Z ", ".123Z ", ".123Z\t", "Z "])
+@pytest.mark.parametrize(
+    ("line", "reader"),
+    [
+        ("INFO [03-05|07:01:09.123] Imported new potential chain segment number=21", "ethereum"),
+        ("[INFO] [03-05|07:01:09.123] [4/12 Execution] Executed blocks number=21", "ethereum"),
+        ("Mar 05 07:01:09.123 INFO Synced, slot: 100, peers: 50, service: slot_notifier", "ethereum"),
+        ("[2026-03-05T07:01:09.123456789Z INFO  solana_core::replay_stage] new root 1000", "solana"),
+        ("07:01:09.123 INFO  [sync] [DB](Manager.java:1400) PushBlock block number: 100", "tron"),
+        ("E0305 07:01:09.123456       1 leaderelection.go:330] error retrieving resource lock", "kubernetes"),
+        ("2026-03-05T07:01:09.123Z [INFO]  core: vault is sealed", "vault"),
+        (LINE, "etcd"),
+    ],
+)
+def test_timestamp_of_any_precision_wraps_a_timed_line(line, reader, suffix):
+    (located,) = FileParser(READERS).read(io.BytesIO(f"2026-03-05T07:01:09{suffix}{line}".encode()))
+    assert (located.reader, len(located.wrappers)) == (reader, 1)
 
 
 def test_nested_wrappers_are_removed():

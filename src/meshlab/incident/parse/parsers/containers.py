@@ -53,6 +53,11 @@ _TIMESTAMP_PREFIX = lazy_regex(
     r"(?: (?P<stream>stdout|stderr) (?P<part>[PF])\S*)?(?:[ \t](?P<text>.*)|$)",
     re.S,
 )
+_TIMED_LINE_START = lazy_regex(
+    r"(?:\[?[A-Z]{4,5}\]? *\[\d\d-\d\d\||[IWEF]\d{4} |[A-Z][a-z]{2} [ \d]\d |\[?\d{4}[-/]\d\d[-/]\d\d[T ])?"
+    r'\d\d:\d\d:\d\d\.\d|\{.*"(?:ts|time|@timestamp)":'
+)
+"""The start of a log line with a timestamp of its own. Another timestamp before it is a wrapper."""
 _VIEWER_PREFIX = lazy_regex(
     r"(?:(?P<month>\d{1,2})/(?P<day>\d{1,2})/(?P<year>[12]\d{3}),? )?"
     r"(?P<hour>\d{1,2}):(?P<minute>\d\d):(?P<second>\d\d)(?:\.(?P<fraction>\d{1,9}))?"
@@ -158,7 +163,7 @@ class ContainerParser(LogParser):
 
 
 def _parse_timestamp_prefix(text: str) -> LogRecord | None:
-    """Parse a CRI log line or the output of ``logs --timestamps``."""
+    """Parse a CRI log line, the output of ``logs --timestamps``, or a line from a log collector."""
     match = _TIMESTAMP_PREFIX.match(text)
     if match is None:
         return None
@@ -174,7 +179,7 @@ def _parse_timestamp_prefix(text: str) -> LogRecord | None:
         )
     return (
         LogRecord(line, parse_iso_timestamp(match["stamp"]), wrapped_line=line)
-        if len(match["fraction"] or "") in (7, 9)
+        if len(match["fraction"] or "") in (7, 9) or _TIMED_LINE_START.match(line)
         else None
     )
 

@@ -66,7 +66,8 @@ _MACHINED_LINE_PATTERN = re.compile(
     re.S,
 )
 _CONTROLLER_LOG_PATTERN = re.compile(
-    r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}(?:Z|[+-]\d{4})) (DEBUG|INFO|WARN|ERROR|DPANIC|PANIC|FATAL) (.*)",
+    r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}(?:Z|[+-]\d{4})) (DEBUG|INFO|WARN|ERROR|DPANIC|PANIC|FATAL) "
+    r"(?!\[\d\d-\d\d\|)(.*)",  # not a line of geth behind a log collector's timestamp
     re.S,
 )
 _GO_TIMESTAMP_PATTERN = re.compile(r"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(?:\.\d{6})? ")

@@ -42,10 +42,10 @@ from meshlab.model.snapshot import Health, Record, system_record
 _CLASSIFIER = MessageClassifier("vault.server")
 _LOG_LINE_PATTERN = re.compile(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:Z|[+-]\d\d:?\d\d)) \[(TRACE|DEBUG|INFO|WARN|ERROR)\]\s+"
-    r"(?!plugin/|CoreDNS-|linux/)(.*)",
+    r"(?!plugin/|CoreDNS-|linux/|\[\d\d-\d\d\|)(.*)",
     re.S,
 )
-"""Excludes CoreDNS, which uses the same format."""
+"""Excludes CoreDNS, which uses the same format, and Erigon behind a wrapper's timestamp."""
 _LEGACY_LINE = re.compile(
     r"(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(?:\.\d{1,9})?) \[(TRACE|DEBUG|INFO|WARN|ERROR) ?\]\s+([\w./]+: .*)",
     re.S,
