@@ -52,6 +52,13 @@ def test_table_is_plain_string_with_headers():
     assert table.count('scope="col"') == table.count('scope="row"') == table.count("<svg>") == 1
 
 
+def test_only_a_very_long_word_may_break():
+    table = html_table(
+        "t", "", ["step", "url"], [("kubernetes/chains/ethereum-0/ready", "/health?" + "x" * 80)]
+    )
+    assert ["overflow-wrap" in cell for cell in table.split("<tbody")[1].split("</th>")] == [False, True]
+
+
 def test_csp_allows_only_embedded_script():
     script = "1 < 2 && 3;\n"
     digest = base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()

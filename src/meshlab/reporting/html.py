@@ -25,6 +25,7 @@ _DATE_PATTERN = re.compile(r"(?<![\w-])\d{4}-\d\d-\d\d(?![\w-]| \d\d:)")
 _SHORT_CELL_CHARS = 13
 _LONG_CELL_CHARS = 32
 _LONG_WORD_CHARS = 26
+_MAX_UNBROKEN_CHARS = 60
 
 
 @dataclass(frozen=True)
@@ -61,8 +62,14 @@ def html_table(
     Column `header` names the rows. Screen readers announce changes to a `live` table.
     """
     table = vars(_get_environment().get_template("reporting/table.html").module)["table"]
-    cells = [[Cell(cell) if isinstance(cell, str) else cell for cell in row] for row in rows]
+    cells = [[_make_text_cell(cell) if isinstance(cell, str) else cell for cell in row] for row in rows]
     return str(table(headings, cells, caption, name, header, live, inline=True))
+
+
+def _make_text_cell(text: str) -> Cell:
+    """Return a cell in which a long word, such as a URL, wraps instead of widening the table."""
+    is_wide = any(len(word) > _MAX_UNBROKEN_CHARS for word in text.split())
+    return Cell(text, style="overflow-wrap:anywhere" if is_wide else "")
 
 
 def html_report(document: Document, figures: Mapping[str, bytes | str], kind: str, script: str = "") -> str:
