@@ -122,6 +122,10 @@ def test_a_cluster_that_does_not_match_the_logs_is_pointed_out():
     assert not any("aliases=" in note for note in mapped.notes)
 
 
+def test_logs_of_a_few_known_machines_need_no_aliases():
+    assert not any("aliases=" in note for note in meshlab.load_incident("lost-replica", "hardened").notes)
+
+
 @pytest.mark.parametrize(
     ("text", "kinds"), [(ROUTINE, {"unknown", "no-fault"}), ("a shopping list\n", set())]
 )

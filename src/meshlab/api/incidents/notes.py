@@ -38,10 +38,11 @@ def describe_caveats(
     machines = {machine.name for machine in stored.topology.machines}
     logged_count = len(machines.intersection(summary["components"]))
     if has_spec(stored) and 2 * logged_count < len(machines):
-        yield (
-            f"These logs cover {logged_count} of the {len(machines)} machines of cluster {stored.topology.name!r}. "
-            "Check that it is the right cluster, or map the names with aliases=."
-        )
+        note = f"These logs cover {logged_count} of the {len(machines)} machines of cluster {stored.topology.name!r}."
+        unknown_names = set(summary["components"]) - {component.name for component in stored.topology}
+        if len(unknown_names) >= logged_count:
+            note += " Check that it is the right cluster, or map the names with aliases=."
+        yield note
     elif summary["silent"]:
         yield f"No timestamped log records for {format_name_list(summary['silent'])}."
     if recording:
