@@ -20,6 +20,8 @@ SEVERITY_RANKS = {"warning": 1, "error": 2, "critical": 3}
 _MAX_CONTINUATION_LINES = 3
 _RESULT_LAST_COMMANDS = ("ping", "traceroute", "tracepath", "mtr")
 """Commands that print their result last."""
+_JVM_ERROR_STARTS = ("# SIG", "Exception in thread ")
+"""The JVM prints a fatal signal or an uncaught exception after any line of the log."""
 _OPEN_END_PATTERN = re.compile(r"(?::|=<?|\]\(\w+\.java:\d+\)|\|[\d:.]{8,18}\])$")
 """The end of a line whose message or error is on the following lines."""
 _CONTROL_CHARACTER_PATTERN = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
@@ -113,7 +115,9 @@ def _join_multiline_value(lines: list[str]) -> str:
 def _find_last_exception(lines: list[str]) -> str:
     """Return the line of a stack trace that names its innermost cause or the JVM's fatal signal, or an empty string."""
     messages = map(strip_timestamp, reversed(lines))
-    return next((text for text in messages if EXCEPTION_PATTERN.match(text) or text.startswith("# SIG")), "")
+    return next(
+        (text for text in messages if EXCEPTION_PATTERN.match(text) or text.startswith(_JVM_ERROR_STARTS)), ""
+    )
 
 
 def _read_continuation(folder: Path, row: dict[str, Any]) -> list[str]:

@@ -257,6 +257,13 @@ def test_a_quote_includes_the_result_on_later_lines(tmp_path: Path) -> None:
     assert actual["b.log:1"] == format_klog(0, "sync failed: disk full").strip()
 
 
+def test_a_quote_includes_an_uncaught_exception_after_a_routine_line(tmp_path: Path) -> None:
+    routine = "10:09:57.210 INFO  [peer-3] [DB](Manager.java:1390) PushBlock block number: 88000199"
+    error = 'Exception in thread "sync" java.lang.OutOfMemoryError: Java heap space'
+    folder = ingest_files(tmp_path, {"tron.log": f"{routine}\n{error}\n"}).folder
+    assert read_original_lines(folder, ["tron.log:1"])["tron.log:1"].endswith(error)
+
+
 def test_a_log_that_begins_inside_a_line_is_wrapped(tmp_path: Path) -> None:
     log = format_etcd(1, "one") + format_etcd(9, "two")
     spans = read_log_spans(ingest_files(tmp_path, {"whole.log": log, "cut.log": log[20:]}).folder)
