@@ -52,11 +52,11 @@ def review(
         FailOn, typer.Option(help="exit with 1 on a finding of at least this severity")
     ] = FailOn.error,
     to: Annotated[
-        str,
+        list[str] | None,
         typer.Option(
             metavar="SOFTWARE=VERSION,…", help="check an upgrade, such as talos=1.14,kubernetes=1.37"
         ),
-    ] = "",
+    ] = None,
     as_json: Json = False,
     verbose: Verbose = False,
 ) -> None:
@@ -68,7 +68,7 @@ def review(
 
     topology = load_topology(spec)
     with show_activity("reviewing"):
-        result = Review(topology, to)
+        result = Review(topology, ",".join(to or ()))
     print_result(
         result.to_dict(), as_json, _format_full_review(result) if verbose else _format_review(result)
     )

@@ -131,6 +131,11 @@ def show_activity(label: str) -> Iterator[None]:
         thread.join()
 
 
+def split_list_option(values: list[str] | None) -> list[str]:
+    """Return the items of a comma-separated option, which may also be repeated."""
+    return [item.strip() for value in values or () for item in value.split(",") if item.strip()]
+
+
 def parse_duration_option(option: str, text: str, hint: str) -> float:
     """Parse an option's positive duration to seconds."""
     from meshlab.api import arguments

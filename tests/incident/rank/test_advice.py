@@ -131,7 +131,7 @@ def test_rebuild_is_offered_only_if_quorum_is_unrecoverable(cluster: Topology) -
         (ClusterCondition((), {"master-2": "sealed"}), {KEY_HOLDERS: True}),
         (ClusterCondition((), {"etcd": "nospace"}), {OPERATOR: True}),
         (ClusterCondition((), {"worker-1": "no-kubelet"}), {OPERATOR: False}),
-        (ClusterCondition(("worker-1",)), {"on-site staff at dc-1": False}),
+        (ClusterCondition(("worker-1",)), {"on-site staff at dc-1": True}),  # Solana's only replica
         (ClusterCondition(("master-2",)), {"the cloud account owner for us-east-1": True, KEY_HOLDERS: True}),
     ],
 )

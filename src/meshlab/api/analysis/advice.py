@@ -11,7 +11,7 @@ from meshlab.incident.advise.condition import ClusterCondition, advise_on_condit
 from meshlab.model import Topology
 from meshlab.model.messages.sanitize import join_names
 from meshlab.planning.advise import Advice
-from meshlab.planning.advise.workloads import advise_workloads
+from meshlab.planning.advise.workloads import advise_workloads, compute_chain_states
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -45,6 +45,8 @@ class RecoveryOptions(Result):
         Advice for each Raft group and for each affected workload.
     contacts
         Who to page or notify.
+    last_replicas
+        For each chain that the failures leave with one ready replica, the machine of that replica.
     """
 
     def __init__(self, topology: Topology, condition: ClusterCondition, caveats: Sequence[str]) -> None:
@@ -55,6 +57,11 @@ class RecoveryOptions(Result):
         self.fixes, self.groups = advise_on_condition(condition, topology)
         self.contacts = find_responders(condition, topology, self.groups)
         self.workloads = advise_workloads(topology, condition.down)
+        self.last_replicas = {
+            chain.name: chain.nodes[0]
+            for chain in compute_chain_states(topology, condition.down)
+            if len(chain.nodes) == 1 < chain.replicas
+        }
 
     @property
     def title(self) -> str:
@@ -74,7 +81,14 @@ class RecoveryOptions(Result):
         notes = [*self._caveats, *(fix["do"] for fix in self.fixes)]
         for group in self.groups:
             notes += [f"{group.group}: do not {rule.what}: {rule.why}." for rule in group.prohibitions]
-        return (*notes, *map(str, self.workloads))
+        return (*notes, *map(str, self.workloads), *self.format_chain_warnings())
+
+    def format_chain_warnings(self) -> list[str]:
+        """Return a warning for each of the `last_replicas`."""
+        return [
+            f"Do not reboot or drain {machine}: it runs the last ready replica of {chain}."
+            for chain, machine in self.last_replicas.items()
+        ]
 
     def to_frame(self) -> pd.DataFrame:
         """Return the recovery actions of each Raft group, safest first."""
@@ -105,4 +119,5 @@ class RecoveryOptions(Result):
             "advice": list(self.fixes),
             "groups": [group.to_dict() for group in self.groups],
             "workloads": [asdict(workload) for workload in self.workloads],
+            "last_replicas": self.last_replicas,
         }

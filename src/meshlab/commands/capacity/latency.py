@@ -25,6 +25,7 @@ from meshlab.commands.output import (
     progress_bar,
     report_write_errors,
     show_activity,
+    split_list_option,
     table,
 )
 from meshlab.commands.screen import format_screen
@@ -52,8 +53,9 @@ def latency(
     ] = "",
     timeout: Annotated[str, typer.Option("--timeout", help="the client's timeout, e.g. 5s")] = "",
     without: Annotated[
-        str, typer.Option("--without", metavar="NAMES", help="comma-separated components to treat as down")
-    ] = "",
+        list[str] | None,
+        typer.Option("--without", metavar="NAMES", help="comma-separated components to treat as down"),
+    ] = None,
     stretch: Annotated[
         str, typer.Option("--control-plane-rtt", help="assumed RTT between control-plane nodes, e.g. 90ms")
     ] = "",
@@ -87,8 +89,8 @@ def latency(
         "workers": _parse_round_trip("--worker-rtt", away),
     }
     topology = stretch_topology(original_topology, **round_trips_s)
-    failed_names = _split_names(without)
-    endpoints = _split_names(between)
+    failed_names = split_list_option(without)
+    endpoints = split_list_option([between])
     if between and (len(endpoints) != 2 or request):
         raise InputError.single("--between", "takes two names, and excludes --request", "for example web,db")
     if scenario and relay:
@@ -187,10 +189,6 @@ def _check_plot_file(plot: Path | None) -> None:
             "--plot", f"cannot tell the format of {plot}", "end it with .png, .svg or .pdf"
         )
     ensure_writable(plot)
-
-
-def _split_names(text: str) -> list[str]:
-    return [name.strip() for name in text.split(",") if name.strip()]
 
 
 def _split_payload(text: str) -> Payload | None:

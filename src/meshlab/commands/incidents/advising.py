@@ -18,6 +18,7 @@ from meshlab.commands.output import (
     parse_duration_option,
     print_result,
     resolve_target,
+    split_list_option,
 )
 from meshlab.commands.screen import format_screen
 from meshlab.model import InputError, Topology
@@ -35,13 +36,13 @@ MAX_DEAD_VOTERS = 9
 def advise(
     spec: Spec,
     down: Annotated[
-        str,
+        list[str] | None,
         typer.Option(
             "--down", metavar="NAMES", help="comma-separated components that are down: master-2,us-east-1a"
         ),
-    ] = "",
+    ] = None,
     state: Annotated[
-        str,
+        list[str] | None,
         typer.Option(
             "--state",
             help="running but unhealthy machines, as comma-separated NAME=STATE. States: sealed, removed, learner,"
@@ -49,7 +50,7 @@ def advise(
             " no-kubelet, zombie-voters (etcd lists removed members). Also vault=sealed (all pods) and"
             " etcd=dead-voter:N (N voters without a machine)",
         ),
-    ] = "",
+    ] = None,
     incident: Annotated[
         Path | None,
         typer.Option("--incident", help="use the final state recorded in this incident directory"),
@@ -76,9 +77,7 @@ def advise(
     if incident and target:
         raise InputError.single("--target", "cannot be combined with --incident", "use only one of them")
     topology = load_topology(spec)
-    condition = ClusterCondition.from_states(
-        filter(None, map(str.strip, down.split(","))), _parse_states(state, topology)
-    )
+    condition = ClusterCondition.from_states(split_list_option(down), _parse_states(state, topology))
     # Check the names before probing, which takes seconds.
     with errors_as_options(fail="--down"):
         resolve_failure_targets(topology, condition.down)
@@ -123,7 +122,7 @@ def _format_summary(result: RecoveryOptions, basis: list[str]) -> str:
     return format_screen(
         [f"{result.title}.", *dict.fromkeys(actions), *basis, ""],
         notes=[*contacts, *map(str, result.workloads), *procedures],
-        closing=list(map(_to_instruction, dict.fromkeys(prohibitions))),
+        closing=[*result.format_chain_warnings(), *map(_to_instruction, dict.fromkeys(prohibitions))],
         verbose=False,
         more="the reasons, durations and alternatives",
     )
@@ -139,6 +138,7 @@ def _format_details(result: RecoveryOptions, basis: list[str]) -> str:
         warning = f"\n  {fix['never']}" if fix["never"] else ""
         sections.append(f"{fix['do']}\n  {fix['why']}{warning}")
     sections += [*map(_format_group_advice, result.groups), *map(str, result.workloads)]
+    sections += result.format_chain_warnings()
     return "\n\n".join(filter(None, sections))
 
 
@@ -152,13 +152,13 @@ def _probe_cluster(
     return probe_state(topology, live_target, seconds, omni=create_omni_probe(live_target))
 
 
-def _parse_states(text: str, topology: Topology) -> list[tuple[str, str]]:
+def _parse_states(values: list[str] | None, topology: Topology) -> list[tuple[str, str]]:
     """Parse the comma-separated NAME=STATE pairs of ``--state``. A sealed group expands to all its voters."""
     from meshlab.incident.advise.condition import DEAD_VOTER, IMPAIRMENTS
 
     voters_by_group = {group.name: group.voters for group in topology.raft_groups}
     states = []
-    for assignment in filter(None, map(str.strip, text.split(","))):
+    for assignment in split_list_option(values):
         name, _, value = assignment.partition("=")
         state, _, count = value.partition(":") if value.startswith(f"{DEAD_VOTER}:") else (value, "", "1")
         if state not in IMPAIRMENTS:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from meshlab.model import Topology
 from meshlab.model.messages.sanitize import join_names
 from meshlab.planning.advise.advice import Advice
+from meshlab.planning.advise.workloads import compute_chain_states
 
 KEY_HOLDERS = "the holders of Vault's unseal keys"
 OPERATOR = "the control-plane operator (with an admin talosconfig)"
@@ -18,7 +19,7 @@ DATA_OWNER = "someone authorised to accept the loss of committed data"
 class Escalation:
     """A responder to page (`who`), the reason (`why`) and the affected components.
 
-    `at_once` is false if every Raft group is available and can lose another voter.
+    `at_once` is false if every Raft group is available and can lose another voter, and every chain serves its peak.
     """
 
     who: str
@@ -54,7 +55,9 @@ def list_escalations(
     for role, reason, names in responders:
         reasons_by_role.setdefault(role, {})[reason] = None
         components_by_role.setdefault(role, {}).update(dict.fromkeys(names))
-    is_urgent = any(group.full or group.now.margin <= 0 for group in groups)
+    is_urgent = any(group.full or group.now.margin <= 0 for group in groups) or any(
+        chain.is_overloaded or not chain.state.serving for chain in compute_chain_states(topology, down)
+    )
     return tuple(
         Escalation(role, "; ".join(reasons), is_urgent, tuple(components_by_role[role]))
         for role, reasons in reasons_by_role.items()

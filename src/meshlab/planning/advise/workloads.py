@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from meshlab.model import Topology
@@ -23,6 +23,13 @@ _REMEDIES = {
     "not-evicted": "bring the node back, or delete the pod",
     "no-controller": "recreate the pod",
     "dependency": "restore the dependency",
+}
+_CHAIN_REMEDIES = {
+    "local-volume": "bring the node back with its disk; otherwise replace it in the chain's `machines`, and apply",
+    "no-internet": "restore the site's uplink",
+    "too-slow": "restore the failed uplinks, or move the replica to a faster machine",
+    "overloaded": "add a replica, or reduce the request rate",
+    "failed": "find the cause with `meshlab triage`",
 }
 
 
@@ -45,22 +52,36 @@ class WorkloadAdvice:
 
 
 def advise_workloads(topology: Topology, down: Iterable[str]) -> tuple[WorkloadAdvice, ...]:
-    """Return one piece of advice per cause for the ordinary workloads that stay down or degraded."""
-    application_names = {workload.name for workload in topology.applications}
-    workloads_by_cause: dict[str, list[WorkloadState]] = {cause: [] for cause in _REMEDIES}
-    for workload in sorted(
-        compute_workload_states(topology, down) if application_names else (), key=lambda w: w.state.serving
-    ):
-        if workload.name in application_names and workload.cause in workloads_by_cause:
-            workloads_by_cause[workload.cause].append(workload)
-    return tuple(
-        WorkloadAdvice(
-            cause,
-            tuple(workload.name for workload in workloads if not workload.state.serving),
-            tuple(workload.name for workload in workloads if workload.state.serving),
-            f"{workloads[0].name}: {workloads[0].detail}" if len(workloads) > 1 else workloads[0].detail,
-            _REMEDIES[cause],
-        )
-        for cause, workloads in workloads_by_cause.items()
-        if workloads
+    """Return one piece of advice per cause for the chains, then the ordinary workloads, that stay down or degraded."""
+    chains = _list_chains(topology)
+    applications = {workload.name for workload in topology.applications} - chains
+    states = compute_workload_states(topology, down) if chains or applications else ()
+    return (
+        *_group_by_cause([state for state in states if state.name in chains], _REMEDIES | _CHAIN_REMEDIES),
+        *_group_by_cause([state for state in states if state.name in applications], _REMEDIES),
     )
+
+
+def compute_chain_states(topology: Topology, down: Iterable[str]) -> list[WorkloadState]:
+    """Return the steady state of each chain."""
+    chains = _list_chains(topology)
+    return (
+        [state for state in compute_workload_states(topology, down) if state.name in chains] if chains else []
+    )
+
+
+def _list_chains(topology: Topology) -> set[str]:
+    return {workload.name for workload in topology.workloads if workload.is_blockchain and workload.machines}
+
+
+def _group_by_cause(states: list[WorkloadState], remedies: dict[str, str]) -> Iterator[WorkloadAdvice]:
+    for cause, remedy in remedies.items():
+        workloads = sorted((state for state in states if state.cause == cause), key=lambda w: w.state.serving)
+        if workloads:
+            yield WorkloadAdvice(
+                cause,
+                tuple(workload.name for workload in workloads if not workload.state.serving),
+                tuple(workload.name for workload in workloads if workload.state.serving),
+                f"{workloads[0].name}: {workloads[0].detail}" if len(workloads) > 1 else workloads[0].detail,
+                remedy,
+            )

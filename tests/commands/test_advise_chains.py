@@ -1,0 +1,63 @@
+"""`advise` agrees with `fail` about the chains, and its list options can be repeated."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from typer.testing import CliRunner
+
+import meshlab
+from meshlab.cli import app
+
+
+def run_json(*arguments):
+    result = CliRunner().invoke(app, [*arguments, "--json"])
+    assert result.exit_code == 0, result.output
+    return json.loads(result.stdout) | {"elapsed_s": None}
+
+
+def summarize(advice):
+    return [(item.unavailable, item.degraded) for item in advice.workloads]
+
+
+def test_a_lost_replica_protects_the_last_one():
+    advice = meshlab.load("hardened").advise("worker-2")
+    assert summarize(advice) == [((), ("ethereum",))]
+    assert advice.last_replicas == {"ethereum": "worker-5"}
+    assert [contact.at_once for contact in advice.contacts] == [False]
+
+
+def test_an_overloaded_survivor_pages():
+    cluster = meshlab.load("hardened")
+    cluster = cluster.update("ethereum", requests_per_second=5000, max_requests_per_second=4000)
+    assert [contact.at_once for contact in cluster.advise("worker-2").contacts] == [True]
+
+
+def test_an_unavailable_chain_pages():
+    advice = meshlab.load("hardened").advise("worker-2", "worker-5")
+    assert summarize(advice) == [(("ethereum",), ())]
+    assert advice.last_replicas == {}
+    assert [contact.at_once for contact in advice.contacts] == [True]
+
+
+def test_replacing_the_machine_ends_the_advice():
+    cluster = meshlab.load("hardened").add_machine("spare", like="worker-2")
+    advice = cluster.update("ethereum", machines=["spare", "worker-5"]).advise("worker-2")
+    assert (advice.workloads, advice.last_replicas) == ((), {})
+
+
+@pytest.mark.parametrize(
+    ("command", "option", "values"),
+    [
+        ("advise", "--down", ("master-1", "master-2")),
+        ("advise", "--state", ("master-1=sealed", "master-2=nospace")),
+        ("latency", "--without", ("worker-2", "worker-3")),
+        ("review", "--to", ("kubernetes=1.37", "talos=1.14")),
+    ],
+)
+def test_a_repeated_option_equals_a_list(command, option, values):
+    first, second = values
+    repeated = run_json(command, "hardened", option, first, option, second)
+    assert repeated == run_json(command, "hardened", option, f"{first},{second}")
+    assert repeated != run_json(command, "hardened", option, second)
