@@ -21,6 +21,8 @@
 #
 # How many servers does this cluster need, when must you order them, and what can you promise its users?
 # Set `SPEC` and `USAGE` to your own files and run all cells. No live system is contacted.
+#
+# `meshlab init` sets `SPEC` to the project's spec. To follow the example instead, set it to `None` in each notebook.
 
 # %% tags=["parameters"]
 SPEC = None  # your spec; None: "hardened", which has two replicas each of Solana, Ethereum and Tron
@@ -35,7 +37,8 @@ OUT = "../out"
 
 # %% [markdown]
 # A chain's load follows from its peak request rate and the limit of one replica, which depends on your hardware and
-# your requests. The rates below are examples, not measurements. State your own in your spec.
+# your requests. The rates below are examples, not measurements, and apply only if `SPEC` is `None`. In your own
+# spec, state `requests-per-second` and `max-requests-per-second`. Without them, the load is unknown.
 
 # %%
 import meshlab
@@ -74,6 +77,7 @@ promise
 #
 # One design gives each chain another replica. The other moves one replica of each to a second site, which has the same
 # failure rates and uplinks as the first; its price leaves out any fixed rent. Add your own designs to `designs`.
+# For a cluster without chains, only today's design is shown.
 
 # %%
 chains = [workload for workload in cluster.workloads if workload.is_blockchain and workload.machines]

@@ -35,7 +35,7 @@ MODE = None  # "omni" or "direct" to override the default
 KUBECONFIG = None  # the kubeconfig of a running cluster, to deploy only Vault and the chain nodes there
 
 # %% [markdown]
-# The example starts with the previous release of geth, so that part 3 has a client to upgrade.
+# The example (`SPEC = None`) starts with the previous release of geth, so that part 3 has a client to upgrade.
 
 # %%
 from pathlib import Path

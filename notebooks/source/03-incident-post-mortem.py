@@ -16,7 +16,7 @@
 # Part 4 of 4: [plan the cluster](01-capacity-planning.ipynb) → [build it](02-guided-bring-up.ipynb) →
 # [upgrade a client and lose a replica](05-day-two.ipynb) → **write the post-mortem**
 #
-# Two weeks after the drill, an Ethereum replica of `hardened` drops out for eleven minutes. This notebook turns saved
+# In production, an Ethereum replica of `hardened` drops out for eleven minutes. This notebook turns saved
 # logs into a timeline, a ranked list of causes and a post-mortem report. It needs no access to the cluster and does
 # not modify the logs.
 #
@@ -114,8 +114,8 @@ table(findings.loc[selected, ["start", "duration_s", "component", "description"]
 table(incident.causes()[["cause", "role", "confidence", "confidence_evidence"]].head(3).fillna(""))
 
 # %% [markdown]
-# Check the first cause against its log records and those of its symptoms. The `text` column has each record as it
-# was written.
+# Check the first cause against its log records and those of its symptoms. To see each record as it was written, add
+# the `text` column.
 
 # %%
 table(incident.logs(cause=1)[["time", "message", "file", "line"]].head(30))

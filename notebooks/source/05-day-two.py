@@ -21,6 +21,7 @@
 # after you approve them.
 #
 # For your own spec, set `IMAGE` to upgrade a client. Without it, or without chains, the operation is a reboot.
+# To follow the example in a project, set `SPEC = None` here and in part 2.
 
 # %% tags=["parameters"]
 SPEC = None  # your spec; None: "hardened", as part 2 built it
