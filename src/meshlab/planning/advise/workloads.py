@@ -52,13 +52,17 @@ class WorkloadAdvice:
 
 
 def advise_workloads(topology: Topology, down: Iterable[str]) -> tuple[WorkloadAdvice, ...]:
-    """Return one piece of advice per cause for the chains, then the ordinary workloads, that stay down or degraded."""
-    chains = _list_chains(topology)
-    applications = {workload.name for workload in topology.applications} - chains
-    states = compute_workload_states(topology, down) if chains or applications else ()
+    """Return one piece of advice per cause for the workloads that stay down or degraded, starting with the chains.
+
+    An imported chain gets the remedies of an ordinary workload, because meshlab does not deploy it.
+    """
+    names = _list_chains(topology) | {workload.name for workload in topology.applications}
+    chains = {name for name in names if topology.workload(name).is_designed_chain}
+    others = names - chains
+    states = compute_workload_states(topology, down) if names else ()
     return (
         *_group_by_cause([state for state in states if state.name in chains], _REMEDIES | _CHAIN_REMEDIES),
-        *_group_by_cause([state for state in states if state.name in applications], _REMEDIES),
+        *_group_by_cause([state for state in states if state.name in others], _REMEDIES),
     )
 
 
