@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import pytest
 from typer.testing import CliRunner
@@ -26,6 +27,15 @@ def test_a_lost_replica_protects_the_last_one():
     assert summarize(advice) == [((), ("ethereum",))]
     assert advice.last_replicas == {"ethereum": "worker-5"}
     assert [contact.at_once for contact in advice.contacts] == [False]
+
+
+def test_an_unready_replica_counts_as_lost():
+    topology = meshlab.load("hardened").topology
+    ethereum = replace(topology.workload("ethereum"), not_ready=("worker-5",))
+    cluster = meshlab.load(topology.with_component(ethereum))
+    assert summarize(cluster.advise()) == [((), ("ethereum",))]
+    assert cluster.advise().last_replicas == {"ethereum": "worker-2"}
+    assert summarize(cluster.advise("worker-2")) == [(("ethereum",), ())]
 
 
 def test_an_overloaded_survivor_pages():

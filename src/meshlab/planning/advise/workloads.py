@@ -29,6 +29,7 @@ _CHAIN_REMEDIES = {
     "no-internet": "restore the site's uplink",
     "too-slow": "restore the failed uplinks, or move the replica to a faster machine",
     "overloaded": "add a replica, or reduce the request rate",
+    "not-ready": "wait if the replica is catching up; otherwise find the cause with `meshlab triage`",
     "failed": "find the cause with `meshlab triage`",
 }
 
