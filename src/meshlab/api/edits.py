@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 from meshlab.api.spec_values import to_yaml_value as to_yaml_value
 from meshlab.model import InputError, Link, Machine, Topology, UnknownComponent, Zone
 from meshlab.model.assumptions.gaps import get_gap_value, record_assumed_values
-from meshlab.model.chains.replicas import get_files_folder
+from meshlab.model.chains.data import find_files_folder
 from meshlab.model.components import Application, Uplink
 from meshlab.model.hardware.instances import get_instance_size
 from meshlab.model.spec import build
@@ -119,7 +119,7 @@ def relocate_files(topology: Topology, folder: Path) -> Entry:
             workload["files"] = [
                 name
                 if name.startswith(("/", "~"))
-                else _get_relative_name(get_files_folder(topology) / name, folder)
+                else _get_relative_name(find_files_folder(topology.origin) / name, folder)
                 for name in workload["files"]
             ]
     for key in TABLE_KEYS:

@@ -8,6 +8,7 @@ from difflib import get_close_matches
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from meshlab.model.chains.data import find_files_folder
 from meshlab.model.components import (
     Application,
     Component,
@@ -264,7 +265,9 @@ class Topology:
     def platform(self) -> Platform:
         """The quorums, leaders, storage and dependencies that the platform profiles imply."""
         workers = self.machines if self.settings.allow_scheduling or not self.workers else self.workers
-        return Platform(self.all_workloads, workers, self.machines, self.profiles)
+        return Platform(
+            self.all_workloads, workers, self.machines, self.profiles, find_files_folder(self.origin)
+        )
 
     def pods_needed(self, workload: Workload) -> int:
         """Return how many pods a workload needs to serve: `min_ready`, or the quorum of its software.

@@ -8,10 +8,10 @@ from dataclasses import replace
 
 from meshlab.live.talos.patch import parse_documents
 from meshlab.model import Firewall, FirewallRule, Machine, Topology
+from meshlab.model.chains.service import list_apis
 from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.network.reachability import API_PORT, find_closed_port, find_pairs, lacks_route
 from meshlab.model.profiles import CHAINS
-from meshlab.provision.manifests.endpoints import list_apis
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step

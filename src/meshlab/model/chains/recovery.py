@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model.chains.settings import get_network
+from meshlab.model.chains.data import get_network
 from meshlab.model.components.workload import Workload
 from meshlab.model.data_files import read_bundled_csv
 from meshlab.model.distribution import Distribution

@@ -6,21 +6,21 @@ and machine identify it. Its "head" is its latest block.
 
 from __future__ import annotations
 
-import csv
 import hashlib
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
-from functools import cache, cached_property
+from functools import cached_property
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Any
 
-from meshlab.model.chains.settings import NodeConfiguration, configure_node, get_network
+from meshlab.model.chains.data import ChainData, describe_data, find_files_folder, get_network
+from meshlab.model.chains.service import get_max_head_age_s
+from meshlab.model.chains.settings import NodeConfiguration, configure_node
 from meshlab.model.components import Disk, Versions, Workload, is_specified
 from meshlab.model.components.settings import Monitoring
 from meshlab.model.constraints import Container, DisruptionBudget
-from meshlab.model.data_files import data_file, read_bundled_csv
 from meshlab.model.hardware.volume_layout import DATA_VOLUME, place_volumes
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import CHAIN_NAMESPACE, PRIVATE_NETWORK, ApiPort, ChainDeployment
@@ -101,6 +101,10 @@ class ChainReplica:
     @property
     def network(self) -> str:
         return get_network(self.workload)
+
+    @cached_property
+    def data(self) -> ChainData:
+        return describe_data(self.workload, self.spec_folder)
 
     @cached_property
     def configuration(self) -> NodeConfiguration:
@@ -191,18 +195,12 @@ def list_replicas(
             machine,
             _list_volumes(topology, workload, machine),
             _find_peer_address(topology, workload, machine),
-            get_files_folder(topology),
+            find_files_folder(topology.origin),
             topology.versions,
             topology.monitoring,
         )
         for machine in dict.fromkeys(workload.machines)
     )
-
-
-def get_files_folder(topology: Topology) -> Path:
-    """Return the folder to which `files` are relative: the spec's, or the working directory for a bundled spec."""
-    folder = Path(topology.origin).parent
-    return Path() if folder == data_file("reference.yaml").parent else folder
 
 
 def _find_peer_address(topology: Topology, workload: Workload, name: str) -> str:
@@ -271,17 +269,6 @@ def resize_pod(workload: Workload, resource: str, amount: float) -> Workload:
 def get_grace_s(workload: Workload) -> int:
     """Return the termination grace period of a chain's pods."""
     return int(workload.grace_period) or CHAINS[workload.role].deployment.grace_s
-
-
-@cache
-def get_max_head_age_s(role: str) -> int:
-    """Return the head age at which a replica stops serving: its parameter ``health-limit``, in seconds.
-
-    A client's own sync status is not used, because an isolated node reports that it is synced.
-    """
-    rows = csv.reader(read_bundled_csv("parameters.csv").splitlines())
-    value = next(row[1] for row in rows if row[:1] == [f"{role}.health-limit"])
-    return round(float(value.removeprefix("constant")) * CHAINS[role].block_interval)
 
 
 def name_replicas(

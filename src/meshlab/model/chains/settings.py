@@ -8,16 +8,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from meshlab.model.chains.data import read_settings
 from meshlab.model.components.workload import Workload
 from meshlab.model.errors import MeshlabError
 from meshlab.model.messages.sanitize import join_names
 from meshlab.model.messages.suggestions import suggest_names
-from meshlab.model.parsing.files import read_bytes
-from meshlab.model.parsing.limits import Limits
-from meshlab.model.profiles import CHAINS, MAIN_NETWORKS
+from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import (
     FILES_PATH,
-    MAINNET,
     ApiPort,
     ChainContainer,
     ChainDeployment,
@@ -32,7 +30,6 @@ from meshlab.model.profiles.options import (
     parse_options,
 )
 
-_FILE_LIMITS = Limits(size=32 * 2.0**20)
 _OTHER_ARCHIVE_SUFFIXES = (".lz4", ".xz", ".bz2", ".zip", ".7z")
 
 
@@ -69,16 +66,6 @@ class NodeConfiguration:
     notes: tuple[str, ...] = ()
 
 
-def get_network(workload: Workload) -> str:
-    """Return the name of a chain's network. All spellings of the main one give `MAINNET`."""
-    return MAINNET if workload.chain_network in MAIN_NETWORKS else workload.chain_network
-
-
-def get_stated_options(workload: Workload, client: ChainContainer) -> Options:
-    """Return the options that the spec states for one of a chain's clients."""
-    return dict(workload.consensus_args if client.image else workload.args)
-
-
 def configure_node(
     workload: Workload,
     folder: Path,
@@ -99,20 +86,10 @@ def configure_node(
     from meshlab.model.tables.image_names import parse_image_version
 
     deployment = CHAINS[workload.role].deployment
-    stated = {client.name: get_stated_options(workload, client) for client in deployment.containers}
-    files = {
-        Path(name).name: read_bytes(folder / Path(name).expanduser(), _FILE_LIMITS) for name in workload.files
-    }
-    settings = NodeSettings(
-        get_network(workload),
-        workload.mode or deployment.mode,
-        files,
-        stated,
-        address,
-        has_initial_data=workload.initial_data is not None,
-        version=parse_image_version(workload.image),
-        serves_metrics=serves_metrics,
+    settings = read_settings(workload, folder)._replace(
+        address=address, version=parse_image_version(workload.image), serves_metrics=serves_metrics
     )
+    stated, files = settings.options, dict(settings.files)
     _require_supported_client(workload, deployment, settings.mode)
     try:
         _require_supported_network(workload, deployment, settings.network)

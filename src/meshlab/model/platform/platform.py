@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from pathlib import Path
 
+from meshlab.model.chains.service import ChainService, group_workloads
 from meshlab.model.components import Machine, Workload
 from meshlab.model.constraints import Volume
 from meshlab.model.platform.profiles import UNKNOWN_STATEFUL, PlatformProfile, ProfileRegistry
@@ -138,7 +140,12 @@ class Platform:
         workers: Sequence[Machine],
         machines: Sequence[Machine],
         user_profiles: Iterable[PlatformProfile],
+        files_folder: Path = Path(),
     ) -> None:
+        self.chain_services = group_workloads(workloads, files_folder)
+        self._service_by_workload = {
+            name: service for service in self.chain_services for name in service.workload_names
+        }
         self.registry = ProfileRegistry(user_profiles)
         self._workloads = workloads
         self._workers = workers
@@ -154,6 +161,10 @@ class Platform:
 
     def get_group(self, workload: Workload | str) -> ServingGroup:
         return self._group_by_workload[workload if isinstance(workload, str) else workload.name]
+
+    def get_service(self, workload: Workload | str) -> ChainService:
+        """Return the Service of a chain workload."""
+        return self._service_by_workload[workload if isinstance(workload, str) else workload.name]
 
     def find_groups(self, profile: str) -> Sequence[ServingGroup]:
         """Return the groups that run the software of a profile, without those scaled to zero."""

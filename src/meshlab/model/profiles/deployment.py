@@ -201,6 +201,10 @@ class ChainDeployment(NamedTuple):
         The usual image names of the supported client.
     mode, modes
         The default node mode, and all that can be deployed if there are several.
+    mode_patterns
+        For each mode but the default, a regular expression that finds it in the arguments or the generated files.
+    pruned_in_place
+        The changes from one mode to another that the client makes on existing data. All others need a resync.
     networks, refused_networks
         The values of `chain-network` that can be deployed, and why some well-known others cannot.
     configure
@@ -240,6 +244,8 @@ class ChainDeployment(NamedTuple):
     archive_marker: str = ""
     must_own_files: bool = False
     exporter: MetricsEndpoint | None = None
+    mode_patterns: Mapping[str, str] = {}
+    pruned_in_place: tuple[tuple[str, str], ...] = ()
 
     @property
     def peer_port_ranges(self) -> tuple[tuple[str, int, int], ...]:

@@ -82,6 +82,8 @@ _DEPLOYMENT = ChainDeployment(
     images=("client-go", "geth"),
     mode="full",
     modes=("full", "archive", "expiry"),
+    mode_patterns={"archive": r"-gcmode[= ]archive\b", "expiry": r"-history\.chain[= ](?!all\b)"},
+    pruned_in_place=(("archive", "full"),),
     networks=(*ethereum_options.CHECKPOINT_URLS, PRIVATE_NETWORK),
     refused_networks=dict.fromkeys(("holesky", "goerli"), "it has been shut down"),
     configure=ethereum_options.configure,

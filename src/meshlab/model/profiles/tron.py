@@ -112,6 +112,7 @@ _DEPLOYMENT = ChainDeployment(
     images=("java-tron",),
     mode="full",
     modes=("full", "lite"),
+    mode_patterns={"lite": r"openHistoryQueryWhenLiteFN"},
     containers=(_JAVA_TRON,),
     grace_s=120,
     networks=(*tron_config.PUBLIC_NETWORKS, PRIVATE_NETWORK),

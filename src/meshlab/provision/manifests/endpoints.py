@@ -8,22 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from ipaddress import ip_network
 
 from meshlab.model import Workload
 from meshlab.model.chains.replicas import ChainReplica
+from meshlab.model.chains.service import EXTERNAL_SUFFIX, get_node_port, list_apis, list_sources
 from meshlab.model.components.workload import Exposure
-from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import MAINNET, WORKLOAD_LABEL, ApiPort
 from meshlab.provision.manifests.chains import build_labels, build_service, get_network_label
 from meshlab.provision.manifests.vault import Manifest
 
-EXTERNAL_SUFFIX = "-external"
 SOURCES_ANNOTATION = "meshlab/sources"
 """The address ranges that may connect. It is informational: a NodePort Service has no field for them."""
-_FIRST_NODE_PORT = 30010
-"""Kubernetes assigns the node ports up to 30085 to other Services only after it has used all the others."""
-_NODE_PORTS_PER_CHAIN = 10
 
 
 @dataclass(frozen=True)
@@ -71,24 +66,6 @@ def group_replicas(replicas: Sequence[ChainReplica]) -> list[ChainService]:
         ChainService(role if name == default else name, tuple(members), {WORKLOAD_LABEL: name})
         for name, members in by_workload.items()
     ]
-
-
-def list_apis(role: str) -> list[ApiPort]:
-    """Return the ordinary APIs that a chain's clients can serve. Admin and Engine APIs are never among them."""
-    deployment = CHAINS[role].deployment
-    others = (api for client in deployment.containers for api in client.api_ports)
-    return [ApiPort("rpc", deployment.port, "http"), *others]
-
-
-def get_node_port(role: str, exposure: Exposure, api: ApiPort) -> int:
-    """Return an API's node port. It does not depend on other workloads, or on which APIs are enabled."""
-    first = exposure.node_port or _FIRST_NODE_PORT + _NODE_PORTS_PER_CHAIN * list(CHAINS).index(role)
-    return first + list_apis(role).index(api)
-
-
-def list_sources(exposure: Exposure) -> tuple[str, ...]:
-    """Return the sources in the canonical form that Kubernetes and EC2 require."""
-    return tuple(sorted({str(ip_network(source, strict=False)) for source in exposure.sources}))
 
 
 def build_internal_service(service: ChainService) -> Manifest:

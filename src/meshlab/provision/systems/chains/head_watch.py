@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshlab.live.chains import ChainHead
-from meshlab.model.chains.replicas import get_max_head_age_s
+from meshlab.model.chains.service import get_max_head_age_s
 from meshlab.provision.systems.chains.sync_status import ChainSyncStatus
 
 _PROBE_DELAY_S = 40.0

@@ -1,0 +1,191 @@
+"""The one description of a chain's Service: the replicas that stand in for each other.
+
+Workloads share a Service if they have the same role, network, mode and `expose`. Their clients and versions may
+differ. Two terms follow from this:
+
+- A "spare" serves the same requests as a replica, so it is in the same Service.
+- A "copy" holds at least the same data (`ChainData.holds`), in whichever Service it is.
+
+Get the Services from ``topology.platform.chain_services``, or one from ``topology.platform.get_service(workload)``.
+"""
+
+from __future__ import annotations
+
+import csv
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, replace
+from functools import cache
+from ipaddress import ip_network
+from pathlib import Path
+
+from meshlab.model.chains.data import ChainData, describe_data
+from meshlab.model.components.workload import Exposure, Workload
+from meshlab.model.constraints import DisruptionBudget
+from meshlab.model.data_files import read_bundled_csv
+from meshlab.model.profiles import CHAINS
+from meshlab.model.profiles.deployment import MAINNET, ApiPort
+
+EXTERNAL_SUFFIX = "-external"
+_FIRST_NODE_PORT = 30010
+"""Kubernetes assigns the node ports up to 30085 to other Services only after it has used all the others."""
+_NODE_PORTS_PER_CHAIN = 10
+
+
+@dataclass(frozen=True)
+class ChainService:
+    """The workloads whose replicas answer the same requests, at ``NAME.chains.svc``.
+
+    Attributes
+    ----------
+    workloads
+        Its members. The first is the main one, whose name stands for the Service in results, consents and budgets.
+    aliases
+        Further names under which Kubernetes has it.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> service = meshlab.load("hardened").topology.platform.get_service("solana")
+    >>> service.machines, service.needed, service.max_head_age_s
+    (('worker-1', 'worker-4'), 1, 32)
+    """
+
+    name: str
+    workloads: tuple[Workload, ...]
+    data: ChainData
+    aliases: tuple[str, ...] = ()
+
+    @property
+    def main(self) -> Workload:
+        return self.workloads[0]
+
+    @property
+    def role(self) -> str:
+        return self.data.role
+
+    @property
+    def expose(self) -> Exposure | None:
+        return self.main.expose
+
+    @property
+    def workload_names(self) -> tuple[str, ...]:
+        return tuple(workload.name for workload in self.workloads)
+
+    @property
+    def machines(self) -> tuple[str, ...]:
+        return tuple(machine for workload in self.workloads for machine in workload.machines)
+
+    @property
+    def replica_count(self) -> int:
+        return sum(len(workload.bound) for workload in self.workloads)
+
+    @property
+    def needed(self) -> int:
+        """How many of its replicas must serve: the largest `min-ready` of its workloads."""
+        return max(workload.min_ready for workload in self.workloads)
+
+    @property
+    def max_head_age_s(self) -> int:
+        return get_max_head_age_s(self.role)
+
+    @property
+    def budget(self) -> DisruptionBudget | None:
+        """The disruption budget of all its pods: one at a time, unless a workload states another limit.
+
+        The limit is always a minimum number of pods. Each replica is its own StatefulSet, and Kubernetes would
+        resolve any other limit against only those whose pod exists. A syncing pod can always be evicted.
+        """
+        if not self.main.is_designed_chain:
+            return self.main.disruption_budget
+        replicas = len(self.machines)
+        stated = [workload.disruption_budget for workload in self.workloads if workload.disruption_budget]
+        if not stated and replicas < 2:
+            return None
+        minimum = max((budget.count_desired_pods(replicas) for budget in stated), default=replicas - 1)
+        if self.needed > 1:
+            # A budget for every replica would block all drains. A plan states that outage instead.
+            minimum = max(minimum, min(self.needed, replicas - 1))
+        return DisruptionBudget(min_available=minimum, evicts_unhealthy=True)
+
+
+def group_workloads(
+    workloads: Iterable[Workload], folder: Path, incumbents: Collection[str] = ()
+) -> tuple[ChainService, ...]:
+    """Return the Services of the chains among these workloads, in the order of the spec.
+
+    A workload that was imported, or has no machine yet, is a Service by itself.
+
+    Parameters
+    ----------
+    folder
+        The folder to which their `files` are relative.
+    incumbents
+        The workloads that a running cluster serves under the name of their role.
+    """
+    groups: dict[tuple[ChainData, Exposure | None, str], list[Workload]] = {}
+    for workload in workloads:
+        if workload.is_blockchain:
+            own_name = "" if _is_deployed(workload) else workload.name
+            groups.setdefault((describe_data(workload, folder), workload.expose, own_name), []).append(
+                workload
+            )
+    services = []
+    for (data, _, _), members in groups.items():
+        members.sort(key=lambda workload: (workload.name != workload.role, workload.name))
+        services.append(ChainService(members[0].name, tuple(members), data))
+    return tuple(_assign_names(service, services, incumbents) for service in services)
+
+
+def _is_deployed(workload: Workload) -> bool:
+    return workload.is_designed_chain and bool(workload.machines)
+
+
+def _assign_names(
+    service: ChainService, services: Sequence[ChainService], incumbents: Collection[str]
+) -> ChainService:
+    """Give one Service of each role the role's name. The others keep the name of their main workload."""
+    if not _is_deployed(service.main):
+        return service
+    role = service.role
+    rivals = [other for other in services if other.role == role and _is_deployed(other.main)]
+    differ_only_in_mode = len({(other.data.network_name, other.expose) for other in rivals}) == 1
+    rivals.sort(key=lambda other: other.name)
+    if differ_only_in_mode:
+        rivals.sort(key=lambda other: other.data.mode != CHAINS[role].deployment.mode)
+    candidates = [
+        *(other for other in rivals if other.name == role),
+        *(other for other in rivals if any(name in incumbents for name in other.workload_names)),
+        *(other for other in rivals if differ_only_in_mode or other.data.network == MAINNET),
+    ]
+    name = role if candidates and candidates[0] is service else service.name
+    # With several networks or exposures, release 0.5.0 gave each workload an address of its own.
+    return replace(service, name=name, aliases=() if differ_only_in_mode else service.workload_names[1:])
+
+
+@cache
+def get_max_head_age_s(role: str) -> int:
+    """Return the head age at which a replica stops serving: its parameter ``health-limit``, in seconds.
+
+    A client's own sync status is not used, because an isolated node reports that it is synced.
+    """
+    rows = csv.reader(read_bundled_csv("parameters.csv").splitlines())
+    value = next(row[1] for row in rows if row[:1] == [f"{role}.health-limit"])
+    return round(float(value.removeprefix("constant")) * CHAINS[role].block_interval)
+
+
+def list_apis(role: str) -> list[ApiPort]:
+    """Return the ordinary APIs that a chain's clients can serve. Admin and Engine APIs are never among them."""
+    deployment = CHAINS[role].deployment
+    others = (api for client in deployment.containers for api in client.api_ports)
+    return [ApiPort("rpc", deployment.port, "http"), *others]
+
+
+def get_node_port(role: str, exposure: Exposure, api: ApiPort) -> int:
+    """Return an API's node port. It does not depend on other workloads, or on which APIs are enabled."""
+    first = exposure.node_port or _FIRST_NODE_PORT + _NODE_PORTS_PER_CHAIN * list(CHAINS).index(role)
+    return first + list_apis(role).index(api)
+
+
+def list_sources(exposure: Exposure) -> tuple[str, ...]:
+    """Return the sources in the canonical form that Kubernetes and EC2 require."""
+    return tuple(sorted({str(ip_network(source, strict=False)) for source in exposure.sources}))
