@@ -57,15 +57,16 @@ class Budget:
 
 
 def find_budget(platform: Platform, workload: Workload) -> Budget | None:
-    """Return the budget that selects a workload's pods. One without a name is named after the workload."""
-    limit = workload.budget or (VAULT_BUDGET if workload.role == "vault" else None)
+    """Return the budget that selects a workload's pods. One without a name is named after its first workload."""
+    limit = platform.get_budget(workload) or (VAULT_BUDGET if workload.role == "vault" else None)
     if limit is None:
         return None
     namespace = CHAIN_NAMESPACE if workload.is_designed_chain else workload.namespace
     profile = platform.get_group(workload).profile
+    members = tuple(platform.list_budget_members(workload))
     return Budget(
-        f"{namespace}/{limit.name or workload.name}",
+        f"{namespace}/{limit.name or members[0].name}",
         limit,
-        tuple(platform.list_budget_members(workload)),
+        members,
         is_literal=not (profile and profile.budget_per_node),
     )

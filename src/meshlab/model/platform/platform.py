@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
 from meshlab.model.chains.service import ChainService, group_workloads
 from meshlab.model.components import Machine, Workload
-from meshlab.model.constraints import Volume
+from meshlab.model.constraints import DisruptionBudget, Volume
 from meshlab.model.platform.profiles import UNKNOWN_STATEFUL, PlatformProfile, ProfileRegistry
 
 WORKERS = "workers"
@@ -21,11 +21,12 @@ class ServingGroup:
     """The workloads whose pods provide one service together. Every member has the state of the whole group.
 
     Most groups have one member. Rook runs each Ceph monitor as a Deployment of its own, and an import splits a
-    controller whose pods have different requests.
+    controller whose pods have different requests. The group of a chain has the workloads of its `ChainService`.
     """
 
     members: tuple[Workload, ...]
     profile: PlatformProfile | None
+    chain: ChainService | None = None
 
     @property
     def name(self) -> str:
@@ -39,13 +40,15 @@ class ServingGroup:
     @cached_property
     def min_ready(self) -> int:
         """How many of the group's pods must be ready: the stated number or the quorum, whichever is larger."""
+        if self.chain:
+            return self.chain.needed
         stated = max(member.min_ready for member in self.members)
         if self.profile is None:
             return stated
         quorum = self.profile.count_required_pods(self.replicas)
         if self.profile.name == UNKNOWN_STATEFUL and stated > 1:
             return stated
-        if self.profile.name == UNKNOWN_STATEFUL and (budget := self.members[0].budget):
+        if self.profile.name == UNKNOWN_STATEFUL and (budget := self.members[0].disruption_budget):
             # The owner's budget shows how many pods the software can do without.
             quorum = min(quorum, self.replicas - budget.count_allowed_evictions(self.replicas))
         return max(stated, quorum)
@@ -150,7 +153,7 @@ class Platform:
         self._workloads = workloads
         self._workers = workers
         self._machines = machines
-        self.groups = _build_groups(workloads, self.registry)
+        self.groups = _build_groups(workloads, self.registry, self._service_by_workload)
         self._group_by_workload = {member.name: group for group in self.groups for member in group.members}
         self._storage: dict[tuple[str, int], ReplicatedStorage | None] = {}
         self._implied_dependencies: dict[str, list[str]] = {}
@@ -211,17 +214,23 @@ class Platform:
             and not (profile and profile.system)
         )
 
+    def get_budget(self, workload: Workload) -> DisruptionBudget | None:
+        """Return the disruption budget of a workload's pods: the stated one, or that of a chain's Service."""
+        return self.get_service(workload).budget if workload.is_blockchain else workload.disruption_budget
+
     def list_budget_members(self, workload: Workload) -> Sequence[Workload]:
         """Return the workloads whose pods count towards this one's disruption budget, itself included."""
-        name = workload.budget.name if workload.budget else ""
+        if workload.is_designed_chain:
+            return self.get_service(workload).workloads
+        name = workload.disruption_budget.name if workload.disruption_budget else ""
         return self._budget_members[workload.namespace, name] if name else (workload,)
 
     @cached_property
     def _budget_members(self) -> dict[tuple[str, str], list[Workload]]:
         members: dict[tuple[str, str], list[Workload]] = {}
         for workload in self._workloads:
-            if workload.budget:
-                members.setdefault((workload.namespace, workload.budget.name), []).append(workload)
+            if budget := self.get_budget(workload):
+                members.setdefault((workload.namespace, budget.name), []).append(workload)
         return members
 
     @cached_property
@@ -273,17 +282,26 @@ def _select_installation(groups: Sequence[ServingGroup], driver: str) -> Sequenc
     return [group for group in groups if driver.startswith(f"{group.members[0].namespace}.")] or groups
 
 
-def _build_groups(workloads: Sequence[Workload], registry: ProfileRegistry) -> tuple[ServingGroup, ...]:
+def _build_groups(
+    workloads: Sequence[Workload], registry: ProfileRegistry, services: Mapping[str, ChainService]
+) -> tuple[ServingGroup, ...]:
     by_name = {workload.name: workload for workload in workloads}
     profiles = {workload.name: registry.find_software(workload) for workload in workloads}
     members: dict[tuple[str, ...], list[Workload]] = {}
     profile_by_key = {}
     for workload in workloads:
-        main_workload = by_name.get(workload.part_of, workload)
+        service = services.get(workload.name)
+        main_workload = service.main if service else by_name.get(workload.part_of, workload)
         profile = profiles[main_workload.name]
         key: tuple[str, ...] = (main_workload.name,)
         if profile and profile.spans_workloads and (workload.replicas or workload.machines):
             key = profile.name, main_workload.namespace
         members.setdefault(key, []).append(workload)
         profile_by_key[key] = profile
-    return tuple(ServingGroup(tuple(members[key]), profile_by_key[key]) for key in members)
+    groups = []
+    for key, group_members in members.items():
+        if service := services.get(group_members[0].name):
+            groups.append(ServingGroup(service.workloads, None, service))
+        else:
+            groups.append(ServingGroup(tuple(group_members), profile_by_key[key]))
+    return tuple(groups)
