@@ -3,6 +3,12 @@
 The archive is unpacked into a staging folder while it downloads. One rename then moves the checked data to where the
 client looks for it. The settings are the environment variables that `main` reads. The last line of the output is
 the status that meshlab shows; no line contains more of the URL than its host.
+
+Two hazards shape the code:
+
+- The checksum may have been computed from an incomplete file. So the archive itself must show that it is whole.
+- A decompressor's state cannot be saved, so exiting loses all progress. After the first byte, every failed request is
+  retried, and no response reaches the decompressor until it is known to continue the archive.
 """
 
 from __future__ import annotations
@@ -29,13 +35,21 @@ STALL_TIMEOUT_S = 60
 REPORT_INTERVAL_S = 10
 MAX_DELAY_S = 30
 MAX_FIRST_ATTEMPTS = 4
-MAX_LATER_ATTEMPTS = 120
-"""Giving up loses everything that was downloaded, so a server may be away for an hour."""
+MAX_LATER_ATTEMPTS = 2880
+"""A server may be unavailable for a day."""
+MAX_REFUSALS = 120
+"""It may refuse a started download for an hour. A status such as 403 can mean maintenance or an expired URL."""
 MAX_REREADS = 3
 """How often in a row a server that ignores ``Range`` may fail before it reaches new bytes."""
 REJECTED_STATUS = 3
 CHUNK = 2**20
-DECOMPRESSORS = {b"\x1f\x8b": "gzip", b"\x28\xb5\x2f\xfd": "compression.zstd"}
+MAX_PADDING = 8 * 2**20
+"""tar pads its last record, which has 10 KiB by default. More zeros are the unwritten part of a preallocated file."""
+DECOMPRESSORS = {
+    rb"\x1f\x8b": "gzip",
+    rb"\x28\xb5\x2f\xfd": "compression.zstd",
+    rb"[\x50-\x5f]\x2a\x4d\x18": "compression.zstd",  # pzstd starts with a skippable frame.
+}
 
 
 class Unavailable(Exception):
@@ -46,16 +60,24 @@ class Rejected(Exception):
     """Another download would fail in the same way, so this pod does not try again."""
 
 
+class WrongContent(http.client.HTTPException):
+    """A response is not the requested part of an archive. It may be a maintenance page."""
+
+
 class Download(io.RawIOBase):
     """The bytes at a URL, over as many connections as it takes. Only the checksum proves that they are one file."""
 
-    def __init__(self, url: str, algorithm: str) -> None:
+    def __init__(self, url: str, algorithm: str, expected_digest: str) -> None:
         self.digest = hashlib.new(algorithm, usedforsecurity=False)
         self.position = 0
         self.size = 0
         self._url = urllib.parse.urlsplit(url)
         self._response: http.client.HTTPResponse | None = None
         self._response_position = 0
+        self._first_block = io.BytesIO()
+        self._content_type = ""
+        self._expected_digest = expected_digest
+        self._possible_end = 0
         self._rereads = 0
         self._started_at = time.monotonic()
         self._report_at = 0.0
@@ -82,6 +104,7 @@ class Download(io.RawIOBase):
         print(f"{line}; {problem}" if problem else line, flush=True)
 
     def _read_with_retries(self, count: int) -> bytes:
+        refusals = 0
         for attempt in range(MAX_LATER_ATTEMPTS if self.position else MAX_FIRST_ATTEMPTS):
             time.sleep(min(2**attempt - 1, MAX_DELAY_S))
             try:
@@ -91,50 +114,107 @@ class Download(io.RawIOBase):
                     self._response.close()
                 self._response = None
                 problem = f"{self._url.hostname}: {describe_network_error(error)}"
-                if is_permanent(error):
-                    break
+                if is_refusal(error):
+                    refusals += 1
+                    if not self.position or refusals == MAX_REFUSALS:
+                        break
                 self._report(f"retrying after {problem}")
         raise Unavailable(f"cannot download from {problem}. Check the server and `initial-data.url`")
 
     def _read(self, count: int) -> bytes:
-        if self.size and self.position == self.size:
+        if not self._response and not self._is_complete():
+            self._connect()
+        if self._is_complete():
             return b""
-        self._response = self._response or self._connect()
         while self._response_position < self.position:
-            if not (skipped := self._response.read1(min(CHUNK, self.position - self._response_position))):
+            if not self._read_response(min(CHUNK, self.position - self._response_position)):
                 raise http.client.IncompleteRead(b"")
-            self._response_position += len(skipped)
             if time.monotonic() >= self._report_at:
                 self._report(
                     f"the server ignores `Range`, so {self._response_position} bytes were read again"
                 )
-        data = self._response.read1(count)
-        if not data and self.size:
-            raise http.client.IncompleteRead(b"")
+        data = self._read_response(count)
+        if not data:
+            self._confirm_end()
+        return data
+
+    def _is_complete(self) -> bool:
+        return 0 < self.size == self.position
+
+    def _read_response(self, count: int) -> bytes:
+        data = self._first_block.read(count) or self._response.read1(count)
         self._response_position += len(data)
         return data
 
-    def _connect(self) -> http.client.HTTPResponse:
-        response = urllib.request.urlopen(self._build_request(), timeout=STALL_TIMEOUT_S)
-        part = re.fullmatch(r"bytes (\d+)-\d+/(\d+|\*)", response.headers.get("Content-Range", ""))
-        if response.status == http.HTTPStatus.PARTIAL_CONTENT:
-            if not part or int(part[1]) > self.position:
-                raise Rejected("the server sent another part of the file than the requested one")
-            self._response_position, size = int(part[1]), int(part[2].replace("*", "0"))
-        else:
-            self._response_position, size = 0, response.length or 0
+    def _confirm_end(self) -> None:
+        """Raise `IncompleteRead` unless the file ends where the response did.
+
+        Without a stated size, a dropped connection looks like the end. The checksum confirms the end, and so does a
+        second response that stops at the same byte.
+        """
+        is_confirmed = self.digest.hexdigest() == self._expected_digest or self._possible_end == self.position
+        if self.size or not is_confirmed:
+            self._possible_end = self.position
+            raise http.client.IncompleteRead(b"")
+        self.size = self.position
+
+    def _connect(self) -> None:
+        """Get a response that starts at or before `position`, or learn that the file ends there."""
+        try:
+            size = self._request(self.position)
+        except urllib.error.HTTPError as error:
+            if error.code != http.HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:
+                raise
+            stated = re.fullmatch(r"bytes \*/(\d+)", error.headers.get("Content-Range", ""))
+            error.close()
+            self._require_same_file()
+            if self.size or (stated and int(stated[1]) != self.position):
+                raise
+            self.size = self.position
+            return
         if self.size and size and size != self.size:
-            raise Rejected("the file on the server changed during the download")
+            self._response.close()
+            self._require_same_file()
+            raise WrongContent
         self.size = self.size or size
         if self._response_position < self.position:
             self._rereads += 1
             if self._rereads > MAX_REREADS:
                 raise Rejected("the server keeps dropping the connection, and does not support `Range`")
-        return response
 
-    def _build_request(self) -> urllib.request.Request:
+    def _require_same_file(self) -> None:
+        """Read the start of the file again. Only that tells another archive from a maintenance page."""
+        size = self._request(0)
+        self._response.close()
+        if self.size and size and size != self.size:
+            raise Rejected("the file on the server changed during the download")
+
+    def _request(self, start: int) -> int:
+        """Request the file from a byte on. Return its whole size, or 0 if the server states none."""
+        response = urllib.request.urlopen(self._build_request(start), timeout=STALL_TIMEOUT_S)
+        self._response, self._response_position, self._first_block = response, 0, io.BytesIO()
+        size = response.length or 0
+        if response.status == http.HTTPStatus.PARTIAL_CONTENT:
+            part = re.fullmatch(r"bytes (\d+)-\d+/(\d+|\*)", response.headers.get("Content-Range", ""))
+            if not part or int(part[1]) > start:
+                raise WrongContent
+            self._response_position, size = int(part[1]), int(part[2].replace("*", "0"))
+        content_type = response.headers.get_content_type()
+        if not self.position:
+            self._content_type = content_type
+        # Some servers label every file as HTML, so the type alone does not identify a page.
+        if content_type == "text/html" and content_type != self._content_type:
+            raise WrongContent
+        if self._response_position == 0:
+            block = response.read(tarfile.BLOCKSIZE)
+            if not starts_archive(block):
+                raise WrongContent
+            self._first_block = io.BytesIO(block)
+        return size
+
+    def _build_request(self, start: int) -> urllib.request.Request:
         login, _, host = self._url.netloc.rpartition("@")
-        headers = {"User-Agent": "meshlab"} | ({"Range": f"bytes={self.position}-"} if self.position else {})
+        headers = {"User-Agent": "meshlab"} | ({"Range": f"bytes={start}-"} if start else {})
         request = urllib.request.Request(self._url._replace(netloc=host).geturl(), headers=headers)
         if login:
             token = base64.b64encode(urllib.parse.unquote_to_bytes(login if ":" in login else f"{login}:"))
@@ -142,9 +222,21 @@ class Download(io.RawIOBase):
         return request
 
 
-def is_permanent(error: Exception) -> bool:
+def find_decompressor(start: bytes) -> str | None:
+    return next((module for magic, module in DECOMPRESSORS.items() if re.match(magic, start)), None)
+
+
+def starts_archive(block: bytes) -> bool:
+    try:
+        tarfile.TarInfo.frombuf(block, "utf-8", "replace")
+    except tarfile.HeaderError:
+        return find_decompressor(block) is not None
+    return True
+
+
+def is_refusal(error: Exception) -> bool:
     if isinstance(error, urllib.error.HTTPError):
-        return error.code < 500 and error.code not in (408, 429)
+        return error.code < 500 and error.code not in (408, 416, 429)
     cause = getattr(error, "reason", None)
     return isinstance(error, http.client.InvalidURL) or isinstance(cause, ssl.SSLCertVerificationError)
 
@@ -155,8 +247,39 @@ def describe_network_error(error: Exception) -> str:
         return f"HTTP {error.code} {http.client.responses.get(error.code, '')}".strip()
     if isinstance(error, http.client.IncompleteRead):
         return "the connection was dropped"
+    if isinstance(error, WrongContent):
+        return "the response is not the archive (tar, gzip or zstd), and may be a maintenance page"
     cause = error.reason if isinstance(error, urllib.error.URLError) else error
     return getattr(cause, "strerror", None) or type(cause).__name__
+
+
+class StrictHeader(tarfile.TarInfo):
+    """Lets only a block of zeros end an archive. `tarfile` also stops silently at a missing or damaged header."""
+
+    @classmethod
+    def fromtarfile(cls, archive: tarfile.TarFile) -> tarfile.TarInfo:
+        try:
+            return super().fromtarfile(archive)
+        except tarfile.EOFHeaderError:
+            raise
+        except tarfile.HeaderError:
+            raise Rejected(
+                f"the archive is incomplete or corrupt: it has no tar header or end marker at byte {archive.offset}"
+            ) from None
+
+
+def require_only_padding(archive: tarfile.TarFile) -> None:
+    """Read what follows the end marker. A second archive is refused, because a zeroed part of one looks the same."""
+    padding = 0
+    while data := archive.fileobj.read(CHUNK):
+        if any(data):
+            raise Rejected(
+                "the archive has data after its end marker, so it is damaged or consists of several tar files;"
+                " pack the data as one"
+            )
+        padding += len(data)
+        if padding > MAX_PADDING:
+            raise Rejected(f"the archive is incomplete: more than {MAX_PADDING} zeros follow its last file")
 
 
 def resolve_member(staging: Path, name: str) -> Path:
@@ -192,14 +315,14 @@ def unpack(download: Download, staging: Path) -> None:
     start = source.peek(4)
     if download.size > (free := shutil.disk_usage(staging).free):
         raise Rejected(f"the archive has {download.size} bytes, but the volume has only {free} free")
-    for magic, module in DECOMPRESSORS.items():
-        if start.startswith(magic):
-            stream = importlib.import_module(module).open(source)
-    with tarfile.open(fileobj=stream, mode="r|", bufsize=CHUNK // 16) as archive:
+    if module := find_decompressor(start):
+        stream = importlib.import_module(module).open(source)
+    with tarfile.open(fileobj=stream, mode="r|", bufsize=CHUNK // 16, tarinfo=StrictHeader) as archive:
         while member := archive.next():
             unpack_member(archive, member, staging)
             archive.members.clear()  # An archive can have millions.
-    while stream.read(CHUNK) or source.read(CHUNK):
+        require_only_padding(archive)
+    while source.read(CHUNK):
         pass
 
 
@@ -225,7 +348,7 @@ def find_marker(staging: Path, marker: str) -> Path:
 def fetch(url: str, checksum: str, staging: Path) -> None:
     """Unpack the archive into a new folder, and check it."""
     algorithm, _, expected = checksum.lower().partition(":")
-    download = Download(url, algorithm)
+    download = Download(url, algorithm, expected)
     try:
         staging.mkdir()
         unpack(download, staging)

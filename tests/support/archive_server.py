@@ -34,7 +34,8 @@ class ArchiveServer(ThreadingHTTPServer):
     Attributes
     ----------
     faults
-        One for each of the next requests: a status code, or ``drop`` or ``stall`` after half of the answer.
+        One for each of the next requests: a status code, ``drop`` or ``stall`` after half of the answer, or the bytes
+        of a page that is served in place of the content.
     next_content
         What replaces the content after the next request.
     requests
@@ -47,7 +48,8 @@ class ArchiveServer(ThreadingHTTPServer):
         self.content = content
         self.next_content = b""
         self.supports_range = True
-        self.faults: list[int | str] = []
+        self.states_size = True
+        self.faults: list[int | str | bytes] = []
         self.requests: list[tuple[str, dict[str, str]]] = []
         self.closing = threading.Event()
 
@@ -63,12 +65,23 @@ class _Handler(BaseHTTPRequestHandler):
         if isinstance(fault, int):
             self.send_error(fault)
             return
+        if isinstance(fault, bytes):
+            content, fault = fault, ""
         start = int(self.headers.get("Range", "0").strip("bytes=-")) if server.supports_range else 0
         body = content[start:]
-        self.send_response(206 if start else 200)
-        self.send_header("Content-Length", str(len(body)))
-        if start:
-            self.send_header("Content-Range", f"bytes {start}-{len(content) - 1}/{len(content)}")
+        if start and not body:
+            self.send_response(416)
+            self.send_header("Content-Range", f"bytes */{len(content)}")
+        elif start:
+            self.send_response(206)
+            size = len(content) if server.states_size else "*"
+            self.send_header("Content-Range", f"bytes {start}-{len(content) - 1}/{size}")
+        else:
+            self.send_response(200)
+        if server.states_size:
+            self.send_header("Content-Length", str(len(body)))
+        if content.startswith(b"<html>"):
+            self.send_header("Content-Type", "text/html")
         self.end_headers()
         with suppress(ConnectionError):
             self.wfile.write(body[: len(body) // 2] if fault else body)

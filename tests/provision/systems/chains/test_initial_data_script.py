@@ -137,12 +137,58 @@ def test_a_download_continues(pod, server, faults, supports_range):
     assert server.requests[1][1]["Range"] == f"bytes={len(ARCHIVE) // 2}-"
 
 
+@pytest.mark.parametrize("states_size", [True, False])
+@pytest.mark.parametrize("supports_range", [True, False])
+def test_maintenance_keeps_the_progress(pod, server, supports_range, states_size):
+    pages = [b"<html>Back soon", b"<html>" * len(ARCHIVE), b'{"status": "down"}', b"", 403, 404, 503]
+    server.faults = ["drop", *(page for page in pages for _ in range(5))]
+    server.supports_range, server.states_size = supports_range, states_size
+    assert pod.run(server.url) == 0 and pod.read_files() == UNPACKED
+    assert server.requests[-1][1]["Range"] == f"bytes={len(ARCHIVE) // 2}-"
+
+
+@pytest.mark.parametrize("page", [b"<html>", b""])
+def test_a_page_at_the_start_is_not_final(pod, server, page):
+    server.faults = [page] * 5
+    assert pod.run(server.url) == UNAVAILABLE and not list(pod.volume.iterdir())
+    assert pod.run(server.url) == 0 and pod.read_files() == UNPACKED
+
+
+@pytest.mark.parametrize("supports_range", [True, False])
+def test_a_download_of_unknown_size_ends_despite_a_wrong_checksum(pod, server, supports_range):
+    server.supports_range, server.states_size = supports_range, False
+    assert pod.run(server.url, format_checksum(b"")) == REJECTED
+    assert format_checksum(ARCHIVE) in pod.output
+
+
+SECOND_HEADER = PLAIN.index(b"output-directory/database/CURRENT")
+FIRST_MEMBER = PLAIN[:SECOND_HEADER]
+PARTIAL = {
+    "two tar files": PLAIN + build_archive({"output-directory/database/2.sst": b"2"}, mode="w"),
+    "two tgz files": ARCHIVE + build_archive({"output-directory/database/2.sst": b"2"}),
+    "cut between members": FIRST_MEMBER,
+    "cut between gzip members": gzip.compress(FIRST_MEMBER),
+    "cut in a header": PLAIN[: SECOND_HEADER + 99],
+    "cut in a file": PLAIN[:9999],
+    "cut in the gzip trailer": ARCHIVE[:-1],
+    "damaged header": FIRST_MEMBER + b"?" * 512 + bytes(1024),
+    "zeroed header": FIRST_MEMBER + bytes(512) + PLAIN[SECOND_HEADER + 512 :],
+    "preallocated": PLAIN[:9999] + bytes(10**7),
+}
+
+
+@pytest.mark.parametrize("case", PARTIAL)
+def test_partial_data_is_rejected_although_its_checksum_matches(pod, server, case):
+    server.content = PARTIAL[case]
+    assert pod.run(server.url, format_checksum(server.content)) == REJECTED and not pod.read_files()
+
+
 def test_a_server_that_always_drops_and_ignores_range_is_given_up(pod, server):
     server.faults, server.supports_range = ["drop"] * 99, False
     assert pod.run(server.url) == REJECTED and len(server.requests) < 9
 
 
-@pytest.mark.parametrize("table", [TABLE[::-1], TABLE * 2], ids=["same size", "larger"])
+@pytest.mark.parametrize("table", [TABLE[::-1], TABLE * 2, b"1"], ids=["same size", "larger", "smaller"])
 def test_a_file_that_changes_during_the_download_is_rejected(pod, server, table):
     server.content, server.faults = PLAIN, ["drop"]
     server.next_content = build_archive(dict.fromkeys(list(FILES)[:1], table) | {"CURRENT": b"1"}, mode="w")
@@ -150,7 +196,7 @@ def test_a_file_that_changes_during_the_download_is_rejected(pod, server, table)
     assert not pod.read_files()
 
 
-@pytest.mark.parametrize(("faults", "requests"), [([404], 1), (["drop", 403], 2), ([503] * 4, 4)])
+@pytest.mark.parametrize(("faults", "requests"), [([404], 1), (["drop", *[403] * 120], 121), ([503] * 4, 4)])
 def test_an_unavailable_archive_is_tried_again_at_the_next_start(pod, server, faults, requests):
     server.faults = list(faults)
     url = server.url.replace("//", "//user:pass%40word@") + "?signature=$(VOLUME)$$;`id`"
@@ -165,8 +211,8 @@ def test_an_unavailable_archive_is_tried_again_at_the_next_start(pod, server, fa
 
 @pytest.mark.parametrize(
     "content",
-    [ARCHIVE[:-9], ARCHIVE[:999] + b"?" + ARCHIVE[1000:], b"<html>", b"", build_archive(FILES | {"a": b""})],
-    ids=["truncated", "damaged", "a web page", "empty", "another archive"],
+    [ARCHIVE[:-9], ARCHIVE[:999] + b"?" + ARCHIVE[1000:], build_archive(FILES | {"a": b""})],
+    ids=["truncated", "damaged", "another archive"],
 )
 def test_a_corrupt_archive_is_downloaded_once_by_each_pod(pod, server, content):
     server.content = content
