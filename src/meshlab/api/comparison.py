@@ -429,7 +429,11 @@ def _format_status(design: EvaluatedDesign) -> str:
 
 def _format_worst_load(chains: Sequence[ChainSummary]) -> str:
     """Name the chain that a loss affects most. An unknown load ranks just below an overload."""
-    worst = max(chains, key=lambda chain: (chain.serving < 2, chain.load_after_loss or 1.0), default=None)
+    worst = max(
+        (chain for chain in chains if chain.is_main),
+        key=lambda chain: (chain.serving <= chain.needed, chain.load_after_loss or 1.0),
+        default=None,
+    )
     return f"{worst.workload.name}: {worst.format_load()}" if worst else ""
 
 

@@ -8,18 +8,29 @@ from collections.abc import Iterable, Mapping, Sequence
 from meshlab.api.result import format_name_list
 from meshlab.availability.exact.promise import Promise, compute_budget
 from meshlab.availability.exact.services import ServiceAvailability
-from meshlab.model import Topology, Workload
+from meshlab.model import Topology
 from meshlab.model.chains.load import build_chain_load
+from meshlab.model.chains.service import ChainService
 from meshlab.model.chains.serving import count_serving, is_always_overloaded
 
 SMALLEST_SHOWN = 1e-5
 
 
 def list_leading_services(topology: Topology, names: Iterable[str]) -> list[str]:
-    """Return the chains among some services, or all of them if there is no chain."""
+    """Return one name for each chain among some services, or all of them if there is no chain."""
     services = list(names)
-    chains = {workload.name for workload in topology.workloads if workload.is_blockchain}
+    chains = {
+        next(name for name in chain.workload_names if name in services)
+        for chain in _select_chains(topology, services)
+    }
     return [name for name in services if name in chains] or services
+
+
+def _select_chains(topology: Topology, names: Iterable[str]) -> list[ChainService]:
+    services = set(names)
+    return [
+        chain for chain in topology.platform.chain_services if services.intersection(chain.workload_names)
+    ]
 
 
 def format_objective(objective: float) -> str:
@@ -69,8 +80,8 @@ def describe_causes(service: ServiceAvailability, count: int = 1) -> str:
 
 def list_overloaded_chains(topology: Topology, names: Iterable[str]) -> list[str]:
     """Return the chains among some services whose peak overloads them even without a failure."""
-    services = set(names)
-    return [w.name for w in topology.workloads if w.name in services and is_always_overloaded(topology, w)]
+    chains = _select_chains(topology, names)
+    return [chain.main.name for chain in chains if is_always_overloaded(topology, chain.main)]
 
 
 def warn_of_overload(names: Sequence[str]) -> str:
@@ -88,9 +99,9 @@ def list_promise_notes(
         f"{format_objective(objective)} allows {compute_budget(objective) / 60:,.3g} minutes of downtime in a month. "
         "Failures and planned restarts come at random, independent times, and repairs follow the spec's distributions."
     ]
-    chains = [w for w in topology.workloads if w.is_blockchain and w.name in services]
+    chains = _select_chains(topology, services)
     notes += _list_overload_notes(topology, chains)
-    if without_restarts := [chain.name for chain in chains if not chain.planned_restarts]:
+    if without_restarts := [w.name for chain in chains for w in chain.workloads if not w.planned_restarts]:
         notes.append(
             f"No planned restarts are counted for {format_name_list(without_restarts)}. "
             "For monthly upgrades, set `planned-restarts: 12/y`."
@@ -98,20 +109,21 @@ def list_promise_notes(
     return notes
 
 
-def _list_overload_notes(topology: Topology, chains: Sequence[Workload]) -> list[str]:
+def _list_overload_notes(topology: Topology, services: Sequence[ChainService]) -> list[str]:
     """Return the notes on chains that count as up with too few replicas for their peak, or perhaps too few."""
     notes, unknown = [], []
-    for chain in chains:
+    for service in services:
+        chain = service.main
         load = build_chain_load(topology, chain)
         serving = count_serving(topology, chain)
         if is_always_overloaded(topology, chain):
             notes.append(f"{chain.name} counts as up, although {load.describe(serving)}.")
-        elif serving <= chain.min_ready:
+        elif serving <= service.needed:
             continue
         elif not load.is_known:
             unknown.append(chain.name)
-        elif load.is_overloaded(chain.min_ready):
-            needed = next(count for count in range(1, chain.replicas + 1) if not load.is_overloaded(count))
+        elif load.is_overloaded(service.needed):
+            needed = next(count for count in range(1, load.replicas + 1) if not load.is_overloaded(count))
             notes.append(
                 f"{chain.name} counts as up with fewer than {needed} replicas, although its peak overloads them. "
                 f"To count that as downtime, set `min-ready: {needed}`."

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -66,6 +66,15 @@ def list_unready_members(topology: Topology) -> list[tuple[str, str]]:
         for machine in (*workload.not_ready, *workload.not_started)
         if machine in workload.machines
     ]
+
+
+def pool_by_service(topology: Topology, stopped: Mapping[str, Collection[str]]) -> dict[str, list[str]]:
+    """Return the machines on which each service is stopped. A chain gets those of all workloads of its Service."""
+    pooled: dict[str, list[str]] = {}
+    for name, machines in stopped.items():
+        for member in topology.platform.list_service_members(name):
+            pooled.setdefault(member, []).extend(machines)
+    return pooled
 
 
 def with_ready_pods(topology: Topology, names: Collection[str] | None = None) -> Topology:

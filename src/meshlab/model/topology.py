@@ -282,8 +282,15 @@ class Topology:
     def dependencies_of(self, workload: Workload) -> tuple[str, ...]:
         """Return what a workload needs in order to serve: its `needs`, its storage daemons and cluster DNS.
 
-        Its `optional_needs` are left out. Inferred dependencies can form cycles.
+        Its `optional_needs` are left out. Inferred dependencies can form cycles. The workloads of a chain's Service
+        have one state, so each needs what any of them does.
         """
+        if workload.is_blockchain:
+            members = self.platform.get_service(workload).workloads
+            return tuple(dict.fromkeys(name for member in members for name in self._list_needs(member)))
+        return self._list_needs(workload)
+
+    def _list_needs(self, workload: Workload) -> tuple[str, ...]:
         names = dict.fromkeys((*workload.needs, *self.platform.list_implied_dependencies(workload)))
         return tuple(name for name in names if name not in workload.optional_needs)
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model import Topology, Workload
 from meshlab.model.chains.load import FULL, build_chain_load, describe_unknown_loads
-from meshlab.model.chains.serving import count_serving, count_survivors, describe_outages
+from meshlab.model.chains.serving import count_serving, count_survivors, describe_outages, list_members
 from meshlab.model.imported_chains import find_chain_role, list_chains
 from meshlab.planning.capacity.dated_demand import without_planned
 from meshlab.planning.capacity.demand import RESOURCES
@@ -42,6 +42,9 @@ class ChainSummary:
     that the worst single loss leaves: 1.0 is full, and it is infinite if none is left.
     `limit` is what runs out first within `FORECAST_YEARS`.
     `usd_per_month` is a lower bound unless `is_fully_priced`.
+
+    The values are those of the Service that has these `members` and needs `needed` replicas. Only `replicas` and the
+    cost differ between its workloads: the main one has the totals, and each other one its own part.
     """
 
     workload: Workload
@@ -53,6 +56,18 @@ class ChainSummary:
     availability: ServiceAvailability | None
     usd_per_month: float | None
     is_fully_priced: bool
+    members: tuple[Workload, ...]
+    replicas: int
+    needed: int
+
+    @property
+    def service(self) -> str:
+        """The name of the Service's main workload."""
+        return self.members[0].name
+
+    @property
+    def is_main(self) -> bool:
+        return self.workload.name == self.service
 
     @property
     def downtime_min_per_year(self) -> float | None:
@@ -81,19 +96,25 @@ class ChainSummary:
     def format_cells(self) -> tuple[str, ...]:
         """Return the text under each of `HEADINGS`."""
         is_fully_rated = not (self.availability and self.availability.unrated)
-        replicas = self.workload.replicas
         return (
-            str(replicas) if self.serving == replicas else f"✖ {self.serving} of {replicas}",
+            self._format_replicas(),
             self.format_load(),
             self._format_limit(),
             _format_amount(self.downtime_min_per_year, is_fully_rated),
             _format_amount(self.usd_per_month, self.is_fully_priced),
         )
 
+    def _format_replicas(self) -> str:
+        if not self.is_main:
+            return f"{self.replicas}, counted in {self.service}"
+        return str(self.replicas) if self.serving == self.replicas else f"✖ {self.serving} of {self.replicas}"
+
     def format_load(self) -> str:
         """Return the load after a loss as text."""
         if self.serving < 2:
             return "✖ no replica left"
+        if self.serving <= self.needed:
+            return "✖ below min-ready"
         if self.load_after_loss is None:
             return "unknown"
         return f"{'✖ ' if self.is_overloaded_by_a_loss else ''}{100 * self.load_after_loss:,.0f} %"
@@ -120,20 +141,28 @@ def find_first_limits(design: Topology, day: date, growth: float = 1.0) -> dict[
     exhaustions = list_exhaustions(design, day, last_day, growth, with_compute=True)
     limits = {}
     for chain in list_chains(design):
-        machines = {name: position for position, name in enumerate(chain.machines)}
+        members = list_members(design, chain)
+        names = {member.name for member in members}
+        hosts = (name for member in members for name in member.machines)
+        machines = {name: position for position, name in enumerate(hosts)}
         candidates = [
             Limit(item.date, item.subject, item.resource)
             for item in exhaustions
-            if item.date and (chain.name in item.users or item.subject in machines)
+            if item.date and (names.intersection(item.users) or item.subject in machines)
         ]
         load = build_chain_load(design, chain, day, growth=growth)
         if load.is_planned and chain.machines:
-            serving = (count_survivors if load.needs_spare else count_serving)(design, chain)
+            serving = (count_survivors if load.needs_spare else count_serving)(design, chain, day)
             if (days := load.find_overload_day(serving, last_day)) is not None:
                 candidates.append(Limit(day + timedelta(days), chain.name, "request capacity"))
         if candidates:
             limits[chain.name] = min(
-                candidates, key=lambda limit: (limit.date, machines.get(limit.subject, -1))
+                candidates,
+                key=lambda limit: (
+                    limit.date,
+                    machines.get(limit.subject, -1),
+                    limit.subject in names - {chain.name},
+                ),
             )
     return limits
 
@@ -155,8 +184,10 @@ def summarize_chains(
     allocation = allocate_bill(running, PriceSampler(DEFAULT_SAMPLE_COUNT, 0, topology=running))
     summaries = []
     for chain in chains:
-        usd = allocation.nodes[chain.name] + allocation.volumes[chain.name]
-        is_fully_priced = chain.name not in allocation.incomplete
+        members = list_members(running, chain)
+        covered = members if chain.name == members[0].name else (chain,)
+        usd = sum(allocation.nodes[member.name] + allocation.volumes[member.name] for member in covered)
+        is_fully_priced = not any(member.name in allocation.incomplete for member in covered)
         load = build_chain_load(design, chain, day)
         serving = count_serving(running, chain)
         summaries.append(
@@ -170,6 +201,9 @@ def summarize_chains(
                 services.get(chain.name),
                 usd if usd or is_fully_priced else None,
                 is_fully_priced,
+                tuple(members),
+                sum(member.replicas for member in covered),
+                running.platform.get_group(chain).min_ready,
             )
         )
     return tuple(summaries)
@@ -185,7 +219,8 @@ def _solve_availability(topology: Topology, chains: Iterable[Workload]) -> dict[
 def list_replica_outages(design: Topology, day: date) -> list[str]:
     """Return why replicas do not serve on `day`, for each chain that has such replicas."""
     running = without_planned(design, day)
-    return [text for chain in list_chains(running) if (text := describe_outages(running, chain))]
+    texts = (describe_outages(running, chain) for chain in list_chains(running))
+    return list(dict.fromkeys(filter(None, texts)))
 
 
 def _describe_missing_role(chain: Workload) -> str:

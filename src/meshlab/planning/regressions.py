@@ -123,16 +123,20 @@ def _is_new(finding: Finding, before: DesignResults, after: DesignResults) -> bo
     ======================================================  ===  ==========================================
 
     A spare worker that gets its first replica counts as added, so that using it is no worse than buying another.
+    Likewise, a warning in the base that names a chain counts as naming the workloads that are added to its Service.
     """
     old, new = _list_as_severe(finding, before), _list_as_severe(finding, after)
     if finding.severity == "info" or finding in old:
         return False
     if not old:
         return True
+    known = {name for other in old for name in other.components}
     exempt = set()
     if finding.severity == "warning":
         exempt = _find_added_machines(before.topology, after.topology).intersection(finding.components)
-    if set(finding.components).difference(exempt, *(other.components for other in old)):
+        members = {member for name in known for member in after.topology.platform.list_service_members(name)}
+        known.update(member for member in members if member not in before.topology)
+    if set(finding.components).difference(exempt, known):
         return True
     if exempt:
         return False
@@ -223,12 +227,20 @@ def _check_capacity(before: DesignResults | None, after: DesignResults) -> Itera
         elif fit.unknown and old and not old.unknown:
             unknown[name] = f"{name} can no longer be checked: {fit.unknown}"
     for name, end in after.end_dates.items():
-        old_end = before.end_dates.get(name) if before else None
+        old_end = _find_old_end(name, before, after) if before else None
         if end < (old_end or date.max) and (before or end == after.day):
             outcome = "is short today" if end == after.day else f"runs out on {end}"
             earlier[name] = f"{name} {outcome}" + (f", previously {old_end}" if old_end else "")
     for name in short | earlier | unknown:
         yield short.get(name) or earlier.get(name) or unknown[name]
+
+
+def _find_old_end(name: str, before: DesignResults, after: DesignResults) -> date | None:
+    """Return when a resource runs out in the base. A workload that joins a Service is compared with that Service."""
+    resource, _, subject = name.rpartition(" of ")
+    if subject not in before.topology and (old := _find_old_name(subject, before, after)):
+        return before.end_dates.get(f"{resource} of {old}")
+    return before.end_dates.get(name)
 
 
 def list_slower_links(before: DesignResults, after: DesignResults) -> list[str]:
@@ -240,8 +252,14 @@ def list_slower_links(before: DesignResults, after: DesignResults) -> list[str]:
 def list_compared_services(before: DesignResults | None, after: DesignResults) -> list[str]:
     """Return the services whose downtime is summed: the workloads of both designs, or else their internal services."""
     names = [name for name in list_summed_services(after.topology) if name in after.services]
-    shared = [name for name in names if before is None or name in before.services]
+    shared = [old for name in names if (old := _find_old_name(name, before, after))] if before else names
     return [name for name in shared if name in after.workloads] or shared
+
+
+def _find_old_name(name: str, before: DesignResults, after: DesignResults) -> str:
+    """Return a name under which both designs have a service, even if a chain has a new main workload; or ""."""
+    members = after.topology.platform.list_service_members(name)
+    return next((member for member in members if member in before.services), "")
 
 
 def _describe_downtime(results: DesignResults, names: Sequence[str]) -> str:
@@ -297,8 +315,10 @@ def _check_downtime(before: DesignResults | None, after: DesignResults) -> Itera
                 f" list only {workload.replicas}"
             )
     outweighed = list_outweighed(before, after)
+    reported: set[str] = set()
     for name in _find_increases(before, after):
-        if name not in outweighed:
+        if name not in outweighed and name not in reported:
+            reported.update(after.topology.platform.list_service_members(name))
             yield describe_increase(name, before, after)
     for name, service in after.services.items():
         if name not in before.services or before.services[name].unknown:

@@ -305,6 +305,7 @@ def check_single_replica_local_disk(topology: Topology) -> Iterator[Finding]:
         if (
             not has_local_volume
             or len(workload.bound) != 1
+            or (workload.is_blockchain and topology.platform.get_service(workload).replica_count > 1)
             or workload.role == "vault"
             or workload.controller in ("daemonset", "job")
         ):

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
+from meshlab.model.components import Workload
 from meshlab.model.constraints import DisruptionBudget
 from meshlab.model.health.serving import HealthyCluster
 from meshlab.model.messages.sanitize import format_count
@@ -21,7 +22,7 @@ from meshlab.review.interface import Finding, is_specified, join_names, review_r
 def check_budget_allows_outage(topology: Topology) -> Iterator[Finding]:
     """Flag disruption budgets that keep fewer pods than the workload needs to serve."""
     for workload in topology.all_workloads:
-        budget = workload.budget
+        budget = topology.platform.get_budget(workload)
         group = topology.platform.get_group(workload)
         if workload.name != group.name or len(topology.platform.list_budget_members(workload)) != len(
             group.members
@@ -30,6 +31,7 @@ def check_budget_allows_outage(topology: Topology) -> Iterator[Finding]:
         replicas = group.replicas
         required_pods = max(group.min_ready, topology.pods_needed(workload))
         if budget and replicas - budget.count_allowed_evictions(replicas) < required_pods < replicas:
+            owner = _find_budget_owner(group.members)
             yield Finding(
                 "budget-allows-outage",
                 "warning",
@@ -38,9 +40,19 @@ def check_budget_allows_outage(topology: Topology) -> Iterator[Finding]:
                 f"{budget.count_allowed_evictions(replicas)} of {replicas} "
                 f"pods, but it needs {required_pods} to serve",
                 "Draining several nodes at once can stop the workload without violating its budget.",
-                f"workloads {workload.name}: disruption-budget, replicas {replicas}",
+                f"workloads {owner.name}: disruption-budget, replicas {replicas}",
                 f"Replace the budget's limit with `min-available: {required_pods}`.",
             )
+
+
+def _find_budget_owner(members: Sequence[Workload]) -> Workload:
+    """Return the workload that states a shared budget. In a chain's Service, the strictest statement counts."""
+    if not members[0].is_designed_chain:
+        return members[0]
+    replicas = sum(len(member.machines) for member in members)
+    return max(
+        members, key=lambda w: w.disruption_budget.count_desired_pods(replicas) if w.disruption_budget else -1
+    )
 
 
 def _suggest_drain_fix(budget: DisruptionBudget, replicas: int, running: int) -> str:
@@ -59,12 +71,12 @@ def check_budget_blocks_drain(topology: Topology) -> Iterator[Finding]:
     from meshlab.model.scheduling import place
 
     for workload in topology.all_workloads:
-        budget = workload.budget
+        budget = topology.platform.get_budget(workload)
         # Only a stated budget can be relaxed. That of a chain blocks a drain only while a replica is down.
         if not (budget and workload.disruption_budget) or workload.controller in ("daemonset", "static"):
             continue
         members = topology.platform.list_budget_members(workload)
-        if workload is not members[0]:
+        if workload is not _find_budget_owner(members):
             continue
         replicas = sum(len(member.bound) for member in members)
         running = sum(place(topology).running(member.name) for member in members)

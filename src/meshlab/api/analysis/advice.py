@@ -57,10 +57,14 @@ class RecoveryOptions(Result):
         self.fixes, self.groups = advise_on_condition(condition, topology)
         self.contacts = find_responders(condition, topology, self.groups)
         self.workloads = advise_workloads(topology, condition.down)
-        self.last_replicas = {
-            chain.name: chain.nodes[0]
+        self._needed_replicas = {
+            chain.name: chain.nodes
             for chain in compute_chain_states(topology, condition.down)
-            if len(chain.nodes) == 1 < chain.replicas
+            if 0 < len(chain.nodes) < chain.replicas
+            and len(chain.nodes) <= topology.platform.get_service(chain.name).needed
+        }
+        self.last_replicas = {
+            name: nodes[0] for name, nodes in self._needed_replicas.items() if len(nodes) == 1
         }
 
     @property
@@ -84,11 +88,15 @@ class RecoveryOptions(Result):
         return (*notes, *map(str, self.workloads), *self.format_chain_warnings())
 
     def format_chain_warnings(self) -> list[str]:
-        """Return a warning for each of the `last_replicas`."""
-        return [
-            f"Do not reboot or drain {machine}: it runs the last ready replica of {chain}."
-            for chain, machine in self.last_replicas.items()
-        ]
+        """Return a warning for each chain that has lost a replica and has no spare left."""
+        warnings = []
+        for chain, machines in self._needed_replicas.items():
+            if chain in self.last_replicas:
+                reason = f"it runs the last ready replica of {chain}"
+            else:
+                reason = f"{chain} needs all its ready replicas for `min-ready`"
+            warnings.append(f"Do not reboot or drain {' or '.join(machines)}: {reason}.")
+        return warnings
 
     def to_frame(self) -> pd.DataFrame:
         """Return the recovery actions of each Raft group, safest first."""

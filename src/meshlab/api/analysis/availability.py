@@ -18,6 +18,7 @@ from meshlab.availability.exact.services import (
 from meshlab.availability.trees.chain_recovery import list_needed_chains
 from meshlab.availability.trees.restarts import is_restart
 from meshlab.model import Topology
+from meshlab.model.assumptions.platform_notes import list_shared_services
 from meshlab.model.assumptions.scope import (
     PARTIAL_RESULT,
     compute_scope,
@@ -120,13 +121,15 @@ class Availability(Result):
     @property
     def model_notes(self) -> Sequence[str]:
         """The notes on missing rates, failover and coverage: ``notes`` in ``meshlab availability --json``."""
-        return (
+        notes = (
+            *list_shared_services(self._topology),
             *availability_notes(self.services),
             *(failover_assumptions(self._topology) if self.includes_applications else self.coverage.notes),
             *self.coverage.not_ready_notes("assumed to be repaired"),
             *list_omissions(self._topology, "availability"),
             *self._list_chain_notes(),
         )
+        return tuple(dict.fromkeys(notes))
 
     def _list_chain_notes(self) -> list[str]:
         chains = [chain for name in self.services for chain in list_needed_chains(self._topology, name)]

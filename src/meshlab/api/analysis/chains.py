@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 from meshlab.api.result import Result, build_frame, format_name_list
 from meshlab.model import Topology
+from meshlab.model.assumptions.platform_notes import list_shared_services
 from meshlab.model.assumptions.scope import compute_scope
-from meshlab.planning.capacity.dated_demand import list_planned
+from meshlab.planning.capacity.dated_demand import list_planned, without_planned
 from meshlab.planning.chains import HEADINGS, list_replica_outages, list_unknown_inputs, summarize_chains
 
 if TYPE_CHECKING:
@@ -33,11 +34,13 @@ class Chains(Result):
     def title(self) -> str:
         if not self._rows:
             return "The cluster runs no blockchain node"
-        redundant = [row for row in self._rows if row.serving > 1 and not row.is_overloaded]
+        services = [row for row in self._rows if row.is_main]
+        redundant = [row for row in services if row.serving > row.needed and not row.is_overloaded]
         problems = {
-            "No replica serves": [row for row in self._rows if not row.serving],
-            "Even without a loss, the peak overloads": [row for row in self._rows if row.is_overloaded],
-            "One loss stops": [row for row in self._rows if row.serving == 1],
+            "No replica serves": [row for row in services if not row.serving],
+            "Too few replicas serve": [row for row in services if 0 < row.serving < row.needed],
+            "Even without a loss, the peak overloads": [row for row in services if row.is_overloaded],
+            "One loss stops": [row for row in services if row.serving == row.needed],
             "One loss overloads": [row for row in redundant if row.is_overloaded_by_a_loss],
             "The load after a loss is unknown for": [row for row in redundant if row.load_after_loss is None],
         }
@@ -52,6 +55,7 @@ class Chains(Result):
     def notes(self) -> Sequence[str]:
         planned = [workload for workload in list_planned(self._design, self._day) if workload.is_blockchain]
         return (
+            *list_shared_services(without_planned(self._design, self._day)),
             *(f"{text}." for text in list_replica_outages(self._design, self._day)),
             *(f"{text}." for text in list_unknown_inputs(self._design, self._rows)),
             *(f"{chain.name} is left out until it starts on {chain.starts}." for chain in planned),
@@ -64,11 +68,14 @@ class Chains(Result):
 
         ``load_after_loss`` is 1.0 at full load, and infinite if a chain with requests has no other replica.
         ``limited_by`` runs out first, on the date ``runs_out``; that is missing if nothing does within 20 years.
+
+        If workloads share a Service, the column ``service`` names its main workload. That row includes the replicas
+        and the cost of the others.
         """
         rows = (
             (
                 row.workload.name,
-                row.workload.replicas,
+                row.replicas,
                 row.load_after_loss,
                 row.limit and row.limit.date,
                 row.downtime_min_per_year,
@@ -86,7 +93,10 @@ class Chains(Result):
             "usd_per_month": float,
             "limited_by": str,
         }
-        return build_frame(rows, columns)
+        frame = build_frame(rows, columns)
+        if not all(row.is_main for row in self._rows):
+            frame["service"] = [row.service for row in self._rows]
+        return frame
 
     def _display_frame(self) -> pd.DataFrame:
         rows = ((row.workload.name, *row.format_cells()) for row in self._rows)

@@ -19,7 +19,7 @@ from meshlab.model.dependencies.edges import (
     list_dependency_notes,
     without_inferred_needs,
 )
-from meshlab.model.failover import failover_assumptions
+from meshlab.model.failover import failover_assumptions, pool_by_service
 from meshlab.model.health.serving import NO_SERVICES
 from meshlab.model.network.internet import list_uplink_assumptions
 from meshlab.model.omissions import list_omissions
@@ -160,6 +160,7 @@ class SteadyState(Result):
             f"The peak load of {state.name} is {state.load:.0%} of what its serving replicas can take."
             for state in self._workloads
             if state.load is not None and state.state is State.DEGRADED
+            if self._topology.platform.get_group(state.name).name == state.name
         ]
 
     def _describe_unknown_loads(self) -> list[str]:
@@ -175,7 +176,8 @@ class SteadyState(Result):
         """Return each workload's ready and rescheduled pods, and why the others are not replaced.
 
         ``interrupted`` means that it serves again only after the eviction delay. If the load of a chain is known, the
-        column ``load`` has that of its ready replicas at the peak, where 1.0 is full.
+        column ``load`` has that of its ready replicas at the peak, where 1.0 is full. The main workload of a
+        chain's Service counts the pods of all its workloads.
 
         Examples
         --------
@@ -223,7 +225,7 @@ class SteadyState(Result):
         tolerated_failures = tolerance(self._topology, self.down)
         tolerated_failures |= {
             name: tolerance(self._topology, (*self.down, *stopped_machines))[name]
-            for name, stopped_machines in self.stopped.items()
+            for name, stopped_machines in pool_by_service(self._topology, self.stopped).items()
         }
         rows = (
             (name, str(state), state.serving, tolerated_failures[name] or 0)

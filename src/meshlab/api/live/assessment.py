@@ -154,7 +154,9 @@ class Assessment:
         return health.state, health.reason
 
     def _assess_workload(self, workload: Workload) -> HealthReading:
-        pods = self.inventory.get_pods(workload)
+        """Return the state of Vault's pods, or of a chain's whole Service."""
+        group = self.inventory.topology.platform.get_group(workload)
+        pods = list(dict.fromkeys(pod for member in group.members for pod in self.inventory.get_pods(member)))
         if not pods:
             no_pods_reason = (
                 f"no pod has the label {APP_LABEL}={workload.role} or a known {workload.role} image"
@@ -162,7 +164,11 @@ class Assessment:
             return HealthReading(
                 UNKNOWN, "kubernetes", self.inventory.explain_unread("Pod") or no_pods_reason
             )
-        return self._assess_replicas(pods, workload.replicas)
+        desired_count = sum(member.replicas for member in group.members)
+        reading = self._assess_replicas(pods, desired_count, group.chain.needed if group.chain else 1)
+        if others := [member.name for member in group.members if member.name != workload.name]:
+            return reading._replace(detail=f"{reading.detail}; shares a Service with {', '.join(others)}")
+        return reading
 
     def _assess_application(self, application: Workload) -> HealthReading:
         pod_set = self.inventory.applications.matches.get(application.name)

@@ -12,6 +12,7 @@ from meshlab.api.live.addresses import get_addresses, get_aws_regions
 from meshlab.api.live.applications import ApplicationMatcher
 from meshlab.importers.configs.kubernetes.controllers import PodSet
 from meshlab.importers.configs.kubernetes.software import detect_profile
+from meshlab.live.chains import get_pinned_machine
 from meshlab.live.clients import SYSTEMS
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
@@ -114,13 +115,17 @@ class Inventory:
         if namespace := workload.labels and workload.namespace:  # imported, so its namespace is known
             pods = [pod for pod in pods if pod.namespace == namespace]
         if sum(other.role == workload.role for other in self.topology.workloads) > 1:
-            pods = [pod for pod in pods if self.find_pod_host(pod) in workload.machines]
+            pods = [pod for pod in pods if self._find_assigned_machine(pod) in workload.machines]
         names = _get_app_names(workload)
         if labelled_pods := [pod for pod in pods if as_string(pod.labels.get(APP_LABEL)) in names]:
             return labelled_pods
         if pod_set := self.applications.matches.get(workload.name):
             return pod_set.pods
         return [pod for pod in pods if detect_profile(as_mapping(pod.get("spec")))[0] == workload.role]
+
+    def _find_assigned_machine(self, pod: Record) -> str:
+        """Return the machine that a pod runs on, or that it is pinned to and waits for."""
+        return self.find_pod_host(pod) or self.find_machine(get_pinned_machine(as_mapping(pod.get("spec"))))
 
     def find_instances(self, machine: Machine) -> list[Record] | None:
         """Return the EC2 instances that could be this machine; None if they could not be looked up.

@@ -78,12 +78,23 @@ class _FormulaBuilder(Conditions[Formula]):
     def pods_ready(self, workload: Workload, count: int) -> Formula:
         if workload.planned_restarts:
             replicas = [
-                (host, self.can_serve(workload, host)) for host in replica_hosts(self.topology, workload)
+                (workload, host, self.can_serve(workload, host))
+                for host in replica_hosts(self.topology, workload)
             ]
-            return self._share(ready_despite_restarts(workload, count, replicas))
+            return self._share(ready_despite_restarts(count, replicas))
         if workload.is_managed:  # Its pods are never rescheduled.
             return super().pods_ready(workload, count)
         return self._rescheduling.pods_ready(workload, count)
+
+    def members_ready(self, group: ServingGroup, count: int) -> Formula:
+        if not group.chain:
+            return super().members_ready(group, count)
+        replicas = [
+            (member, host, self.all_of([self.works(member), self.can_serve(member, host)]))
+            for member in group.members
+            for host in replica_hosts(self.topology, member)
+        ]
+        return self._share(ready_despite_restarts(count, replicas))
 
     def promotion_time_passed(self, machine: str, group: ServingGroup) -> Formula:
         fallible_domains = (

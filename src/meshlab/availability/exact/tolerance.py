@@ -76,7 +76,10 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
     cache: dict[Formula, float] = {_ALWAYS: math.inf, _NEVER: 0}
     direct_cut_sizes = {}
     for name, formula in formulas.items():
-        unready = {machine: False for service, machine in list_unready_members(topology) if service == name}
+        members = topology.platform.list_service_members(name)
+        unready = {
+            machine: False for service, machine in list_unready_members(topology) if service in members
+        }
         direct_cut_sizes[name] = _find_min_cut_size(_restrict(formula, known_states | unready), cache)
     failures = PermanentFailures(topology, failed_components, [])
     group_cut_sizes: dict[str, int] = {}

@@ -77,11 +77,14 @@ def compute_mean_recovery(outage: ReplicaOutage) -> float:
 
 
 def list_needed_chains(topology: Topology, service: str) -> list[Workload]:
-    """Return the blockchain workloads among a service and its dependencies."""
+    """Return the blockchain workloads among a service and its dependencies, with the others of their Services."""
     workload = topology[service]
     if not isinstance(workload, Workload) or not any(w.is_blockchain for w in topology.workloads):
         return []
-    names = dict.fromkeys([service, *(name for _, name in list_dependency_edges(topology, workload))])
+    needed = [service, *(name for _, name in list_dependency_edges(topology, workload))]
+    names = dict.fromkeys(
+        member for name in needed for member in topology.platform.list_service_members(name)
+    )
     return [part for name in names if isinstance(part := topology[name], Workload) and part.is_blockchain]
 
 

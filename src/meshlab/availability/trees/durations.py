@@ -10,7 +10,7 @@ import numpy as np
 
 from meshlab.availability.trees.chain_recovery import ReplicaOutage, collect_outages
 from meshlab.availability.trees.delays import collect_delays
-from meshlab.availability.trees.restarts import iter_restarts
+from meshlab.availability.trees.restarts import count_consecutive_restarts, iter_restarts
 from meshlab.model import Distribution
 
 if TYPE_CHECKING:
@@ -51,9 +51,9 @@ class EventDurations:
     def __init__(self, topology: Topology) -> None:
         self._topology = topology
         self._delays = collect_delays(topology)
-        # Without a spare, a chain is down for its replicas' restarts in a row. Each event has a share of that outage.
+        # Each of several consecutive restarts has a share of their one outage.
         self._restarts = {
-            event: _sample_outage(outage, chain.replicas if chain.min_ready >= chain.replicas else 1)
+            event: _sample_outage(outage, count_consecutive_restarts(topology, chain))
             for event, chain, outage in iter_restarts(topology)
         }
         self._repairs = {c.name: c.reliability.repair for c in topology if c.reliability}

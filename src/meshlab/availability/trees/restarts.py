@@ -1,7 +1,7 @@
 """Model the planned restarts of blockchain nodes as basic events of a fault tree.
 
 "X planned restart (C)" means that the replica of chain C on machine X is restarting or catching up afterwards.
-Replicas restart one at a time, so a formula never lets two of these events add up to an outage.
+The replicas of a Service restart one at a time, so a formula never lets two of these events add up to an outage.
 """
 
 from __future__ import annotations
@@ -49,12 +49,26 @@ def collect_restarts(topology: Topology) -> dict[str, Reliability]:
     }
 
 
-def ready_despite_restarts(chain: Workload, count: int, replicas: Sequence[tuple[str, Formula]]) -> Formula:
-    """Return the condition that `count` replicas are ready. `replicas` pairs machines with their conditions.
+def count_consecutive_restarts(topology: Topology, chain: Workload) -> int:
+    """Return how many restarts make one outage. Without a spare, a Service is down for all of them in a row."""
+    service = topology.platform.get_service(chain)
+    if service.needed < sum(member.replicas for member in service.workloads):
+        return 1
+    return sum(member.replicas for member in service.workloads if member.planned_restarts)
+
+
+def ready_despite_restarts(count: int, replicas: Sequence[tuple[Workload, str, Formula]]) -> Formula:
+    """Return the condition that `count` replicas are ready, given the workload, machine and condition of each.
 
     Either there is a spare replica, or none of those that are needed is restarting.
     """
-    ready = (all_of([condition, Works(restart_event(machine, chain))]) for machine, condition in replicas)
+    conditions = [condition for _, _, condition in replicas]
+    if not any(chain.planned_restarts for chain, _, _ in replicas):
+        return at_least(count, conditions)
+    ready = (
+        all_of([condition, Works(restart_event(machine, chain))]) if chain.planned_restarts else condition
+        for chain, machine, condition in replicas
+    )
     if count >= len(replicas):
         return at_least(count, ready)
-    return any_of([at_least(count + 1, (condition for _, condition in replicas)), at_least(count, ready)])
+    return any_of([at_least(count + 1, conditions), at_least(count, ready)])

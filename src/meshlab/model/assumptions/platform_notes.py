@@ -27,7 +27,8 @@ def list_platform_notes(topology: Topology) -> list[str]:
                 profile = platform.registry.find_driver(volume.driver)
                 subject = f"{profile.name if profile else volume.driver or volume.type} volumes"
                 names_by_note.setdefault((subject, text), {})[workload.name] = None
-    notes = [
+    notes = list_shared_services(topology)
+    notes += [
         f"For {join_truncated(names)} ({subject}): {text}."
         for (subject, text), names in names_by_note.items()
         if text
@@ -36,6 +37,24 @@ def list_platform_notes(topology: Topology) -> list[str]:
         notes.append(f"Fail-closed webhooks block new pods while these are down: {join_truncated(servers)}.")
     if topology.applications:
         notes += [f"Admission webhooks: {reason}." for reason in compute_scope(topology).reasons(ADMISSION)]
+    return notes
+
+
+def list_shared_services(topology: Topology) -> list[str]:
+    """Return a note for each chain's Service that has several workloads, with the request limit that it assumes."""
+    notes = []
+    for service in topology.platform.chain_services:
+        if len(service.workloads) == 1:
+            continue
+        note = (
+            f"These workloads share a Service: {join_truncated(service.workload_names)}. "
+            f"The results for {service.main.name} cover all its replicas."
+        )
+        limits = {workload.max_requests_per_second for workload in service.workloads}
+        if len(limits) > 1:
+            lowest = min(filter(None, limits))
+            note += f" Each is assumed to have the lowest stated `max-requests-per-second`, {lowest:,.0f}."
+        notes.append(note)
     return notes
 
 

@@ -3,6 +3,9 @@
 Requests are spread evenly over the replicas that serve, so those of a lost, stale or restarting replica move to the
 others. A "load" of 1.0 means that these are full. A replica's limit is stated, or follows from measured CPU use:
 the daily low is what following the chain needs, and the rest serves requests.
+
+The load is that of a Service. The requests to its workloads add up. Each replica gets the same share of them, so the
+lowest limit among the workloads applies to all.
 """
 
 from __future__ import annotations
@@ -46,7 +49,7 @@ class Ramp(NamedTuple):
 
 @dataclass(frozen=True)
 class ChainLoad:
-    """The peak demand on one chain, from a day on. An amount of 0 is unknown.
+    """The peak demand on the Service of `workload`, its main one, from `day` on. An amount of 0 is unknown.
 
     Attributes
     ----------
@@ -69,6 +72,8 @@ class ChainLoad:
     steps: tuple[tuple[int, float], ...] = ()
     start_day: int = 0
     peak_cores: float = 0.0
+    replicas: int = 1
+    day: date | None = None
 
     @property
     def is_known(self) -> bool:
@@ -78,7 +83,7 @@ class ChainLoad:
     @property
     def needs_spare(self) -> bool:
         """Whether N+1 covers the requests. CPU measurements alone do not ask for a second replica."""
-        return self.is_known and (self.workload.replicas > 1 or bool(self.rate.level and self.limit))
+        return self.is_known and (self.replicas > 1 or bool(self.rate.level and self.limit))
 
     @property
     def is_planned(self) -> bool:
@@ -154,46 +159,67 @@ def build_chain_load(
     quantile: float = 0.5,
     growth: float = 1.0,
 ) -> ChainLoad:
-    """Return a chain's demand from `day` (default: today) on.
+    """Return the demand on a chain's Service from `day` (default: today) on.
 
     Growth rates are taken at `quantile` of their distributions, and multiplied by `growth`.
     """
     if not workload.is_blockchain:
         return ChainLoad(workload)
     day = day or today()
-    machine_cores = (topology.machine(name).cores for name in workload.machines)
-    cores = get_pod_limit(workload, "cores") or min(machine_cores, default=0)
-    series = _list_cpu_series(topology, workload) if cores and topology.inputs.measurements else []
+    service = topology.platform.get_service(workload)
+    members = service.workloads
+    cores = min(_get_cores(topology, member) for member in members)
+    limit = min(filter(None, (member.max_requests_per_second for member in members)), default=0.0)
+    series = _list_cpu_series(topology, members) if cores and topology.inputs.measurements else []
     serving, following = _split_cpu_use(series, day, quantile)
-    rate, relative_growth = workload.requests_per_second, 0.0
-    if workload.max_requests_per_second or serving.level or topology.inputs.tables:
+    rate, relative_growth = sum(member.requests_per_second for member in members), 0.0
+    if limit or serving.level or topology.inputs.tables:
         # A stored design may have lost its tables. `ChainShortages` reports that, and capacity plans raise it.
         with suppress(InputError):
-            rate, relative_growth = _read_rate(topology, workload, day, quantile)
+            measured, relative_growth = _read_total_rate(topology, members, day, quantile)
+            rate = max(rate, measured)
     steps = (
         (_count_days(day, step.at), step.scale)
         for step in topology.demand
-        if step.scale > 1 and (not step.workloads or {workload.name, workload.part_of} & set(step.workloads))
+        if step.scale > 1 and (not step.workloads or set(service.workload_names) & set(step.workloads))
     )
     return ChainLoad(
-        workload,
+        service.main,
         Ramp(rate, growth * rate * relative_growth),
-        workload.max_requests_per_second,
+        limit,
         Ramp(serving.level, growth * max(serving.daily_growth, serving.level * relative_growth)),
         Ramp(following.level, growth * following.daily_growth),
         cores,
         tuple(steps),
-        _count_days(day, workload.starts),
+        min(_count_days(day, member.starts) for member in members),
         sum(measurement.trend.level for measurement in series),
+        sum(member.replicas for member in members),
+        day,
     )
+
+
+def _get_cores(topology: Topology, workload: Workload) -> float:
+    """Return the cores that one replica may use; 0 if that is unknown."""
+    machine_cores = (topology.machine(name).cores for name in workload.machines)
+    return get_pod_limit(workload, "cores") or min(machine_cores, default=0)
 
 
 def _count_days(day: date, iso_date: str) -> int:
     return max((date.fromisoformat(iso_date) - day).days, 0) if iso_date else 0
 
 
+def _read_total_rate(
+    topology: Topology, members: Sequence[Workload], day: date, quantile: float
+) -> tuple[float, float]:
+    """Return `_read_rate` for a Service. Growth is weighted by the measured rates, or else is the fastest."""
+    rates = [_read_rate(topology, member, day, quantile) for member in members]
+    if total := sum(rate for rate, _ in rates):
+        return total, sum(rate / total * growth for rate, growth in rates)
+    return 0.0, max(growth for _, growth in rates)
+
+
 def _read_rate(topology: Topology, workload: Workload, day: date, quantile: float) -> tuple[float, float]:
-    """Return the larger of the stated and the measured peak rate, and its daily growth as a fraction."""
+    """Return the measured peak rate, and its daily growth as a fraction."""
     table = load_growth_table(topology)
     selector = RowSelector(workload.name, workload.role)
     relative_growth = sum(
@@ -210,7 +236,7 @@ def _read_rate(topology: Topology, workload: Workload, day: date, quantile: floa
         row.mid * (1 + relative_growth * max((day - (row.day or day)).days, 0))
         for _, row in RowSelector(workload.name).select_rows(table, "requests")
     )
-    return max(workload.requests_per_second, measured), relative_growth
+    return measured, relative_growth
 
 
 def _split_cpu_use(series: Sequence[Measurement], day: date, quantile: float) -> tuple[Ramp, Ramp]:
@@ -233,8 +259,22 @@ def _split_cpu_use(series: Sequence[Measurement], day: date, quantile: float) ->
     )
 
 
-def _list_cpu_series(topology: Topology, workload: Workload) -> list[Measurement]:
-    """Return the chain's own series, or those of its nodes if it has them to itself. Each must span a day."""
+def _list_cpu_series(topology: Topology, members: Sequence[Workload]) -> list[Measurement]:
+    """Return the series of a Service. None is used if one is missing, because the total would be too low."""
+    series = []
+    for member in members:
+        found = _find_cpu_series(topology, member)
+        if found is None:
+            return []
+        series += found
+    return series
+
+
+def _find_cpu_series(topology: Topology, workload: Workload) -> list[Measurement] | None:
+    """Return the workload's own series, or those of its nodes if it has them to itself. Each must span a day.
+
+    A machine that was added after the measurement needs no series.
+    """
     from meshlab.model.scheduling import place
 
     series = {m.subject: m for m in topology.inputs.measurements if m.resource == "cores" and m.measured_pods}
@@ -243,10 +283,10 @@ def _list_cpu_series(topology: Topology, workload: Workload) -> list[Measurement
     measured_machines = frozenset().union(*{m.spec_machines for m in series.values()})
     machines = [name for name in dict.fromkeys(workload.machines) if name in measured_machines]
     if not all(name in series and topology.machine(name).role == "worker" for name in machines):
-        return []
+        return None
     neighbours = {name for machine in machines for name in place(topology).pods_on(machine)} - {workload.name}
     if any(topology.workload(name).controller not in ("daemonset", "static") for name in neighbours):
-        return []
+        return None
     return [series[name] for name in machines]
 
 
@@ -259,7 +299,8 @@ def describe_unknown_loads(loads: Sequence[ChainLoad], *, only_limits: bool = Fa
         not only_limits and any(not load.rate.level for load in unknown)
     )
     keys += ["`max-requests-per-second` to one replica's limit"] * any(not load.limit for load in unknown)
+    names = dict.fromkeys(load.workload.name for load in unknown)
     return (
-        f"The request capacity of {join_truncated([load.workload.name for load in unknown])} is unknown: set "
+        f"The request capacity of {join_truncated(names)} is unknown: set "
         f"{' and '.join(keys)} (to measure {'them' if len(keys) > 1 else 'it'}, see docs/chains.md#request-capacity)"
     )

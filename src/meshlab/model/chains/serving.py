@@ -1,9 +1,14 @@
-"""The replicas of a chain that serve while nothing has failed, and how many of them the worst loss leaves."""
+"""The replicas of a chain that serve while nothing has failed, and how many of them the worst loss leaves.
+
+Each public function answers for the whole Service of the workload that it is given. With a `day`, it leaves out the
+workloads that join the Service later.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from datetime import date
 
 from meshlab.model.chains.load import build_chain_load
 from meshlab.model.components.workload import Workload
@@ -12,6 +17,17 @@ from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.network.reachability import cannot_join_cluster
 from meshlab.model.scheduling.redundancy import DOMAINS, group_by_domain
 from meshlab.model.topology import Topology
+
+
+def list_members(topology: Topology, workload: Workload, day: date | None = None) -> Sequence[Workload]:
+    """Return the workloads of a chain's Service. If none has started by `day`, those that start first."""
+    if not workload.is_blockchain:  # It was imported as an application.
+        return (workload,)
+    members = topology.platform.get_service(workload).workloads
+    if day is None:
+        return members
+    last_start = max(day.isoformat(), min(member.starts for member in members))
+    return [member for member in members if member.starts <= last_start]
 
 
 def _find_outages(topology: Topology, workload: Workload) -> dict[int, str]:
@@ -31,19 +47,23 @@ def _find_outages(topology: Topology, workload: Workload) -> dict[int, str]:
     return outages
 
 
-def count_serving(topology: Topology, workload: Workload) -> int:
+def count_serving(topology: Topology, workload: Workload, day: date | None = None) -> int:
     """Return how many replicas serve while nothing has failed."""
-    return workload.replicas - len(_find_outages(topology, workload))
+    members = list_members(topology, workload, day)
+    return sum(member.replicas - len(_find_outages(topology, member)) for member in members)
 
 
-def list_loaded_machines(topology: Topology, workload: Workload) -> list[str]:
+def list_loaded_machines(topology: Topology, workload: Workload, day: date | None = None) -> list[str]:
     """Return the machine of each replica that takes a share of the requests in a capacity plan.
 
     These are the replicas that serve. If none does, the chain needs a repair first, so all of them are counted.
     """
-    outages = _find_outages(topology, workload)
-    serving = [name for pod, name in enumerate(workload.bound) if name and pod not in outages]
-    return serving or [name for name in workload.bound if name]
+    members = list_members(topology, workload, day)
+    serving = []
+    for member in members:
+        outages = _find_outages(topology, member)
+        serving += [name for pod, name in enumerate(member.bound) if name and pod not in outages]
+    return serving or [name for member in members for name in member.bound if name]
 
 
 def find_worst_loss(
@@ -67,9 +87,11 @@ def find_worst_loss(
     return worst
 
 
-def count_survivors(topology: Topology, workload: Workload) -> int:
+def count_survivors(topology: Topology, workload: Workload, day: date | None = None) -> int:
     """Return how many replicas serve after the worst single loss."""
-    return find_worst_loss(topology, workload)[0] if count_serving(topology, workload) > 1 else 0
+    if count_serving(topology, workload, day) < 2:
+        return 0
+    return find_worst_loss(topology, workload, machines=list_loaded_machines(topology, workload, day))[0]
 
 
 def is_always_overloaded(topology: Topology, workload: Workload) -> bool:
@@ -81,7 +103,12 @@ def is_always_overloaded(topology: Topology, workload: Workload) -> bool:
 
 def describe_outages(topology: Topology, workload: Workload) -> str:
     """Return which replicas do not serve, and why; empty if all do."""
-    if not (outages := _find_outages(topology, workload)):
+    members = list_members(topology, workload)
+    reasons = [
+        f"the one on {member.bound[pod]} {why}"
+        for member in members
+        for pod, why in _find_outages(topology, member).items()
+    ]
+    if not reasons:
         return ""
-    reasons = join_truncated([f"the one on {workload.bound[pod]} {why}" for pod, why in outages.items()], 3)
-    return f"Not counted as serving replicas of {workload.name}: {reasons}. See `meshlab review`"
+    return f"Not counted as serving replicas of {members[0].name}: {join_truncated(reasons, 3)}. See `meshlab review`"

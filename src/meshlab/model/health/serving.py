@@ -106,6 +106,16 @@ class Conditions(ABC, Generic[T]):
         hosts = replica_hosts(self.topology, workload)
         return self.at_least(count, (self.can_serve(workload, host) for host in hosts))
 
+    def members_ready(self, group: ServingGroup, count: int) -> T:
+        """At least `count` pods are ready among those members of a group that have not failed."""
+        # A member with n ready pods meets n of these conditions.
+        ready_pods = (
+            self.all_of([self.works(member), self.pods_ready(member, pods)])
+            for member in group.members
+            for pods in range(1, min(count, len(self.nodes_of(member))) + 1)
+        )
+        return self.at_least(count, ready_pods)
+
     def initial_nodes_of(self, workload: Workload) -> Sequence[str]:
         """The machine of each pod before any failure; an empty string for a Pending pod."""
         return self.nodes_of(workload)
@@ -398,13 +408,7 @@ def group_ready(conditions: Conditions[T], group: ServingGroup) -> T:
     if len(group.members) == 1:
         [workload] = group.members
         return conditions.all_of([conditions.works(workload), conditions.pods_ready(workload, required)])
-    # A member with n ready pods meets n of these conditions.
-    ready_pods = (
-        conditions.all_of([conditions.works(member), conditions.pods_ready(member, count)])
-        for member, pods in zip(group.members, pod_counts, strict=True)
-        for count in range(1, min(required, pods) + 1)
-    )
-    return conditions.at_least(required, ready_pods)
+    return conditions.members_ready(group, required)
 
 
 def leader_available(conditions: Conditions[T], group: ServingGroup) -> T:

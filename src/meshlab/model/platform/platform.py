@@ -169,6 +169,11 @@ class Platform:
         """Return the Service of a chain workload."""
         return self._service_by_workload[workload if isinstance(workload, str) else workload.name]
 
+    def list_service_members(self, name: str) -> tuple[str, ...]:
+        """Return the workloads of a chain's Service, the main one first. Any other component is alone."""
+        service = self._service_by_workload.get(name)
+        return service.workload_names if service else (name,)
+
     def find_groups(self, profile: str) -> Sequence[ServingGroup]:
         """Return the groups that run the software of a profile, without those scaled to zero."""
         return self._running_groups.get(profile, ())

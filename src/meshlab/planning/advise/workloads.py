@@ -76,7 +76,8 @@ def compute_chain_states(topology: Topology, down: Iterable[str]) -> list[Worklo
 
 
 def _list_chains(topology: Topology) -> set[str]:
-    return {workload.name for workload in topology.workloads if workload.is_blockchain and workload.machines}
+    """Return the main workload of each Service. Its state covers the replicas of the others."""
+    return {service.main.name for service in topology.platform.chain_services if service.machines}
 
 
 def _group_by_cause(states: list[WorkloadState], remedies: dict[str, str]) -> Iterator[WorkloadAdvice]:

@@ -151,7 +151,8 @@ class ClusterDemand:
         """Add the chains whose remaining replicas are too few today, as in `find_worst_loss`."""
         for load in (load for load in self.chain_loads if load.needs_spare):
             serving = sum(
-                name not in loss.machines for name in list_loaded_machines(self.design, load.workload)
+                name not in loss.machines
+                for name in list_loaded_machines(self.design, load.workload, self.day)
             )
             if (serving or loss.domain == "node") and load.is_overloaded(serving):
                 loss = replace(loss, overloaded=(*loss.overloaded, f"replicas of {load.workload.name}"))

@@ -10,6 +10,7 @@ from datetime import date, timedelta
 import numpy as np
 
 from meshlab.model import Topology
+from meshlab.model.assumptions.platform_notes import list_shared_services
 from meshlab.model.chains.load import describe_unknown_loads
 from meshlab.model.components import is_specified
 from meshlab.model.hardware.disks import find_volume_disk
@@ -208,7 +209,8 @@ def _merge(first: Exhaustion, second: Exhaustion) -> Exhaustion:
 
 
 def _iter_request_omissions(demand: ClusterDemand) -> Iterator[str]:
-    """Name the chains whose request capacity is unknown, or rests on their CPU use."""
+    """Name the chains whose request capacity is shared, is unknown, or rests on their CPU use."""
+    yield from (note.removesuffix(".") for note in list_shared_services(demand.design))
     if unknown := describe_unknown_loads(demand.chain_loads):
         yield unknown
     if names := [

@@ -31,10 +31,10 @@ class Overload:
 def iter_chain_loads(
     design: Topology, day: Date, quantile: float = 0.5, growth: float = 1.0
 ) -> Iterator[ChainLoad]:
-    """Yield the demand on each blockchain workload that has machines."""
-    for workload in design.workloads:
-        if workload.is_blockchain and workload.machines:
-            yield build_chain_load(design, workload, day, quantile, growth)
+    """Yield the demand on each chain's Service that has machines."""
+    for service in design.platform.chain_services if design.workloads else ():
+        if service.machines:
+            yield build_chain_load(design, service.main, day, quantile, growth)
 
 
 def find_planned_loss(
@@ -45,7 +45,7 @@ def find_planned_loss(
     The replicas are on `machines`, by default those of `list_loaded_machines`.
     """
     workload = design.workload(load.workload.name)
-    machines = machines or list_loaded_machines(design, workload)
+    machines = machines or list_loaded_machines(design, workload, load.day)
     if load.needs_spare:
         return find_worst_loss(design, workload, domains, machines)
     return len(machines), "", ""
@@ -57,7 +57,8 @@ def describe_possible_overloads(
     """Return a warning for each chain of unknown load whose whole measured CPU use would not fit after a loss."""
     warnings = {}
     for load in (load for load in loads if load.peak_cores and not load.is_known):
-        serving, kind, lost = find_worst_loss(design, load.workload, domains)
+        machines = list_loaded_machines(design, load.workload, load.day)
+        serving, kind, lost = find_worst_loss(design, load.workload, domains, machines)
         if lost and serving and load.peak_cores / serving > load.cores * FULL:
             warnings[load.workload.name] = (
                 f"if {kind} {lost} is lost, a remaining replica of {load.workload.name} may need up to "

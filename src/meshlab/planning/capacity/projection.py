@@ -124,7 +124,12 @@ class _HeadroomBuilder:
         self._growing_workloads = {
             entry.workload for entry in (*growth.requests, *growth.pod_use) if entry.basis
         } | {name for node in self._fitted_nodes for name in demand.placement.pods_on(node)}
-        self._growing_chains = {load.workload.name for load in demand.chain_loads if load.grows}
+        self._growing_chains = {
+            name
+            for load in demand.chain_loads
+            if load.grows
+            for name in demand.design.platform.list_service_members(load.workload.name)
+        }
         self._growing_workloads |= demand.dated.workloads | self._growing_chains
         self._overloads = list_overloads(demand.design, demand.day, last_day, demand.growth_factor, domains)
         self._load_warnings = list(
@@ -291,7 +296,9 @@ class _HeadroomBuilder:
         """End a pool on the day on which a chain that runs in it is overloaded, unless it ends earlier."""
         design = self._demand.design
         overloads = [
-            o for o in self._overloads if set(design.workload(o.workload).machines) & set(pool.machines)
+            o
+            for o in self._overloads
+            if set(design.platform.get_service(o.workload).machines) & set(pool.machines)
         ]
         if not overloads:
             return pool

@@ -16,7 +16,7 @@ from functools import cache, partial
 from meshlab.model import Firewall, InputError, Machine, Topology, Workload
 from meshlab.model.chains.load import ChainLoad
 from meshlab.model.chains.replicas import get_pod_limit
-from meshlab.model.chains.serving import list_loaded_machines
+from meshlab.model.chains.serving import list_loaded_machines, list_members
 from meshlab.model.scheduling import place
 from meshlab.model.scheduling.redundancy import DOMAINS
 from meshlab.planning.capacity.chain_machines import find_smallest_size
@@ -78,7 +78,7 @@ class ReplicaSearch:
         design = fix.apply_to_machines(self._demand.design)
         plans = []
         for change in (WorkerChange(), *self._list_larger_pods(load, start, fix, serving, first_day)):
-            cores = max((upgrade.size for upgrade in change.upgrades), default=load.cores)
+            cores = min((upgrade.size for upgrade in change.upgrades), default=load.cores)
             replicas = self._add_replicas(replace(load, cores=cores), change.apply_to_machines(design))
             if replicas is not None:
                 plans.append((((first_day, change),) if change != WorkerChange() else ()) + replicas)
@@ -97,34 +97,37 @@ class ReplicaSearch:
         self, load: ChainLoad, start: Topology, fix: WorkerChange, serving: int, first_day: int
     ) -> list[WorkerChange]:
         """Return the higher CPU limit that today's servers allow, and the smallest servers that need no replica."""
-        workload = load.workload
         if not (load.serving_cores.level and serving):
             return []
         needed = float(math.ceil(load.get_needed_cores(serving, self._last_day)))
         if needed <= load.cores:
             return []
-        names = tuple(dict.fromkeys(workload.machines))
+        members = [w for w in list_members(start, load.workload) if get_pod_limit(w, "cores") < needed]
+        names = tuple(dict.fromkeys(name for member in members for name in member.machines))
         resizes = [WorkerChange()]
-        if _get_spare_cores(start, workload) < needed:
+        if _get_spare_cores(start, members) < needed:
             for size in workers.list_cpu_sizes([start.machine(name) for name in names]):
                 try:
                     resized = workers.with_worker_size(start, size, names)
                 except InputError:  # the size does not exist, or a host is too small
                     continue
-                if _get_spare_cores(resized, workload) >= needed:
+                if _get_spare_cores(resized, members) >= needed:
                     resizes.append(WorkerChange(size, names))
                     break
         needed_by = self._demand.day + timedelta(first_day)
         planned = max(
-            (upgrade.size for upgrade in fix.upgrades if _is_cpu_limit(upgrade, workload.name)), default=0
+            (u.size for u in fix.upgrades for member in members if _is_cpu_limit(u, member.name)), default=0
         )
         changes = []
         for resize in resizes:
-            cores = min(max(needed, planned), _get_spare_cores(resize.apply_to_machines(start), workload))
-            limit = Upgrade("limit", workload.name, "cores", cores, needed_by, resources=("cores",))
-            change = replace(resize, upgrades=(limit,))
-            is_higher = cores > load.cores or not get_pod_limit(workload, "cores")
-            if is_higher and self._keeps_n_plus_one(fix.followed_by(change), names):
+            cores = min(max(needed, planned), _get_spare_cores(resize.apply_to_machines(start), members))
+            limits = tuple(
+                Upgrade("limit", member.name, "cores", cores, needed_by, resources=("cores",))
+                for member in members
+                if cores > get_pod_limit(member, "cores") or not get_pod_limit(member, "cores")
+            )
+            change = replace(resize, upgrades=limits)
+            if limits and self._keeps_n_plus_one(fix.followed_by(change), names):
                 changes.append(change)
         return changes
 
@@ -141,12 +144,11 @@ class ReplicaSearch:
         if load.is_overloaded(MAX_REPLICAS, self._last_day):
             return None
         parts: list[tuple[int, WorkerChange]] = []
-        name = load.workload.name
+        members = list_members(design, load.workload, load.day)
         # The new replicas may outgrow an uplink, which `_with_links` enlarges. So only today's outages count.
-        machines = list_loaded_machines(design, design.workload(name))
+        machines = list_loaded_machines(design, load.workload, load.day)
         templates = set(machines)
-        out_of_service = set(design.workload(name).machines) - templates
-        choose_size = cache(partial(self._choose_size, design, design.workload(name)))
+        choose_size = cache(partial(self._choose_size, design))
         while (
             days := load.find_overload_day(
                 find_planned_loss(design, load, machines=machines)[0], self._last_day
@@ -154,15 +156,15 @@ class ReplicaSearch:
         ) is not None:
             if len(parts) == MAX_REPLICAS:
                 return None
-            smallest, cheapest = choose_size(_choose_template(design, machines, templates))
+            template = _choose_template(design, machines, templates)
+            workload = _choose_workload(members, template)
+            smallest, cheapest = choose_size(workload, template)
             spare = self._find_spare(design, smallest)
-            change = WorkerChange(replicas=(NewReplica(name, spare or cheapest, is_bought=not spare),))
+            change = WorkerChange(
+                replicas=(NewReplica(workload.name, spare or cheapest, is_bought=not spare),)
+            )
             design = change.apply_to_machines(design)
-            machines = [
-                machine
-                for machine in design.workload(name).bound
-                if machine and machine not in out_of_service
-            ]
+            machines.append(design.workload(workload.name).machines[-1])
             parts.append((days, change))
         return tuple(parts)
 
@@ -231,6 +233,16 @@ def _choose_template(design: Topology, names: Sequence[str], templates: set[str]
     ).name
 
 
+def _choose_workload(members: Sequence[Workload], template: str) -> Workload:
+    """Return the workload for a replica on a copy of a machine: the main one, unless its pods may not fit there."""
+    main = members[0]
+    owner = next(member for member in members if template in member.machines)
+    is_larger = any(
+        getattr(main, resource) > getattr(owner, resource) for resource in (*RESOURCES, "storage")
+    )
+    return owner if is_larger else main
+
+
 def _is_cpu_limit(upgrade: Upgrade, workload: str) -> bool:
     return (upgrade.kind, upgrade.subject, upgrade.part) == ("limit", workload, "cores")
 
@@ -246,14 +258,15 @@ def _without_lower_limits(fix: WorkerChange, parts: DatedChanges) -> WorkerChang
     return replace(fix, upgrades=tuple(upgrades))
 
 
-def _get_spare_cores(design: Topology, workload: Workload) -> float:
-    """Return the whole cores that each pod of a workload can request beside the other pods on its machine."""
+def _get_spare_cores(design: Topology, workloads: Sequence[Workload]) -> float:
+    """Return the whole cores that each pod of some workloads can request beside the other pods on its machine."""
     placement = place(design)
     spare = min(
-        (placement.allocatable(name)["cores"] - placement.requested(name)["cores"]) / count
+        workload.cores + (placement.allocatable(name)["cores"] - placement.requested(name)["cores"]) / count
+        for workload in workloads
         for name, count in Counter(workload.machines).items()
     )
-    return float(math.floor(workload.cores + spare)) if math.isfinite(spare) else 0.0
+    return float(math.floor(spare)) if math.isfinite(spare) else 0.0
 
 
 def _can_replace(design: Topology, worker: Machine, template: Machine) -> bool:

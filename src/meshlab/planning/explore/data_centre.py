@@ -52,10 +52,16 @@ def is_valid_replica_count(value: str) -> bool:
 
 
 def with_blockchain_replicas(topology: Topology, value: str) -> Topology:
-    """Set the replica count of each blockchain node, adding a copy of its first machine for each new replica."""
+    """Set the replica count of each chain's Service, adding a copy of its first machine for each new replica.
+
+    Only the main workload changes, and it keeps at least one replica.
+    """
     variant = topology
-    replica_count = int(value)
     for workload in list_blockchain_workloads(topology):
+        main, *others = topology.platform.get_group(workload).members
+        if workload.name != main.name:
+            continue
+        replica_count = max(1, int(value) - sum(other.replicas for other in others))
         machine_names = list(workload.machines[:replica_count])
         for _ in range(replica_count - len(machine_names)):
             template = variant.machine(workload.machines[0])

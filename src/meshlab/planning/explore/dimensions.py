@@ -50,7 +50,7 @@ def _with_zone_spread(topology: Topology, value: str) -> Topology:
 
 def _get_blockchain_replicas(topology: Topology) -> str | None:
     nodes = data_centre.list_blockchain_workloads(topology)
-    return str(max(w.replicas for w in nodes)) if nodes else None
+    return str(max(topology.platform.get_group(w).replicas for w in nodes)) if nodes else None
 
 
 def _get_switch_layout(topology: Topology) -> str | None:

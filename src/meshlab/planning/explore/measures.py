@@ -41,7 +41,7 @@ def list_summed_services(topology: Topology) -> tuple[str, ...]:
     """
     repeated_names = {
         workload.name
-        for workload in topology.applications
+        for workload in topology.all_workloads
         if topology.platform.get_group(workload).name != workload.name
     }
     return tuple(name for name in topology.service_names if name not in repeated_names)

@@ -121,7 +121,9 @@ class Sizing:
     @property
     def _unserved_chains(self) -> list[str]:
         """The chains that are overloaded within the horizon, and that no order helps."""
-        served = {name for _, change in self.request_changes for name in _list_chains(change)}
+        served = {
+            name for _, change in self.request_changes for name in _list_chains(self.demand.design, change)
+        }
         return [
             item.workload for item in self.headroom.overloads if item.date and item.workload not in served
         ]
@@ -365,11 +367,12 @@ def size_pools(
     )
 
 
-def _list_chains(change: WorkerChange) -> set[str]:
-    """Return the chains that get replicas or a higher limit."""
-    return {replica.workload for replica in change.replicas} | {
+def _list_chains(design: Topology, change: WorkerChange) -> set[str]:
+    """Return the workloads of the Services that get replicas or a higher limit."""
+    names = [replica.workload for replica in change.replicas] + [
         upgrade.subject for upgrade in change.upgrades
-    }
+    ]
+    return {member for name in names for member in design.platform.list_service_members(name)}
 
 
 def _advise_on_requests(
@@ -378,7 +381,7 @@ def _advise_on_requests(
     """Put the changes for a pool's overloaded chains before its other advice."""
     machines = set(pool.headroom.machines)
     chains = {workload.name for workload in design.workloads if machines.intersection(workload.machines)}
-    parts = [change for _, change in changes if chains & _list_chains(change)]
+    parts = [change for _, change in changes if chains & _list_chains(design, change)]
     if not parts:
         return pool
     [change] = price_changes(design, [WorkerChange().followed_by(*parts)], sampler)

@@ -155,7 +155,8 @@ class Upgrade:
         phrases = [f"replace the disk {self.part} of {self.subject} with {self.size / 1e12:g} TB{rating}"]
         phrases += ["on an instance type that has it"] if machine.instance_type else []
         phrases += [
-            f"{'one replica at a time, ' if workload.replicas > 1 else ''}then {workload.name} resyncs "
+            f"{'one replica at a time, ' if topology.platform.get_service(workload).replica_count > 1 else ''}"
+            f"then {workload.name} resyncs "
             f"for {estimate_recovery(topology, workload, self.subject).describe_resync()}"
             for workload in topology.workloads
             if workload.is_blockchain
@@ -238,13 +239,13 @@ def _get_disk_room(topology: Topology, machine: Machine, workload: Workload, vol
 
 
 def _stagger_resyncs(topology: Topology, upgrades: Sequence[Upgrade], day: date) -> tuple[Upgrade, ...]:
-    """Bring disks forward, so that each replica of a blockchain node is in sync before the next one stops."""
+    """Bring disks forward, so that each replica of a chain's Service is in sync before the next one stops."""
     staggered = list(upgrades)
-    for workload in (w for w in topology.workloads if w.is_blockchain and w.replicas > 1):
-        seconds = estimate_recovery(topology, workload).resync.quantile(0.95)
+    for service in (s for s in topology.platform.chain_services if s.replica_count > 1):
+        seconds = max(estimate_recovery(topology, w).resync.quantile(0.95) for w in service.workloads)
         latest = date.max
         for index, upgrade in reversed(list(enumerate(staggered))):
-            if upgrade.kind == "disk" and upgrade.subject in workload.machines:
+            if upgrade.kind == "disk" and upgrade.subject in service.machines:
                 staggered[index] = replace(upgrade, needed_by=max(min(upgrade.needed_by, latest), day))
                 latest = staggered[index].needed_by - timedelta(math.ceil(seconds / 86_400))
     return tuple(sorted(staggered, key=lambda upgrade: upgrade.needed_by))

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.model import MeshlabError, RaftGroup, Service, Topology, Workload
+from meshlab.model.assumptions.platform_notes import list_shared_services
 from meshlab.model.chains.load import FULL, ChainLoad, build_chain_load, describe_unknown_loads
 from meshlab.model.health.serving import kubernetes_api
 from meshlab.planning.latency.notes import describe_unknown_cores
@@ -103,9 +104,11 @@ def trace_vault_write(trace: RequestTrace) -> None:
 def trace_chain_rpc(trace: RequestTrace, only: str = "") -> None:
     """A pod on a worker queries a blockchain node. The requests are spread over the nodes of one or all chains."""
     topology = trace.topology
-    chains = [w for w in topology.workloads if not w.group and w.machines and only in ("", w.name)]
+    services = topology.platform.chain_services
+    chains = [s.main for s in services if s.machines and only in ("", *s.workload_names)]
     if not chains:
         raise NoSuchRequest("the topology has no chain nodes")
+    trace.notes += list_shared_services(topology)
     nodes: list[Replica] = []
     for chain in chains:
         is_available = trace.state.is_available(chain.name)

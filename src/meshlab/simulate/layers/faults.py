@@ -255,9 +255,9 @@ def _build_disk_outages(
     for machine, at, duration_s in fault_effects.disks:
         if duration_s == FOREVER:
             blockchain_nodes = (
-                workload.name
-                for workload in topology.workloads
-                if workload.is_blockchain and machine in workload.machines
+                service.main.name
+                for service in topology.platform.chain_services
+                if machine in service.machines
             )
             stream = streams.get(f"{next(blockchain_nodes, machine)}/disk")
             duration_s = float(parameters.distribution("disk.replace").sample(stream))

@@ -76,7 +76,8 @@ class PodNetwork:
         topology = self.infrastructure.topology
         component = topology[name]
         times: set[float] = set()
-        machines = set(serving_machines(topology, component))
+        members = topology.platform.list_service_members(name)
+        machines = {machine for member in members for machine in serving_machines(topology, topology[member])}
         # The pod layer does not simulate Vault and the chains, whose pods never move.
         if self.groups and isinstance(component, Workload) and not component.is_managed:
             group = topology.platform.get_group(component)

@@ -14,6 +14,7 @@ restarts it, and a restart would not help.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from meshlab.model.chains.load import build_chain_load
@@ -29,6 +30,7 @@ from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import union_tracks
 
 if TYPE_CHECKING:
+    from meshlab.model.chains.service import ChainService
     from meshlab.model.components import Workload
     from meshlab.model.topology import Topology
     from meshlab.parameters import Parameters
@@ -51,14 +53,19 @@ def simulate_blockchain_nodes(
     horizon: float,
     events: list[Event] | None = None,
 ) -> list[Interval]:
-    """Return the state intervals of all blockchain workloads. Manual snapshot restores are added to `events`."""
+    """Return the state intervals of all blockchain workloads. Each has those of its Service.
+
+    Manual snapshot restores are added to `events`.
+    """
     intervals: list[Interval] = []
-    for workload in topology.workloads:
-        if workload.is_blockchain:
-            states = _simulate_chain(
-                workload, topology, parameters, faults, control_plane, streams, horizon, events
-            )
-            intervals += _apply_halts(workload, states, faults, horizon)
+    for service in topology.platform.chain_services:
+        states = _simulate_chain(
+            service, topology, parameters, faults, control_plane, streams, horizon, events
+        )
+        states = _apply_halts(service.main, states, faults, horizon)
+        intervals += states
+        for name in service.workload_names[1:]:
+            intervals += [replace(interval, component=name) for interval in states]
     return intervals
 
 
@@ -93,7 +100,7 @@ def _apply_halts(
 
 
 def _simulate_chain(
-    workload: Workload,
+    service: ChainService,
     topology: Topology,
     parameters: Parameters,
     faults: FaultTracks,
@@ -102,15 +109,17 @@ def _simulate_chain(
     horizon: float,
     events: list[Event] | None,
 ) -> list[Interval]:
-    """Combine the replicas' states. A workload is degraded if it is overloaded, or lacks some but has `min_ready`."""
+    """Combine the replicas' states. A Service is degraded if it is overloaded, or lacks some but has enough."""
+    workload = service.main
     replica_builders = [
         simulate_chain_replica(
-            workload, machine, topology, parameters, faults, control_plane, streams, horizon, events
+            member, machine, topology, parameters, faults, control_plane, streams, horizon, events
         )
-        for machine in workload.machines[: workload.replicas]
+        for member in service.workloads
+        for machine in member.machines[: member.replicas]
     ]
     load = build_chain_load(topology, workload)
-    if len(replica_builders) == 1 and not load.is_overloaded(1):
+    if len(replica_builders) == len(service.workloads) == 1 and not load.is_overloaded(1):
         return replica_builders[0].build(horizon)
     histories = [builder.build(horizon) for builder in replica_builders]
     workload_builder: IntervalBuilder | None = None
@@ -125,7 +134,7 @@ def _simulate_chain(
             else State.UP
         )
         if serving_intervals and len(serving_intervals) < len(replica_intervals):
-            state = State.DEGRADED if len(serving_intervals) >= workload.min_ready else worst_interval.state
+            state = State.DEGRADED if len(serving_intervals) >= service.needed else worst_interval.state
         cause = worst_interval.cause
         is_overloaded = state.serving and load.is_overloaded(len(serving_intervals))
         if is_overloaded:
@@ -168,7 +177,8 @@ def simulate_chain_replica(
         builder.set_state(start, State.DOWN, cause)
         if end == FOREVER:
             break
-        rng = streams.get(f"{workload.name}/{machine}")
+        # A replica draws the same times whichever workload of the Service it belongs to.
+        rng = streams.get(f"{topology.platform.get_group(workload).name}/{machine}")
         next_outage = outages[index + 1][0] if index + 1 < len(outages) else FOREVER
         rewind_s = sum(seconds for at, seconds in faults.rewound.get(workload.name, ()) if start <= at <= end)
         result = sync.recover(start, end, recovery, rewind_s, next_outage, rng)
@@ -217,7 +227,7 @@ def _list_outages(
         restarted_at = faults.find_kubelet_up_time(machine, compute_container_restart(start, end, parameters))
         spans.append((start, restarted_at, cause, "warm"))
     spans += [(*window, "warm") for window in faults.get_evictions(workload.name, machine)]
-    stream = f"{workload.name}/disk"
+    stream = f"{topology.platform.get_group(workload).name}/disk"
     if workload.volume == "local":
         spans += [(*window, "empty") for window in faults.no_disk.get(machine, ())]
     for deleted_at, evicted_at in control_plane.evictions.get(machine, ()):

@@ -16,7 +16,7 @@ from meshlab.model.assumptions.scope import NODE_STATES, NODES, compute_scope
 from meshlab.model.chains.load import FULL, build_chain_load
 from meshlab.model.components import Component, LoadBalancer, RaftGroup, Workload
 from meshlab.model.dependencies.paths import Instance
-from meshlab.model.failover import Failover, list_unready_members
+from meshlab.model.failover import Failover, list_unready_members, pool_by_service
 from meshlab.model.health.serving import (
     BooleanConditions,
     control_plane_available,
@@ -56,6 +56,7 @@ class WorkloadState:
     `model.platform.pod_replacement.REASONS`, ``pending``, ``dependency``, ``storage``, ``no-leader``, ``other-pods``,
     ``not-ready``, ``no-internet``, ``too-slow``, ``overloaded``, ``failed`` or empty; `detail` describes it.
     The state is that of the workload's `ServingGroup`. `load` is the peak load of a chain's ready replicas, if known.
+    The main workload of a chain's Service also has the pods and the cause of the others.
     """
 
     name: str
@@ -136,7 +137,7 @@ def _evaluate_with_stopped(
     topology = failures.topology
     states = _evaluate_services(failures)
     applications = {workload.name for workload in topology.applications}
-    for name, machines in stopped.items():
+    for name, machines in pool_by_service(topology, stopped).items():
         if name not in applications:
             states[name] = compute_steady_state(topology, (*down, *machines))[name]
     return states
@@ -202,20 +203,22 @@ def _evaluate_workloads(failures: PermanentFailures) -> tuple[WorkloadState, ...
     states = []
     for workload in workloads:
         name = workload.name
-        ready_nodes = failures.get_ready_nodes(workload)
+        # Each pod's workload, and its machine before and after the failures.
+        pods = [
+            (member, *nodes)
+            for member in _list_covered_workloads(topology, workload)
+            for nodes in zip(
+                failures.get_initial_nodes(member), failures.get_ready_nodes(member), strict=True
+            )
+        ]
         dependencies = [dependency for _, dependency in list_dependency_edges(topology, workload)]
         states.append(
             WorkloadState(
                 name,
                 _to_state(available[name], failures.is_degraded(workload)),
-                len(ready_nodes),
-                tuple(filter(None, ready_nodes)) if failures.works(workload) else (),
-                sum(
-                    node not in ("", initial_node)
-                    for node, initial_node in zip(
-                        ready_nodes, failures.get_initial_nodes(workload), strict=True
-                    )
-                ),
+                len(pods),
+                tuple(node for member, _, node in pods if node and failures.works(member)),
+                sum(node not in ("", initial_node) for _, initial_node, node in pods),
                 available[name]
                 and any(
                     service in interrupted or not before_failover.is_connected(service)
@@ -226,6 +229,12 @@ def _evaluate_workloads(failures: PermanentFailures) -> tuple[WorkloadState, ...
             )
         )
     return tuple(states)
+
+
+def _list_covered_workloads(topology: Topology, workload: Workload) -> Sequence[Workload]:
+    """Return the workloads whose pods a `WorkloadState` counts."""
+    group = topology.platform.get_group(workload)
+    return group.members if group.chain and group.name == workload.name else (workload,)
 
 
 def _is_interrupted(failures: PermanentFailures, group: ServingGroup) -> bool:
@@ -282,7 +291,9 @@ def _list_service_workloads(topology: Topology) -> list[Workload]:
 def _explain_with_load(
     failures: PermanentFailures, workload: Workload, available: dict[str, bool]
 ) -> tuple[str, str]:
-    cause, detail = _explain_workload(failures, workload, available)
+    members = _list_covered_workloads(failures.topology, workload)
+    causes = [_explain_workload(failures, member, available) for member in members]
+    cause, detail = next((pair for pair in causes if pair[0] != "other-pods"), causes[0])
     if not (available[workload.name] and failures.is_overloaded(workload)):
         return cause, detail
     overload = build_chain_load(failures.topology, workload).describe(failures.count_serving(workload))
@@ -293,9 +304,10 @@ def _explain_workload(
     failures: PermanentFailures, workload: Workload, available: dict[str, bool]
 ) -> tuple[str, str]:
     topology = failures.topology
-    if not failures.works(workload):
-        return "failed", "the workload itself has failed"
     group = topology.platform.get_group(workload)
+    if not failures.works(workload):
+        is_shared = group.chain and len(group.members) > 1
+        return "failed", f"the workload {workload.name if is_shared else 'itself'} has failed"
     if not available[workload.name] and group_ready(failures, group):
         if not leader_available(failures, group):
             blocker = (
@@ -499,8 +511,12 @@ class PermanentFailures(BooleanConditions):
         )
 
     def count_serving(self, workload: Workload) -> int:
-        stopped = self.unready_pods.get(workload.name, ())
-        return sum(bool(node) and node not in stopped for node in self.get_ready_nodes(workload))
+        """Return how many replicas of a chain's Service serve."""
+        return sum(
+            bool(node) and node not in self.unready_pods.get(member.name, ())
+            for member in filter(self.works, self.topology.platform.get_group(workload).members)
+            for node in self.get_ready_nodes(member)
+        )
 
     def get_load(self, workload: Workload) -> float | None:
         """Return the peak load of a chain's serving replicas; None if it is unknown, or if none serves."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from meshlab.model import Workload
 from meshlab.planning.chains import HEADINGS, ChainSummary
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters import availability, capacity, cost, redundancy
@@ -17,14 +18,7 @@ def build_table(results: Answers, sources: Sources) -> Table | None:
 
 
 def _format_chain(chain: ChainSummary, results: Answers, sources: Sources) -> Row:
-    workload = chain.workload
-    values = {
-        "replicas": workload.replicas,
-        "requests-per-second": workload.requests_per_second,
-        "max-requests-per-second": workload.max_requests_per_second,
-    }
-    text = ", ".join(f"{key} {value:g}" for key, value in values.items() if value)
-    stated = sources.basis("chains", sources.cite_spec(f"workloads, {workload.name}", text))
+    stated = sources.basis("chains", *(_cite_workload(member, sources) for member in chain.members))
     bases = (
         stated,
         stated,
@@ -32,7 +26,17 @@ def _format_chain(chain: ChainSummary, results: Answers, sources: Sources) -> Ro
         availability.get_service_basis(chain.availability, sources) if chain.availability else stated,
         sources.basis("chains", *cost.get_total_basis(results, sources).sources),
     )
-    return (workload.name,), *map(numbered, chain.format_cells(), bases)
+    return (chain.workload.name,), *map(numbered, chain.format_cells(), bases)
+
+
+def _cite_workload(workload: Workload, sources: Sources) -> str:
+    values = {
+        "replicas": workload.replicas,
+        "requests-per-second": workload.requests_per_second,
+        "max-requests-per-second": workload.max_requests_per_second,
+    }
+    text = ", ".join(f"{key} {value:g}" for key, value in values.items() if value)
+    return sources.cite_spec(f"workloads, {workload.name}", text)
 
 
 def _get_limit_basis(chain: ChainSummary, results: Answers, sources: Sources) -> Basis:

@@ -32,7 +32,11 @@ class Halt(FaultKind):
 
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         cause = f"the {fault.targets[0]} blockchain halted at {humanize_duration(fault.at)}"
-        effects.halted.setdefault(fault.targets[0], []).append((fault.at, fault.until, cause))
+        data = topology.platform.get_service(fault.targets[0]).data
+        for service in topology.platform.chain_services:
+            if service.data.shares_network(data):
+                for name in service.workload_names:
+                    effects.halted.setdefault(name, []).append((fault.at, fault.until, cause))
 
     def describe(self, fault: FaultArguments) -> str:
         return f"the {fault.targets[0]} blockchain halts"
