@@ -7,6 +7,7 @@ import os
 import re
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from itertools import pairwise
 from pathlib import Path
@@ -34,6 +35,8 @@ ADMIN_CONFIG = '[Node]\nHTTPModules = ["admin"]\nWSModules = []\nHTTPPort = 80\n
 """If it took effect, geth would serve its admin API, and fail both probes."""
 MAX_GAP_S = 5.0
 """Both the longest time without a current block, and the age up to which a block is current."""
+FROZEN_BLOCKS = 30
+"""Enough for a resumed run to reach its guard, and too few for the readiness probe to fail."""
 REQUEST = json.dumps(
     {"jsonrpc": "2.0", "id": 1, "method": "eth_getBlockByNumber", "params": ["latest", False]}
 )
@@ -55,11 +58,13 @@ class Operator:
         self.cluster, self.chain, self.project = cluster, chain, project
         self.workload = {"name": "ethereum", "role": "ethereum", "image": OLD, "consensus-image": LIGHTHOUSE}
         self.workload |= {"cores": 1, "memory": "2GiB", "storage": "1GiB", **chain.settings}
+        self.canary = {}
 
     def edit(self, **changes):
         self.workload |= changes
         workload = self.workload | {"replicas": len(self.workload["machines"])}
-        write_spec(self.cluster, self.project / "cluster.yaml", workloads=[workload])
+        canary = [workload | {"name": "canary"} | self.canary] if self.canary else []
+        write_spec(self.cluster, self.project / "cluster.yaml", workloads=[workload, *canary])
 
     def run(self, command, *options):
         options = (
@@ -199,19 +204,28 @@ def start_client(cluster):
     until(lambda: list_current_replies(cluster), "the client's first block", pause_s=1)
 
 
-def list_current_replies(cluster):
-    """Return when the client got a block that was no older than `MAX_GAP_S`."""
+def list_replies(cluster):
+    """Return when the client got each block, and that block's time."""
     log = cluster.kubectl("logs", "client", "--timestamps", check=False)
-    replies = [
+    return [
         (datetime.fromisoformat(at).timestamp(), int(block_time, 16))
         for at, block_time in re.findall(r'^(\S+) "timestamp":"(\w+)"', log, re.MULTILINE)
     ]
-    return [at for at, block_time in replies if at - block_time <= MAX_GAP_S]
 
 
-def check_no_gap(cluster):
+def list_current_replies(cluster):
+    """Return when the client got a block that was no older than `MAX_GAP_S`."""
+    return [at for at, block_time in list_replies(cluster) if at - block_time <= MAX_GAP_S]
+
+
+def check_no_gap(cluster, frozen):
+    """While a replica is `frozen` but Ready, it gives about half of the replies. The other must give the rest."""
     now = time.time()
     times = list_current_replies(cluster)
+    assert any(frozen[1] - FROZEN_BLOCKS / 2 < at < frozen[1] for at in times)
+    times = sorted(
+        {*times, *(at for at, _ in list_replies(cluster) if frozen[0] < at < frozen[1] + MAX_GAP_S)}
+    )
     longest_s = max(later - earlier for earlier, later in pairwise([*times, max(now, times[-1])]))
     print(f"{len(times)} current blocks in {times[-1] - times[0]:.0f} s; longest gap {longest_s:.1f} s")
     assert longest_s < MAX_GAP_S
@@ -261,6 +275,40 @@ def try_a_bad_image_and_roll_back(operator, geth):
     operator.apply()
 
 
+def change_the_canary_while_the_other_replica_is_frozen(operator, machine):
+    """Split the replicas into two workloads of one Service. Return when the freeze began and ended."""
+
+    def get_uid():
+        return operator.list_pods().get(machine, {}).get("metadata", {}).get("uid")
+
+    def is_ready(node):
+        pod = operator.list_pods()[node]
+        conditions = {item["type"]: item["status"] for item in pod["status"]["conditions"]}
+        return conditions["Ready"] == "True" and "deletionTimestamp" not in pod["metadata"]
+
+    operator.canary = {"machines": [machine], "image": OLD}
+    operator.edit(machines=["w-1"])
+    uid, plan = get_uid(), operator.plan()
+    assert not [row for row in plan["interruptions"] if row["seconds"]]
+    # The run pauses after it has seen the other replica follow, so only the guard of the restart can notice.
+    operator.run("apply", "--approve", plan["approve"], "--until", "chains/head-ethereum")
+    assert get_uid() == uid
+    with ThreadPoolExecutor(1) as pool:
+        with operator.chain.cut_off("w-1"):
+            frozen_at = time.time()
+            run = pool.submit(operator.run, "apply", "--approve", plan["approve"])
+            height = len(operator.chain.blocks)
+            until(lambda: len(operator.chain.blocks) > height + FROZEN_BLOCKS, "further blocks", pause_s=1)
+            assert is_ready("w-1") and is_ready(machine) and get_uid() == uid and not run.done()
+        thawed_at = time.time()
+        result = run.result()
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert operator.list_images() == {"w-1": NEW, machine: OLD}
+    [service] = operator.cluster.get("endpointslices", "--namespace=chains")
+    assert {endpoint["nodeName"] for endpoint in service["endpoints"]} == {"w-1", machine}
+    return frozen_at, thawed_at
+
+
 def move_and_resync(operator):
     key = operator.get_node_key("w-1")
     operator.edit(machines=["cp-1", "w-1"])
@@ -304,12 +352,14 @@ def test_the_service_always_has_a_current_block(operator, real_cluster, geth, tm
         move_and_resync(operator)
 
     [remaining] = set(operator.workload["machines"]) - {"w-1"}
-    operator.edit(machines=[remaining])
+    frozen = change_the_canary_while_the_other_replica_is_frozen(operator, remaining)
+    operator.canary = {}
+    operator.edit(name="canary", machines=[remaining], image=OLD)
     operator.apply(erases=["chains/data-ethereum-0"])
-    assert operator.list_images() == {remaining: NEW} and operator.get_node_key("w-1") is None
+    assert operator.list_images() == {remaining: OLD} and operator.get_node_key("w-1") is None
     assert real_cluster.get("poddisruptionbudgets", "--namespace=chains") == []
     assert set(operator.plan()["actions"].values()) == {"unchanged", "check"}
-    check_no_gap(real_cluster)
+    check_no_gap(real_cluster, frozen)
 
 
 @pytest.mark.nightly

@@ -6,6 +6,7 @@ from copy import deepcopy
 from dataclasses import replace
 
 from meshlab.live.target import Target
+from meshlab.provision.maintenance.resync import add_resync_steps
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.plan import Plan, sort_topologically
 from meshlab.provision.state.ownership import OWNER_ANNOTATION
@@ -23,6 +24,15 @@ def plan_chains(topology, chains=None):
     add_chain_steps(builder)
     steps = sort_topologically(tuple(builder.steps))
     return Plan("", "bring-up", topology.name, "live", "direct", steps, losses=tuple(builder.losses))
+
+
+def plan_resync(cluster, chains, machine):
+    builder = PlanBuilder(cluster.topology, Target.live())
+    builder.cache[deployed._CACHE_KEY] = chains
+    [workload] = (item for item in builder.list_chain_workloads() if machine in item.machines)
+    add_resync_steps(builder, workload, machine)
+    steps = sort_topologically(tuple(builder.steps))
+    return Plan("", "maintenance", cluster.name, "live", "direct", steps, losses=tuple(builder.losses))
 
 
 def list_objects(topology, unready=()):

@@ -1,4 +1,4 @@
-"""Apply edits to a running Tron chain, judged by an independent watcher.
+"""Apply edits to running Tron workloads, judged by an independent watcher.
 
 This uses only released interfaces, and the watcher only the official Kubernetes client and the emulator's disks.
 """
@@ -26,26 +26,73 @@ RUN_TIMEOUT = "600s"
 SELECTOR = "app.kubernetes.io/name=tron"
 
 
+def list_chains(cluster):
+    return [workload for workload in cluster.workloads if workload.role == "tron"]
+
+
+def get_kind(workload):
+    """Replicas of one kind serve the same requests."""
+    return workload.chain_network or "mainnet", workload.mode or "full"
+
+
+def index_kinds(cluster):
+    return {machine: get_kind(workload) for workload in list_chains(cluster) for machine in workload.machines}
+
+
+def count_needed(cluster, kind):
+    return max((item.min_ready for item in list_chains(cluster) if get_kind(item) == kind), default=1)
+
+
 class Watcher:
-    """Follows every change of the chain's pods, and marks the data of each replica with a file."""
+    """Follows every change of the chain's pods and Services, and marks the data of each replica with a file.
+
+    `history` has, after each change, the machines whose Ready pod each Service selects.
+    """
 
     def __init__(self, kubeconfig, state):
         self.api = client.CoreV1Api(config.new_client_from_config(str(kubeconfig)))
         self.state = state
         self.ready = {}
-        self.fewest_ready = 0
-        self._marks = {}
-        self._watch = watch.Watch()
-        threading.Thread(target=self._follow, daemon=True).start()
+        self.history = []
+        self._pods, self._services, self._marks = {}, {}, {}
+        self._lock = threading.Lock()
+        self._watches = []
+        for arguments in (
+            (self.api.list_namespaced_pod, self._pods),
+            (self.api.list_namespaced_service, self._services),
+        ):
+            threading.Thread(target=self._follow, args=arguments, daemon=True).start()
 
-    def _follow(self):
+    def _follow(self, list_objects, objects):
+        self._watches.append(stream := watch.Watch())
         with suppress(Exception):  # The emulator stops first. `is_current` fails if this ends earlier.
-            for event in self._watch.stream(self.api.list_namespaced_pod, "chains", label_selector=SELECTOR):
-                pod = event["object"]
-                self.ready.pop(pod.metadata.name, None)
-                if event["type"] != "DELETED" and self._is_ready(pod):
-                    self.ready[pod.metadata.name] = pod.spec.node_name
-                self.fewest_ready = min(self.fewest_ready, len(self.ready))
+            for event in stream.stream(list_objects, "chains", label_selector=SELECTOR):
+                with self._lock:
+                    objects[event["object"].metadata.name] = event["object"]
+                    if event["type"] == "DELETED":
+                        del objects[event["object"].metadata.name]
+                    self._record()
+
+    def _record(self):
+        pods = list(filter(self._is_ready, self._pods.values()))
+        self.ready = {pod.metadata.name: pod.spec.node_name for pod in pods}
+        self.history.append(
+            {
+                name: {
+                    pod.spec.node_name
+                    for pod in pods
+                    if service.spec.selector.items() <= pod.metadata.labels.items()
+                }
+                for name, service in self._services.items()
+            }
+        )
+
+    def count_serving(self, machines):
+        """Return, for each moment, how many of these machines are behind one Service."""
+        return [
+            max((len(selected.intersection(machines)) for selected in services.values()), default=0)
+            for services in self.history
+        ]
 
     @staticmethod
     def _is_ready(pod):
@@ -57,7 +104,11 @@ class Watcher:
         return {pod.metadata.name: pod for pod in pods}
 
     def is_current(self):
-        return self.ready.keys() == {name for name, pod in self.list_pods().items() if self._is_ready(pod)}
+        services = self.api.list_namespaced_service("chains", label_selector=SELECTOR).items
+        ready = {name for name, pod in self.list_pods().items() if self._is_ready(pod)}
+        return self.ready.keys() == ready and self._services.keys() == {
+            item.metadata.name for item in services
+        }
 
     def begin(self):
         """Mark each replica's data under the name of its claim, and start counting Ready pods again."""
@@ -66,13 +117,15 @@ class Watcher:
             [folder] = (path for path in self.state.rglob("u-tron") if pod.spec.node_name in path.parts)
             (mark := folder / uuid.uuid4().hex).touch()
             self._marks[f"chains/data-{name}"] = mark
-        self.fewest_ready = len(self.ready)
+        with self._lock:
+            del self.history[:-1]
 
     def list_erased(self):
         return {claim for claim, mark in self._marks.items() if not mark.exists()}
 
     def close(self):
-        self._watch.stop()
+        for stream in self._watches:
+            stream.stop()
         self.api.api_client.close()
 
 
@@ -122,24 +175,49 @@ def apply_and_kill(lab, desired, options, plan, rng):
         desired.plan(**options).apply(phrase, wait=False, progress=False).wait(RUN_TIMEOUT)
 
 
+def check_services(lab, before, after, stated_outages):
+    """No Service fell below its need unless the plan said so, and each now has the replicas of one kind."""
+    kinds = index_kinds(before) | index_kinds(after)
+    excused = {
+        get_kind(item) for item in (*list_chains(before), *list_chains(after)) if item.name in stated_outages
+    }
+    for kind in set(index_kinds(before).values()) - excused:
+        counts = lab.watcher.count_serving([machine for machine in kinds if kinds[machine] == kind])
+        assert min(counts) >= min(counts[0], count_needed(after, kind)), (kind, lab.log)
+    remaining = index_kinds(after)
+    groups = {frozenset(name for name in remaining if remaining[name] == kind) for kind in remaining.values()}
+    assert set(map(frozenset, lab.watcher.history[-1].values())) == groups, lab.log
+
+
+def check_copies(lab, erased_kinds, kept_kinds, plan):
+    """Erased data is on another machine, unless the plan asked for the last copy. A full node has a lite one's."""
+    is_lost = any(
+        kept_kinds.isdisjoint([(network, mode), (network, "full")]) for network, mode in erased_kinds
+    )
+    assert not is_lost or any(name.endswith(":last-copy") for name in plan.last_copies), lab.log
+
+
 def check_edit(lab, desired, rng, *, frozen="", kills=False, **options):
     """Apply the edited cluster `desired`, and check that the plan stated every outage and every erased copy."""
     watcher = lab.watcher
-    before = lab.live["tron"].machines
+    earlier = lab.live
+    before, machines = index_kinds(earlier), index_kinds(desired)
     lab.wait_until_ready(before)
     if frozen:
         lab.emulate("pause", "tron", "--machine", frozen)
         lab.wait_until_ready(set(before) - {frozen})
-    lab.log.append(
-        f"{desired['tron'].image} on {desired['tron'].machines} {options}, frozen: {frozen or 'none'}"
-    )
+    design = [
+        (item.name, *get_kind(item), item.min_ready, item.image, item.machines)
+        for item in list_chains(desired)
+    ]
+    lab.log.append(f"{design} {options}, frozen: {frozen or 'none'}")
     print(lab.log[-1])
     names = {pod.spec.node_name: name for name, pod in watcher.list_pods().items()}
     watcher.begin()
 
     plan = plan_completely(desired, **options)
     interruptions = plan.interruptions()
-    stated_outage = "tron" in interruptions.index and interruptions.loc["tron", "predicted_s"] > 0
+    stated_outages = {name for name in interruptions.index if interruptions.loc[name, "predicted_s"] > 0}
     if plan.last_copies:
         with pytest.raises(meshlab.MeshlabError):
             plan.apply(plan.approval, progress=False)
@@ -149,14 +227,16 @@ def check_edit(lab, desired, rng, *, frozen="", kills=False, **options):
     elif not plan.empty:
         plan.apply(give_consent(plan), wait=False, progress=False).wait(RUN_TIMEOUT)
 
-    assert watcher.fewest_ready > 0 or stated_outage, lab.log
-    assert watcher.list_erased() == {name for name in plan.last_copies if name != "tron:last-copy"}, lab.log
+    assert watcher.list_erased() == {name for name in plan.last_copies if ":" not in name}, lab.log
+    erased = {machine for machine, pod in names.items() if f"chains/data-{pod}" in watcher.list_erased()}
+    kept = {kind for machine, kind in machines.items() if machine not in (*erased, frozen)}
+    check_copies(lab, {before[machine] for machine in erased}, kept, plan)
     lab.live = desired
     if frozen:
         lab.emulate("heal")
-    lab.wait_until_ready(desired["tron"].machines)
-    assert watcher.fewest_ready > 0 or stated_outage, lab.log
+    lab.wait_until_ready(machines)
+    check_services(lab, earlier, desired, stated_outages)
     after = {pod.spec.node_name: name for name, pod in watcher.list_pods().items()}
-    assert after.keys() == set(desired["tron"].machines)
+    assert after.keys() == set(machines)
     assert all(after[machine] == names[machine] for machine in after.keys() & names.keys()), lab.log
     assert plan_completely(desired).empty, lab.log

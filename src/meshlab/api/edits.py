@@ -23,11 +23,13 @@ from meshlab.model import InputError, Link, Machine, Topology, UnknownComponent,
 from meshlab.model.assumptions.gaps import get_gap_value, record_assumed_values
 from meshlab.model.chains.data import find_files_folder
 from meshlab.model.components import Application, Uplink
+from meshlab.model.errors import Problem
 from meshlab.model.hardware.instances import get_instance_size
 from meshlab.model.spec import build
 from meshlab.model.spec.profile_file import read_profiles
 from meshlab.model.spec.schemas.cluster import ApplicationSpec, WorkloadSpec
 from meshlab.model.spec.talos_options import relocate_patch_paths
+from meshlab.model.spec.validation.chain_checks import check_chain_services
 from meshlab.model.spec.validation.checks import run_spec_checks
 from meshlab.model.spec.validation.repair import SchemaRecovery
 from meshlab.model.spec.validation.source_map import YamlSourceMap
@@ -64,7 +66,10 @@ def validate_spec(spec: Entry, context: str, origin: str = "") -> Topology:
         raise InputError({replace(problem, line=0, column=0) for problem in problems})
     if parsed.spec is None:
         raise InputError.single(context, "this is not a valid spec")
-    return record_assumed_values(build.topology_from_spec(parsed.spec, origin))
+    topology = build.topology_from_spec(parsed.spec, origin)
+    if violations := list(check_chain_services(parsed.spec, topology)):
+        raise InputError(Problem(context, 0, 0, item.message, item.hint) for item in violations)
+    return record_assumed_values(topology)
 
 
 def to_spec(topology: Topology) -> Entry:

@@ -129,7 +129,7 @@ def format_drain_notices(plan: Plan, topology: Topology) -> list[str]:
     if len(drains) > _MAX_LINES:
         lines.append(f"{len(drains) - _MAX_LINES} more nodes are in the JSON output and in plan.drains()")
     if any(
-        drain.action == "reboot" and topology.workload(pod.workload).budget
+        drain.action == "reboot" and topology.platform.get_budget(topology.workload(pod.workload))
         for drain in drains
         for pod in drain.pods
     ):

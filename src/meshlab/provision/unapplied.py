@@ -39,8 +39,11 @@ def _is_applied(component: Component, field: str) -> bool:
     if not isinstance(component, Workload):
         return False
     if field == "min_ready":
-        budget = as_designed(component).budget if component.is_blockchain else VAULT_BUDGET
-        return bool(budget and budget.count_desired_pods(component.replicas) >= component.min_ready)
+        # The guards of a chain enforce it, and a plan states each outage below it.
+        return (
+            component.is_blockchain
+            or VAULT_BUDGET.count_desired_pods(component.replicas) >= component.min_ready
+        )
     if not component.is_blockchain:
         return field == "object"
     used_volumes = [volume for volume in list_client_volumes(as_designed(component)) if not volume.shared]

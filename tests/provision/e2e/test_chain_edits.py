@@ -13,12 +13,16 @@ import pytest
 
 import meshlab
 from support.addresses import network
-from support.chain_edits import Lab, check_edit, give_consent
+from support.chain_edits import Lab, check_edit, get_kind, give_consent, index_kinds, list_chains
 
 pytestmark = [pytest.mark.long, pytest.mark.embedded, pytest.mark.nightly]
 
-WORKERS = [f"worker-{number}" for number in range(1, 5)]
-EDITS = ("image", "memory", "add", "move", "remove", "reorder", "resync", "grow")
+WORKERS = [f"worker-{number}" for number in range(1, 7)]
+EDITS = ("image", "memory", "add", "move", "remove", "reorder", "resync", "grow", "min-ready", "drop")
+ARCHIVE = {"url": "https://files.example/lite.tgz", "checksum": "md5:" + "0" * 32}
+"""The emulator does not download it."""
+KINDS = {"canary": {}, "lite": {"mode": "lite", "initial_data": ARCHIVE}, "nile": {"chain_network": "nile"}}
+"""The workloads that an edit can add, by name."""
 SEEDS = [int(seed) for seed in os.environ.get("MESHLAB_CHAIN_SEEDS", "1 2").split()]
 
 
@@ -63,42 +67,55 @@ def lab(request, tmp_path_factory):
         live.stop_emulator()
 
 
-def make_edit(live, edit, rng):
-    """Return the edited cluster and the options of its plan."""
-    tron = live["tron"]
-    machines = list(tron.machines)
-    free = [name for name in WORKERS if name not in machines]
+def make_edit(live, workload, edit, rng):
+    """Return the edited cluster and the options of its plan. An edit that is not possible changes nothing."""
+    machines = list(workload.machines)
+    free = [name for name in WORKERS if name not in index_kinds(live)]
+    peers = [item for item in list_chains(live) if get_kind(item) == get_kind(workload)]
+    replicas = sum(item.replicas for item in peers)
+    spare = replicas - max(item.min_ready for item in peers)
+    if edit in KINDS and free and edit not in live:
+        fields = {"machines": [rng.choice(free)], "replicas": 1, "min_ready": 1, "replica_names": {}}
+        return live.add_workload(edit, like="tron", **fields, **KINDS[edit]), {}
+    if edit == "drop" and workload.name != "tron" and (len(peers) == 1 or spare >= len(machines)):
+        return live.remove(workload.name), {}
     if edit == "resync":
-        return live, {"resync": f"tron@{rng.choice(machines)}"}
-    if edit in ("move", "remove") and (edit == "move" or len(machines) > 1):
+        return live, {"resync": f"{workload.name}@{rng.choice(machines)}"}
+    if (edit == "move" and free) or (edit == "remove" and len(machines) > 1 and spare):
         machines.remove(rng.choice(machines))
-    if edit == "move" or (edit == "add" and len(machines) < 3):
+    if edit in ("move", "add") and free:
         machines.insert(rng.randint(0, len(machines)), rng.choice(free))
     changes = {
         "image": {"image": f"java-tron:{rng.randrange(2, 10**6)}"},
-        "memory": {"memory": f"{int(tron.memory / 2**20) + 64}MiB"},
-        "grow": {"storage": f"{int(tron.storage / 2**30) + 10}GiB"},
+        "memory": {"memory": f"{int(workload.memory / 2**20) + 64}MiB"},
+        "grow": {"storage": f"{int(workload.storage / 2**30) + 10}GiB"},
         "reorder": {"machines": machines[::-1]},
+        "min-ready": {"min_ready": min(len(machines), 3 - workload.min_ready)},
     }
-    return live.update("tron", **changes.get(edit, {"machines": machines, "replicas": len(machines)})), {}
+    return live.update(
+        workload.name, **changes.get(edit, {"machines": machines, "replicas": len(machines)})
+    ), {}
 
 
 def check_random_edit(lab, edit, rng, *, freezes, kills):
-    machines = lab.live["tron"].machines
-    frozen = rng.choice(machines) if freezes and len(machines) > 1 else ""
-    desired, options = make_edit(lab.live, edit, rng)
+    workloads = list_chains(lab.live)
+    preferred = [item for item in workloads if item.replicas > 1] if edit in ("min-ready", "remove") else []
+    workload = rng.choice((workloads[1:] if edit == "drop" else preferred) or workloads)
+    frozen = rng.choice(workload.machines) if freezes and workload.replicas > 1 else ""
+    desired, options = make_edit(lab.live, workload, edit, rng)
     check_edit(lab, desired, rng, frozen=frozen, kills=kills, **options)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_edits(lab, seed):
     rng = random.Random(seed)
-    for edit in rng.sample(EDITS, len(EDITS)):
+    for edit in (*rng.sample(list(KINDS), len(KINDS)), *rng.sample(EDITS, len(EDITS))):
         check_random_edit(lab, edit, rng, freezes=rng.random() < 0.4, kills=rng.random() < 0.5)
 
 
 def test_a_disk_is_replaced_during_a_paused_resync(lab):
-    check_random_edit(lab, "add", random.Random(0), freezes=False, kills=False)
+    rng = random.Random(0)
+    check_edit(lab, make_edit(lab.live, lab.live["tron"], "add", rng)[0], rng)
     machines = lab.live["tron"].machines
     lab.watcher.begin()
     plan = lab.live.plan(resync=f"tron@{machines[0]}")
@@ -107,6 +124,8 @@ def test_a_disk_is_replaced_during_a_paused_resync(lab):
     lab.emulate("pull-disk", machines[0])
     lab.emulate("heal")
     assert run.resume(wait=True).state == "done"
-    lab.wait_until_ready(machines)
-    assert lab.watcher.fewest_ready > 0 and lab.watcher.list_erased() == set(plan.last_copies)
+    lab.wait_until_ready(index_kinds(lab.live))
+    assert min(lab.watcher.count_serving(machines)) == len(machines) - 1 and lab.watcher.list_erased() == set(
+        plan.last_copies
+    )
     assert lab.live.plan().empty

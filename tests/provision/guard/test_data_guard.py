@@ -6,10 +6,12 @@
 from __future__ import annotations
 
 import json
+import time
 from collections import Counter
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import count, repeat
 from random import Random
 from types import SimpleNamespace
 
@@ -19,6 +21,7 @@ from fakes.manifests import build_chain_affinity
 from fakes.racks import HOSTS, start_bare_metal_site
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.talos.errors import TalosError
+from meshlab.live.target import TargetTimeouts
 from meshlab.model.constraints import Volume
 from meshlab.provision.bringup import destroy
 from meshlab.provision.guard.data import guard_data, with_data_losses
@@ -32,6 +35,7 @@ from meshlab.provision.state.approval import NotApproved, require_data_consent
 from meshlab.provision.state.connections import Connections
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.systems import verify
+from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.destruction import WHEN_PERFORMED, WHEN_UNDONE
 from meshlab.provision.systems.interface import Operation, WaitOperation
 from meshlab.provision.systems.outcome import StepFailed
@@ -53,6 +57,7 @@ class Copy:
     path: str
     failed: bool = False
     erased: bool = False
+    annotations: dict | None = None
 
 
 def make_replica(name, node, disk="/var/lib/longhorn", **state):
@@ -72,12 +77,16 @@ def render(copy):
         metadata = {"name": f"data-{copy.name}", "namespace": "chains"}
         claim = {"claimRef": metadata}
         status = {"conditions": [{"type": "Ready", "status": str(not copy.failed)}]}
-        labels = build_labels("tron") | {"meshlab/workload": "trx"}
+        labels = build_labels("tron") | {"meshlab/workload": "trx", "controller-revision-hash": "a"}
         pod = {"name": copy.name, "namespace": "chains", "labels": labels}
         yield (
             "Pod",
             {"metadata": pod, "spec": {"affinity": build_chain_affinity(copy.node)}, "status": status},
         )
+        own = pod | {"name": copy.name.removesuffix("-0"), "generation": 1, "annotations": copy.annotations}
+        template = {"metadata": pod, "spec": {"affinity": build_chain_affinity(copy.node)}}
+        rollout = {"observedGeneration": 1, "updateRevision": "a"}
+        yield "StatefulSet", {"metadata": own, "spec": {"template": template}, "status": rollout}
     if copy.kind in ("local", "chain"):
         rule = {"key": HOSTNAME, "operator": "In", "values": [copy.node]}
         affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [rule]}]}}
@@ -117,12 +126,20 @@ class Disks:
         self.volumes = []
         self.approved = set()
         journal = SimpleNamespace(approved_wipes=lambda: self.approved)
-        self.context = SimpleNamespace(connections=self, journal=journal)
+        target = SimpleNamespace(timeouts=TargetTimeouts(poll=0, replicas_healthy=0.5))
+        self.context = OperationContext(target, topology.name, None, self, journal)
+        self.heights = count(1)
+
+    def request(self, *_, **__):
+        return {"block_header": {"raw_data": {"number": next(self.heights), "timestamp": time.time() * 1000}}}
+
+    def find(self, *_):
+        return None
 
     def ready(self):
         return self.api_is_up
 
-    def list(self, api_version, kind):
+    def list(self, api_version, kind, namespace=None):
         if kind == "Node":
             return [self._render_node(name, address) for address, name in self.names.items()]
         objects = [item for copy in self.copies for item_kind, item in render(copy) if item_kind == kind]
@@ -258,11 +275,22 @@ def test_last_synced_copy_of_a_chain_needs_its_own_consent(mode, topology, plan)
     disks.copies[0].failed = True  # The drain has stopped it.
     guard_data(wipe, disks.context)
 
+    disks.heights = repeat(1)  # The other replica is frozen, but still Ready.
+    with pytest.raises(StepFailed, match="worker-4"):
+        guard_data(wipe, disks.context)
+
     disks.copies[1].failed = True
     with pytest.raises(StepFailed, match=r"wipe trx:last-copy$"):
         guard_data(wipe, disks.context)
     disks.approved.add("trx:last-copy")
     guard_data(wipe, disks.context)
+
+
+@pytest.mark.parametrize("annotations", [{"meshlab/mode": "lite"}, {"meshlab/network": "nile"}])
+def test_a_replica_with_less_or_other_data_is_no_copy(topology, plan, annotations):
+    disks = Disks(topology, *make_chain("worker-3", "worker-4"))
+    disks.copies[1].annotations = annotations
+    assert "trx:last-copy" in plan(disks, retire=("worker-3",)).last_copies
 
 
 def test_destroy_covers_every_volume_of_a_chain(topology, target):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from contextlib import nullcontext
 from copy import deepcopy
 from dataclasses import replace
@@ -26,6 +27,7 @@ from meshlab.provision.protection.gate import ApplicationGate
 from meshlab.provision.protection.prediction import predict_interruptions
 from meshlab.provision.protection.running_pods import read_running_chains
 from meshlab.provision.protection.summary import format_protection_notices
+from meshlab.provision.systems.chains.budgets import add_running_budgets
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.baseline import GUARD_KINDS, Baseline
 from meshlab.provision.systems.kubernetes.reading import read_kinds
@@ -38,12 +40,14 @@ CHAINS = ("ethereum", "solana", "tron")
 class TronCluster:
     """A Kubernetes API with a Tron replica on each worker of `placement`, named unlike the spec's.
 
-    After a worker's number, ``!`` marks a pod that is not Ready, ``-`` a Pending one, and ``?`` a missing one.
+    After a worker's number, ``!`` marks a pod that is not Ready, ``-`` a Pending one, ``?`` a missing one,
+    and ``*`` one that is Ready but imports no block.
     """
 
     def __init__(self, target, placement):
         self.kubernetes = self
         self.target = replace(target, timeouts=TargetTimeouts(poll=0, replicas_healthy=0))
+        self.height = 0
         journal = SimpleNamespace(records=lambda run: [])
         self.context = OperationContext(self.target, HARDENED.name, None, self, journal)
         self.place(placement)
@@ -54,17 +58,26 @@ class TronCluster:
             {"metadata": {"name": node.name}, "spec": {}, "status": status} for node in HARDENED.machines
         ]
         self.objects = {"nodes": nodes, "pods": [], "statefulsets": []}
-        for word in placement.split():
+        self.frozen = [f"old-{word[0]}" for word in placement.split() if "*" in word]
+        for word in placement.replace("*", "").split():
             self._add_replica(f"old-{word[0]}", f"worker-{word[0]}", word[1:])
 
     def _add_replica(self, name, machine, mark):
-        metadata = {"name": name, "namespace": "chains", "labels": build_labels("tron")}
+        metadata = {
+            "name": name,
+            "namespace": "chains",
+            "labels": build_labels("tron") | {"controller-revision-hash": "a"},
+        }
         spec = {
             "affinity": build_chain_affinity(machine),
             "containers": [{"name": "tron", "image": "java-tron"}],
         }
         self.objects["statefulsets"].append(
-            {"metadata": metadata, "spec": {"replicas": 1, "template": {"spec": spec}}}
+            {
+                "metadata": metadata | {"generation": 1},
+                "spec": {"replicas": 1, "template": {"spec": spec}},
+                "status": {"observedGeneration": 1, "updateRevision": "a"},
+            }
         )
         owner = {"kind": "StatefulSet", "name": name, "controller": True}
         conditions = [{"type": "Ready", "status": str(not mark)}]
@@ -74,6 +87,11 @@ class TronCluster:
             "status": {"phase": "Pending" if mark == "-" else "Running", "conditions": conditions},
         }
         self.objects["pods"] += [] if mark == "?" else [pod]
+
+    def request(self, method, path, body=None):
+        self.height += 1
+        height = 1 if any(name in path for name in self.frozen) else self.height
+        return {"block_header": {"raw_data": {"number": height, "timestamp": time.time() * 1000}}}
 
     def ready(self):
         return True
@@ -140,6 +158,23 @@ def test_reboot_of_worker_3(target, spec, drain, placement, admitted, interrupte
     assert any("pods Ready" in line for line in format_protection_notices(plan, spec)) is not admitted
 
 
+@pytest.mark.parametrize("drain", [False, True])
+@pytest.mark.parametrize(("placement", "admitted"), [("3 6*", False), ("3* 6", True), ("3 5 6*", False)])
+def test_a_reboot_needs_a_new_block_from_each_spare(target, drain, placement, admitted):
+    cluster = TronCluster(target, placement)
+    plan = plan_reboot(HARDENED, cluster.target, ["worker-3"], drain=drain)
+    assert cluster.admits(plan, "kubernetes/drain-worker-3" if drain else "talos/reboot-worker-3") is admitted
+
+
+@pytest.mark.parametrize("annotations", [{"meshlab/mode": "lite"}, {"meshlab/network": "nile"}])
+def test_a_running_replica_with_other_data_is_no_spare_whatever_the_spec_says(target, annotations):
+    cluster = TronCluster(target, "3 6")
+    cluster.objects["statefulsets"][1]["metadata"]["annotations"] = annotations
+    plan = cluster.observe(plan_reboot(HARDENED, cluster.target, ["worker-3"]))
+    [tron] = predict_interruptions(plan, HARDENED)
+    assert (tron.application, tron.replicas, tron.seconds > 0) == ("tron", 1, True)
+
+
 def test_retirement_waits_for_a_sibling_unless_it_was_retired_first(target, monkeypatch):
     monkeypatch.setattr(ObservedState, "unreachable_machines", frozenset())
     monkeypatch.setattr("meshlab.provision.planner.with_data_losses", lambda plan, *_: plan)
@@ -183,8 +218,10 @@ def test_omni_upgrade_applies_the_budgets_first(target):
 
 @pytest.mark.parametrize(("placement", "minimum"), [("3", None), ("3 6!", 1), ("3 5 6", 2)])
 def test_budget_of_an_upgrade_counts_the_live_replicas(target, placement, minimum):
-    [tron] = read_running_chains(PlanBuilder(HARDENED, target), TronCluster(target, placement).context)
-    assert (tron.budget and tron.budget.min_available) == minimum
+    builder = PlanBuilder(HARDENED, target)
+    add_running_budgets(builder, read_running_chains(builder, TronCluster(target, placement).context))
+    budgets = [step.settings["manifest"]["spec"]["minAvailable"] for step in builder.steps]
+    assert budgets == ([minimum] if minimum else [])
 
 
 def test_omni_upgrade_promises_nothing_that_it_cannot_ensure(target):

@@ -20,7 +20,7 @@ from meshlab.model.chains.service import get_max_head_age_s
 from meshlab.model.chains.settings import NodeConfiguration, configure_node
 from meshlab.model.components import Disk, Versions, Workload, is_specified
 from meshlab.model.components.settings import Monitoring
-from meshlab.model.constraints import Container, DisruptionBudget
+from meshlab.model.constraints import Container
 from meshlab.model.hardware.volume_layout import DATA_VOLUME, place_volumes
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import CHAIN_NAMESPACE, PRIVATE_NETWORK, ApiPort, ChainDeployment
@@ -91,7 +91,7 @@ class ChainReplica:
 
     @property
     def pod(self) -> str:
-        return f"{self.name}-0"
+        return get_pod_name(self.name)
 
     @property
     def deployment(self) -> ChainDeployment:
@@ -152,11 +152,6 @@ class ChainReplica:
         return as_designed(self.workload).pod_tolerations
 
     @property
-    def budget(self) -> DisruptionBudget | None:
-        """The disruption budget that it shares with the other replicas."""
-        return as_designed(self.workload).budget
-
-    @property
     def max_head_age_s(self) -> int:
         return get_max_head_age_s(self.role)
 
@@ -168,6 +163,11 @@ class ChainReplica:
     def get_claim(self, volume: ReplicaVolume) -> str:
         """Return the name of a volume's PersistentVolumeClaim."""
         return f"{volume.name}-{self.pod}"
+
+
+def get_pod_name(replica: str) -> str:
+    """Return the name of the only pod of a replica's StatefulSet."""
+    return f"{replica}-0"
 
 
 def as_designed(workload: Workload) -> Workload:

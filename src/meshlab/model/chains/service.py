@@ -60,6 +60,17 @@ class ChainService:
         return self.workloads[0]
 
     @property
+    def names(self) -> tuple[str, ...]:
+        return (self.name, *self.aliases)
+
+    @property
+    def exposed_names(self) -> tuple[str, ...]:
+        """The `names` that also have a Service for outside clients. A node port can belong to only one."""
+        if self.expose is None:
+            return ()
+        return self.names if self.expose.type == "LoadBalancer" else (self.name,)
+
+    @property
     def role(self) -> str:
         return self.data.role
 
@@ -129,11 +140,14 @@ def group_workloads(
             groups.setdefault((describe_data(workload, folder), workload.expose, own_name), []).append(
                 workload
             )
-    services = []
-    for (data, _, _), members in groups.items():
-        members.sort(key=lambda workload: (workload.name != workload.role, workload.name))
-        services.append(ChainService(members[0].name, tuple(members), data))
+    services = [build_service(members, data) for (data, _, _), members in groups.items()]
     return tuple(_assign_names(service, services, incumbents) for service in services)
+
+
+def build_service(workloads: Iterable[Workload], data: ChainData) -> ChainService:
+    """Return a Service under the name of its main workload: the one named after the role, or else the first by name."""
+    members = sorted(workloads, key=lambda workload: (workload.name != workload.role, workload.name))
+    return ChainService(members[0].name, tuple(members), data)
 
 
 def _is_deployed(workload: Workload) -> bool:
@@ -152,9 +166,11 @@ def _assign_names(
     rivals.sort(key=lambda other: other.name)
     if differ_only_in_mode:
         rivals.sort(key=lambda other: other.data.mode != CHAINS[role].deployment.mode)
+    serving = [other for other in rivals if any(name in incumbents for name in other.workload_names)]
     candidates = [
         *(other for other in rivals if other.name == role),
-        *(other for other in rivals if any(name in incumbents for name in other.workload_names)),
+        *(other for other in serving if other.data.network == MAINNET),
+        *serving,
         *(other for other in rivals if differ_only_in_mode or other.data.network == MAINNET),
     ]
     name = role if candidates and candidates[0] is service else service.name

@@ -23,8 +23,8 @@ from meshlab.model.profiles.interface import ChainProfile, RpcCall
 from meshlab.model.profiles.options import Options, OptionValue, list_values, merge_options
 
 _CLOCK_SYSVAR = "SysvarC1ock11111111111111111111111111111111"
-_CLOCK_OPTIONS = {"encoding": "jsonParsed", "commitment": "processed"}
-"""The default commitment, `finalized`, is about 32 slots behind the head."""
+_CLOCK_OPTIONS = {"encoding": "jsonParsed", "commitment": "confirmed"}
+"""A `processed` slot also advances on a dead fork. The default, `finalized`, is about 32 slots behind the head."""
 _CLOCK_REQUEST = {
     "jsonrpc": "2.0",
     "id": 1,

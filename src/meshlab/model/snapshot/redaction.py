@@ -19,6 +19,8 @@ from meshlab.model.snapshot.addresses import record_addresses
 
 KEPT_ANNOTATIONS = frozenset(
     {
+        "meshlab/mode",
+        "meshlab/network",
         "argocd.argoproj.io/hook",
         "deployment.kubernetes.io/desired-replicas",
         "deployment.kubernetes.io/revision",

@@ -48,6 +48,7 @@ def _parse(text: str, file: str) -> Topology:
     from meshlab.model.spec.profile_file import read_profiles
     from meshlab.model.spec.schemas.chains import capture_arguments
     from meshlab.model.spec.stored_gaps import resolve_stored_gaps
+    from meshlab.model.spec.validation.chain_checks import check_chain_services
     from meshlab.model.spec.validation.checks import run_spec_checks
     from meshlab.model.spec.validation.repair import SchemaRecovery
     from meshlab.model.spec.validation.source_map import YamlSourceMap
@@ -74,7 +75,12 @@ def _parse(text: str, file: str) -> Topology:
         problems = [Problem(file, 1, 1, "not a valid spec", "see docs/reference/spec.md")]
     if problems or recovery.spec is None:
         raise InputError(problems)
-    return record_assumed_values(resolve_stored_gaps(topology_from_spec(recovery.spec, origin=file)))
+    topology = topology_from_spec(recovery.spec, origin=file)
+    if violations := list(check_chain_services(recovery.spec, topology)):
+        raise InputError(
+            Problem(file, *recovery.locate(item.path), item.message, item.hint) for item in violations
+        )
+    return record_assumed_values(resolve_stored_gaps(topology))
 
 
 @cache

@@ -10,7 +10,7 @@ from meshlab.model import InputError, Topology, Workload
 from meshlab.model.chains.replicas import name_replicas
 from meshlab.model.parsing import read_text
 from meshlab.model.parsing.yaml_text import parse_yaml_documents
-from meshlab.provision.systems.chains.deployed import DeployedChains, parse_chains
+from meshlab.provision.systems.chains.running import DeployedChains, parse_chains
 
 
 def read_exported_chains(path: Path) -> DeployedChains:

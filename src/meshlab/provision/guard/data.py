@@ -25,6 +25,7 @@ from meshlab.provision.plan.data_loss import (
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.records import RecordKind
+from meshlab.provision.systems.chains.head_watch import wait_for_following
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.destruction import Destroys, get_destruction
 from meshlab.provision.systems.kubernetes.stored_data import (
@@ -125,7 +126,9 @@ def guard_data(step: Step, context: OperationContext, *, attempted: bool = False
     approved = set(context.journal.approved_wipes())
     if attempted:
         approved.add(f"{machine}:{UNLISTED}")  # An earlier attempt may have reset the machine already.
-    inventory = _Inventory(context, [_Wipe(step, machine, step.settings["address"], scope)])
+    inventory = _Inventory(
+        context, [_Wipe(step, machine, step.settings["address"], scope)], asks_for_blocks=True
+    )
     losses = list(dict.fromkeys(loss for _, loss in inventory.iter_losses()))
     _require_consent(step, losses, approved, "needs-you" if inventory.is_complete else "retry")
 
@@ -165,9 +168,15 @@ class DestroyGate:
 
 
 class _Inventory:
-    """The data on the machines of some wipes, as far as Kubernetes and Talos can list it."""
+    """The data on the machines of some wipes, as far as Kubernetes and Talos can list it.
 
-    def __init__(self, context: OperationContext, wipes: Sequence[_Wipe]) -> None:
+    With `asks_for_blocks`, a chain replica counts as a copy only once it has imported a new block.
+    """
+
+    def __init__(
+        self, context: OperationContext, wipes: Sequence[_Wipe], *, asks_for_blocks: bool = False
+    ) -> None:
+        self._asks_for_blocks = asks_for_blocks
         self._context = context
         stored = None
         with suppress(MeshlabError):
@@ -207,13 +216,17 @@ class _Inventory:
 
         That also holds if the replica is not Ready, because a drain stops it before the wipe.
         """
+        replica = self._stored.chains.find(copy.chain, copy.node)
+        holders = {other.machine for other in self._stored.chains.list_copies(replica)} if replica else set()
         siblings = [
-            other for other in self._stored.copies if other.chain == copy.chain and other.node != copy.node
+            other for other in self._stored.copies if other.chain == copy.chain and other.node in holders
         ]
         nodes = {other.node for other in siblings if other.healthy}
         nodes -= {other.node for other in siblings if self._is_erased(other)}
+        if nodes and self._asks_for_blocks:
+            nodes = wait_for_following(self._context, copy.chain, nodes)
         loss = DataLoss(wipe.step.id, wipe.machine, copy.name, copy.kind, tuple(sorted(nodes)))
-        workload = self._stored.chain_names.get((copy.chain, copy.node), copy.chain)
+        workload = replica.workload if replica else copy.chain
         return [loss] if nodes else [loss, replace(loss, name=get_last_copy_name(workload))]
 
     def _read_files(self, node: str) -> StoredFiles | None:

@@ -18,7 +18,7 @@ from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.protection.prediction import FORCED_DRAIN_SETTING, count_parallel_workers
-from meshlab.provision.systems.chains.steps import add_budget_step
+from meshlab.provision.systems.chains.budgets import add_running_budgets
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.steps import API_DURATION, add_apply_step
 from meshlab.provision.systems.omni.calls import connect_to_omni, has_address
@@ -121,7 +121,7 @@ def add_omni_talos_upgrade(
                 builder, "before", "With a Vault voter missing, the first node reboot could lose quorum.", ()
             ),
         ]
-    budget_steps = [step for chain in chains for step in add_budget_step(builder, chain)]
+    budget_steps = add_running_budgets(builder, chains)
     prerequisites += budget_steps
     all_staged = all(
         supports_staged_upgrade(version) for version in (target_version, *running_versions.values())

@@ -2,28 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology, Workload
 from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.chains.replicas import NAMESPACE
+from meshlab.model.chains.service import EXTERNAL_SUFFIX
 from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.units import humanize_duration
-from meshlab.provision.manifests.chains import describe_network
+from meshlab.provision.manifests.endpoints import build_external_service
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
-from meshlab.provision.plan.data_loss import get_last_copy_name
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import build_plan
 from meshlab.provision.systems.chains import replica_steps
-from meshlab.provision.systems.chains.deployed import (
-    DeployedReplica,
-    get_deployed,
-    list_planned_replicas,
-    require_deployed,
-)
-from meshlab.provision.systems.chains.networks import get_deployed_network
+from meshlab.provision.systems.chains.deployed import get_deployed, list_planned_replicas, require_deployed
+from meshlab.provision.systems.chains.membership import PlannedService, plan_services
 from meshlab.provision.systems.chains.rollout import ReplicaChange, add_files_step
+from meshlab.provision.systems.chains.running import DeployedReplica
+from meshlab.provision.systems.chains.services import add_exposure_steps, add_service_steps
 from meshlab.provision.systems.chains.steps import require_deployable
+from meshlab.provision.systems.kubernetes.objects import diff_manifest
 from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
 from meshlab.provision.workloads import has_only_workloads, tie_to_cluster
 
@@ -84,54 +84,87 @@ def add_resync_steps(builder: PlanBuilder, workload: Workload, machine: str) -> 
     replica = deployed.find(workload.role, machine)
     if replica is None or not replica.has_data:
         raise CannotPlan(f"{workload.name} has no data on {machine} yet: `meshlab apply` deploys the replica")
-    planned = next(item for item in list_planned_replicas(builder, workload) if item.machine == machine)
-    require_deployable(workload, [planned])
-    role, name, network = replica.role, replica.name, describe_network(planned)
-    others = [item for item in deployed.replicas if item.role == role and item is not replica]
-    spares = [item for item in others if item.is_ready and get_deployed_network(item) == network]
-    changes_network = get_deployed_network(replica) != network
-    copies = [] if changes_network else spares
+    desired = next(item for item in list_planned_replicas(builder, workload) if item.machine == machine)
+    require_deployable(workload, [desired])
+    services = [item for item in plan_services(builder) if item.service.role == workload.role]
+    planned = next(item for item in services if replica in item.staying)
+    service, name = planned.service, replica.name
+
+    others = [item for item in planned.staying if item is not replica]
+    # After a change of network, these must stop, so that the Service never answers from two networks.
+    outdated = [item for item in others if not item.data.shares_network(service.data)]
+    converted = [
+        item for item in others if item.data == service.data and deployed.can_take_requests(item, replica)
+    ]
+    usable = [item for item in deployed.replicas if item.is_ready and item not in outdated]
+    spares = [item for item in usable if item in deployed.list_spares(replica) or item in converted]
+    copies = [item for item in usable if item in deployed.list_copies(replica)]
+
     recovery = estimate_recovery(builder.topology, workload, machine)
-    sync_time = replica_steps.estimate_time_to_head(role, recovery.unattended)
+    sync_time = replica_steps.estimate_time_to_head(replica.role, recovery.unattended)
     seconds = sync_time.for_target(builder.target).quantile(0.5)
-    duration = f"about {humanize_duration(seconds)}"
-    settings = replica_steps.build_guard(name, [spare.name for spare in copies], 1)
-    settings["last_copy"] = get_last_copy_name(workload.name)
-    caution = (
-        f"{workload.name} has no spare replica until {name} has synced, in {duration}"
-        if len(spares) == 1
-        else ""
-    )
-    is_down = len(spares) < workload.min_ready
+    until = f"until {name} has synced, in about {humanize_duration(seconds)}"
+    # A replica that changes its data can leave one Service for another. Its spares are in the earlier one.
+    affected = next((item.service for item in services if spares and spares[0] in item.staying), service)
+    if replica.data == service.data:
+        affected = service
+    is_down = len(spares) < affected.needed
+    caution = ""
     if is_down:
-        caution = f"{workload.name} has no synced spare, so it is down until {name} has synced, in {duration}"
-    settings |= replica_steps.predict_outage(workload.name, workload.replicas, seconds if is_down else 0.0)
+        caution = f"{replica_steps.describe_shortage(affected, len(spares))}, so it is down {until}"
+    elif len(spares) == affected.needed:
+        caution = f"{affected.main.name} has no spare replica {until}"
+
+    settings = {
+        **replica_steps.build_guard(name, [item.name for item in spares], min(affected.needed, len(spares))),
+        **replica_steps.build_copy_guard(workload.name, [item.name for item in copies]),
+        **replica_steps.predict_outage(affected, seconds if is_down else 0.0),
+    }
     step = replica_steps.add_stop_step(builder, replica, settings, caution=caution)
     volumes = [volume for volume in replica.volumes if volume.volume]
     step = replica_steps.add_erase_step(
-        builder, replica, volumes, settings, [spare.machine for spare in copies], step
+        builder, replica, volumes, settings, [item.machine for item in copies], step
     )
-    stops = _stop_other_networks(builder, workload, network, others, step)
-    step = _add_start_step(builder, ReplicaChange.build(builder, planned), replica, step, *stops)
-    replica_steps.add_head_wait(builder, role, name, machine, sync_time, step)
+    previous = [step, *(_stop_outdated(builder, item, step) for item in outdated if item.is_started)]
+    change = ReplicaChange.build(builder, desired, planned)
+    if change.changes_pod:
+        previous += _update_selectors(builder, services, *previous)
+    step = _add_start_step(builder, change, replica, *previous)
+    replica_steps.add_head_wait(builder, replica.role, name, machine, sync_time, step)
 
 
-def _stop_other_networks(
-    builder: PlanBuilder, workload: Workload, network: str, others: list[DeployedReplica], prerequisite: str
+def _stop_outdated(builder: PlanBuilder, replica: DeployedReplica, prerequisite: str) -> str:
+    return replica_steps.add_stop_step(
+        builder,
+        replica,
+        replica_steps.build_guard(replica.name, [], 0),
+        prerequisite,
+        caution=f"{replica.name} keeps its data of {replica.data.network_name}, and stays stopped until it is"
+        " resynced too",
+    )
+
+
+def _update_selectors(
+    builder: PlanBuilder, services: Sequence[PlannedService], *prerequisites: str
 ) -> list[str]:
-    """Stop the workload's replicas that are still on its earlier network, so that its Service never mixes two."""
-    return [
-        replica_steps.add_stop_step(
-            builder,
-            item,
-            replica_steps.build_guard(item.name, [], 0),
-            prerequisite,
-            caution=f"{item.name} keeps its data of {get_deployed_network(item)}, and stays stopped until it is"
-            " resynced too",
-        )
-        for item in others
-        if item.machine in workload.machines and item.is_started and get_deployed_network(item) != network
-    ]
+    """Apply the Services whose selector changes, so that the replica returns to the right one and to no other."""
+    deployed = get_deployed(builder)
+    steps = []
+    for planned in services:
+        service = planned.service
+        if all(deployed.get_selector(name) == planned.selector for name in service.names):
+            continue
+        steps += add_service_steps(builder, planned, *prerequisites)
+        if not (external := deployed.get_service(service.name + EXTERNAL_SUFFIX)):
+            continue
+        # A resync sets no firewall, so it must not change who can connect.
+        desired = build_external_service(planned, service.name, service.expose) if service.expose else None
+        if not desired or any("selector" not in edit.path for edit in diff_manifest(desired, external)):
+            raise CannotPlan(
+                f"{service.main.name}: restore its `expose` and APIs, and change them after the resync"
+            )
+        steps += add_exposure_steps(builder, planned, *steps)
+    return steps
 
 
 def _add_start_step(
@@ -142,9 +175,8 @@ def _add_start_step(
     subject = f"{change.replica.workload.name}@{machine}"
     settings = {"replica": name, "machine": machine, "resync": subject}
     has_volumes = {item.name for item in change.replica.volumes} == {item.name for item in replica.volumes}
-    network = describe_network(change.replica)
-    if not has_volumes and get_deployed_network(replica) != network:
-        raise CannotPlan(f"{subject}: change the network and `extra-volumes` in two applies")
+    if not has_volumes and replica.data != change.replica.data:
+        raise CannotPlan(f"{subject}: change the network or mode, and `extra-volumes` in two applies")
     if not (has_volumes and change.changes_pod):
         return builder.add(
             f"chains/start-{name}",
@@ -158,7 +190,7 @@ def _add_start_step(
     return builder.add(
         f"kubernetes/{name}-statefulset",
         "chains.replica",
-        f"Start {name} on {machine} with the spec's settings, on {network}",
+        f"Start {name} on {machine} with the spec's settings, on {change.replica.data.network_name}",
         "Its pod differs from the spec, which also has the network and the initial data to sync from.",
         APPLY_DURATION,
         *prerequisites,

@@ -41,6 +41,7 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
 from meshlab.provision.protection.running_pods import read_running_chains
+from meshlab.provision.systems.chains.deployed import load_deployed
 from meshlab.provision.systems.kubernetes.upgrading import IMAGE_CONFIG_PATHS
 from meshlab.provision.systems.omni.checks import refuse_unavailable_releases
 from meshlab.provision.systems.omni.extensions import list_all_extensions
@@ -124,6 +125,8 @@ def plan_upgrade(
             refuse_lost_extensions(installations, {}, target_version, builder.mode)
             changed = find_changed_extensions(observed.context, topology) if compare_live else set()
             machines = [machine for machine in candidates if machine in outdated or machine.name in changed]
+            if compare_live:
+                load_deployed(builder, observed.context)
             chains = (
                 read_running_chains(builder, observed.context)
                 if compare_live

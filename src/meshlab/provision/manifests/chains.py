@@ -5,14 +5,15 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Sequence
 
-from meshlab.model import Workload, profiles
-from meshlab.model.chains.replicas import NAMESPACE, ChainReplica, ReplicaVolume, as_designed
+from meshlab.model import profiles
+from meshlab.model.chains.replicas import NAMESPACE, ChainReplica, ReplicaVolume
 from meshlab.model.constraints import Container, parse_taint
 from meshlab.model.hardware.volume_layout import DATA_VOLUME
 from meshlab.model.profiles.deployment import (
     FILES_PATH,
     KIND_LABELS,
     ROLE_LABEL,
+    SERVICE_LABEL,
     WORKLOAD_LABEL,
     ChainContainer,
     build_readiness_script,
@@ -23,6 +24,8 @@ from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 REPLICA_LABEL = "meshlab/replica"
 NETWORK_ANNOTATION = "meshlab/network"
 """The network whose data a StatefulSet has. Releases before 0.5 deployed only mainnet, and did not set it."""
+MODE_ANNOTATION = "meshlab/mode"
+"""The mode of a StatefulSet's data, unless it is the chain's default. Releases before 0.6 did not set it."""
 NETWORK_LABEL = "meshlab/network"
 """The label by which a Service tells the pods of one network from those of another."""
 _SETTINGS_ANNOTATION = "meshlab/settings"
@@ -58,27 +61,7 @@ def build_service(role: str) -> Manifest:
     }
 
 
-def build_disruption_budget(workload: Workload, *, shares_role: bool) -> Manifest | None:
-    """Return a chain's PodDisruptionBudget; None if it has none.
-
-    Unless another workload has the same role, it selects by role, which also covers the pods of earlier releases.
-    """
-    if (budget := as_designed(workload).budget) is None:
-        return None
-    labels = _build_pod_labels(workload) if shares_role else build_labels(workload.role)
-    return {
-        "apiVersion": "policy/v1",
-        "kind": "PodDisruptionBudget",
-        "metadata": _build_metadata(workload.role) | {"name": workload.name},
-        "spec": {
-            "minAvailable": budget.min_available,
-            "selector": {"matchLabels": labels},
-            "unhealthyPodEvictionPolicy": "AlwaysAllow",
-        },
-    }
-
-
-def build_stateful_set(replica: ChainReplica) -> Manifest:
+def build_stateful_set(replica: ChainReplica, service_label: str = "") -> Manifest:
     """Return a replica's StatefulSet. It has one pod, because each replica has its own machine and identity."""
     chain = replica.deployment
     mounts: list[Manifest] = [{"name": "data", "mountPath": "/data"}]
@@ -115,10 +98,12 @@ def build_stateful_set(replica: ChainReplica) -> Manifest:
     if chain.host_network:
         pod["hostNetwork"] = True
     pod_metadata = {
-        "labels": _build_pod_labels(replica.workload) | {NETWORK_LABEL: get_network_label(replica)},
+        "labels": _build_pod_labels(replica) | ({SERVICE_LABEL: service_label} if service_label else {}),
         "annotations": {_SETTINGS_ANNOTATION: _digest_settings(replica)},
     }
-    annotations = {NETWORK_ANNOTATION: describe_network(replica)}
+    annotations = {NETWORK_ANNOTATION: replica.data.network_name}
+    if replica.data.mode != chain.mode:
+        annotations[MODE_ANNOTATION] = replica.data.mode
     return {
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
@@ -133,18 +118,6 @@ def build_stateful_set(replica: ChainReplica) -> Manifest:
             ],
         },
     }
-
-
-def describe_network(replica: ChainReplica) -> str:
-    """Return the value of `NETWORK_ANNOTATION`, such as ``hoodi`` or ``private 1337``."""
-    return f"{replica.network} {replica.configuration.network_id}".strip()
-
-
-def get_network_label(replica: ChainReplica) -> str:
-    """Return the value of `NETWORK_LABEL`. A private network's ID can be too long for a label, and so is hashed."""
-    if network_id := replica.configuration.network_id:
-        return f"{replica.network}-{hashlib.sha256(network_id.encode()).hexdigest()[:8]}"
-    return replica.network
 
 
 def _digest_settings(replica: ChainReplica) -> str:
@@ -337,8 +310,9 @@ def build_labels(role: str) -> dict[str, str]:
     return {ROLE_LABEL: role, **KIND_LABELS}
 
 
-def _build_pod_labels(workload: Workload) -> dict[str, str]:
-    return build_labels(workload.role) | {WORKLOAD_LABEL: workload.name}
+def _build_pod_labels(replica: ChainReplica) -> dict[str, str]:
+    own_labels = {WORKLOAD_LABEL: replica.workload.name, NETWORK_LABEL: replica.data.network_label}
+    return build_labels(replica.role) | own_labels
 
 
 def _build_metadata(role: str) -> Manifest:

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from meshlab.model.chains import replicas as chain_replicas
+from meshlab.model.chains.service import list_sources
 from meshlab.model.components.settings import Monitoring
 from meshlab.provision.manifests import chains, endpoints, vault
 from meshlab.provision.manifests.vault import Manifest
@@ -45,31 +46,32 @@ def build_chain_policy(role: str) -> Manifest | None:
     )
 
 
-def build_service_policy(service: endpoints.ChainService, cluster_sources: Sequence[str]) -> Manifest | None:
+def build_service_policy(
+    selection: endpoints.ServiceSelection, cluster_sources: Sequence[str]
+) -> Manifest | None:
     """Extend a chain's policy to all the APIs of one of its Services.
 
     If it is exposed, they admit only pods, its sources and the `cluster_sources`, which must include the API servers.
     Without `cluster_sources`, the RPC port stays open to all.
     """
-    if not (policy := build_chain_policy(service.workload.role)):
+    service = selection.service
+    if not (policy := build_chain_policy(service.role)):
         return None
     _, *peers = policy["spec"]["ingress"][0]["ports"]
-    apis = _build_ports(("TCP", api.port) for api in service.apis)
+    apis = _build_ports(("TCP", api.port) for api in selection.apis)
     rules: list[Manifest] = [{"ports": [*apis, *peers]}]
-    if exposure := service.workload.expose:
+    if exposure := service.expose:
         public, restricted = ([], apis) if cluster_sources else (apis[:1], apis[1:])
-        blocks = [
-            {"ipBlock": {"cidr": cidr}} for cidr in (*endpoints.list_sources(exposure), *cluster_sources)
-        ]
+        blocks = [{"ipBlock": {"cidr": cidr}} for cidr in (*list_sources(exposure), *cluster_sources)]
         rules = [
             {"ports": [*public, *peers]},
             {"from": [{"namespaceSelector": {}}, *blocks], "ports": restricted},
         ]
-    replica = service.replicas[0]
+    replica = selection.replicas[0]
     metrics_ports = [client.metrics.port for client in replica.deployment.containers if client.metrics]
     rules += _build_metrics_rules(replica.monitoring, metrics_ports)
     # A replica that still runs on another network stays isolated.
-    labels = {key: value for key, value in service.selector.items() if key != chains.NETWORK_LABEL}
+    labels = {key: value for key, value in selection.selector.items() if key != chains.NETWORK_LABEL}
     # A rule without ports would allow them all.
     return _build_policy(
         service.name, chain_replicas.NAMESPACE, labels, *(rule for rule in rules if rule["ports"])

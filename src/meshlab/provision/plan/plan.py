@@ -377,9 +377,15 @@ def sort_topologically(steps: tuple[Step, ...]) -> tuple[Step, ...]:
     Raises
     ------
     BadPlan
-        There is a dependency cycle, or a dependency is not in the plan.
+        Two different steps share an id, there is a dependency cycle, or a dependency is not in the plan.
     """
-    by_id = {step.id: step for step in steps}
+    by_id: dict[str, Step] = {}
+    for step in steps:
+        if (first := by_id.setdefault(step.id, step)) != step:
+            raise BadPlan(
+                f"the steps {first.title!r} and {step.title!r} would share the id {step.id}: rename the workload,"
+                " replica, volume or machine whose name is in that id"
+            )
     sorted_steps: dict[str, Step] = {}
     remaining_steps = list(steps)
     while remaining_steps:

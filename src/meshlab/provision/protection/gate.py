@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 
 from meshlab.model import InputError, Topology
-from meshlab.model.messages.sanitize import join_truncated
+from meshlab.model.messages.sanitize import join_names, join_truncated
 from meshlab.model.snapshot import Record, Snapshot
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
@@ -18,8 +18,10 @@ from meshlab.provision.protection.applications import RunningApplications, unbin
 from meshlab.provision.protection.health import run_health_checks
 from meshlab.provision.protection.observation import Observer
 from meshlab.provision.protection.rule import Objection, find_objections
+from meshlab.provision.protection.running_chains import find_unconfirmed_spares
 from meshlab.provision.protection.scope import GuardedStep, find_guarded_steps
 from meshlab.provision.state.records import RecordKind
+from meshlab.provision.systems.chains.head_watch import FreshBlocks
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.baseline import GUARD_KINDS, get_boot_id
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
@@ -55,27 +57,30 @@ class ApplicationGate:
             The applications did not recover in time, or waiting cannot help.
         """
         guarded = self._guarded_steps.get(step.id)
+        fresh_blocks = FreshBlocks(context)
         while True:
             with enter_quorum_gate():
-                if guarded is None or isinstance(self._check(guarded, context), Found):
+                if guarded is None or isinstance(self._check(guarded, context, fresh_blocks), Found):
                     with self._observer.track(step):
                         yield
                     return
             timeout_s = context.target.timeouts.replicas_healthy
-            context.wait_until(lambda: self._check(guarded, context), timeout_s, step.title)
+            context.wait_until(lambda: self._check(guarded, context, fresh_blocks), timeout_s, step.title)
 
-    def _check(self, guarded: GuardedStep, context: OperationContext) -> Probe:
+    def _check(self, guarded: GuardedStep, context: OperationContext, fresh_blocks: FreshBlocks) -> Probe:
         if context.get_result_value(guarded.baseline, "baseline") == {}:
             context.report_progress("applications not checked: the Kubernetes API is unreachable")
             return Found()
         try:
-            return self._check_cluster(guarded, context)
+            return self._check_cluster(guarded, context, fresh_blocks)
         except StepFailed as error:
             if error.reaction != "retry":
                 raise
             return Absent(str(error))
 
-    def _check_cluster(self, guarded: GuardedStep, context: OperationContext) -> Probe:
+    def _check_cluster(
+        self, guarded: GuardedStep, context: OperationContext, fresh_blocks: FreshBlocks
+    ) -> Probe:
         action = "checking the applications"
         snapshot = read_kinds(context, action, *GUARD_KINDS)
         self._observer.begin(snapshot)
@@ -92,7 +97,7 @@ class ApplicationGate:
             with translate_kubernetes_errors(action):
                 health = run_health_checks(context.connections.kubernetes, self._topology, snapshot)
         try:
-            objections = self._simulate(snapshot, nodes, guarded, is_draining)
+            objections = self._simulate(snapshot, nodes, guarded, is_draining, fresh_blocks)
         except InputError as error:
             raise StepFailed(f"{action}: {error}. To go ahead unchecked, {hint}", "needs-you") from None
         if lasting := [objection for objection in objections if objection.lasting]:
@@ -124,7 +129,12 @@ class ApplicationGate:
         return nodes
 
     def _simulate(
-        self, snapshot: Snapshot, nodes: dict[str, Record], guarded: GuardedStep, is_draining: bool
+        self,
+        snapshot: Snapshot,
+        nodes: dict[str, Record],
+        guarded: GuardedStep,
+        is_draining: bool,
+        fresh_blocks: FreshBlocks,
     ) -> list[Objection]:
         draining_node = next(iter(nodes.values())).name if is_draining else ""
         earlier_steps = (self._plan[step_id] for step_id in self._plan.ancestors(guarded.step.id))
@@ -138,6 +148,8 @@ class ApplicationGate:
                 running.topology, machine, guarded.action, paces_replicas=not guarded.step.until
             ):
                 by_subject.setdefault(objection.subject, objection)
+        for name, spares in find_unconfirmed_spares(running.topology, snapshot, nodes, fresh_blocks).items():
+            by_subject.setdefault(name, Objection(name, f"no new block yet from {join_names(spares)}"))
         return list(by_subject.values())
 
     def _has_begun(self, step: Step, context: OperationContext) -> bool:

@@ -146,7 +146,8 @@ class Observer:
         }
         for step in filter(applies_replica, self._plan):  # A new replica serves while the old one restarts.
             name, workload = get_replica_and_workload(step)
-            groups.setdefault(f"{NAMESPACE}/{normalize_name(name)}", workload)
+            main_workload = self._topology.platform.list_service_members(workload)[0]
+            groups.setdefault(f"{NAMESPACE}/{normalize_name(name)}", main_workload)
         controllers = {controller: name for controller, name in groups.items() if name in predictions}
         return {
             "interval_s": self._interval_s,

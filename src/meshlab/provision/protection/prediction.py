@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from meshlab.model import Topology, Workload
 from meshlab.model.chains.recovery import estimate_recovery
+from meshlab.model.chains.service import ChainService
 from meshlab.model.components import Orchestrator
 from meshlab.model.platform.platform import ServingGroup
 from meshlab.model.units import humanize_duration
@@ -78,7 +79,7 @@ def _iter_replica_changes(plan: Plan) -> Iterator[PredictedInterruption]:
             yield PredictedInterruption(
                 outage["workload"],
                 outage["replicas"],
-                1,
+                outage.get("required", 1),
                 machines,
                 outage["seconds"],
                 lasting=outage["lasting"],
@@ -120,9 +121,9 @@ def _predict_drains(plan: Plan, topology: Topology) -> list[PredictedInterruptio
             outages.setdefault(name, {})[drain.machines] = seconds
     risks = {}
     for chain, risk, seconds in _iter_unprotected_chains(plan, topology, drains):
-        risks[chain.name] = risk
-        if seconds and not outages.setdefault(chain.name, {}):
-            outages[chain.name] = {chain.machines: seconds}
+        risks[chain.main.name] = risk
+        if seconds and not outages.setdefault(chain.main.name, {}):
+            outages[chain.main.name] = {chain.machines: seconds}
     return [
         PredictedInterruption(
             group.name,
@@ -151,24 +152,26 @@ def _list_stopped_chains(topology: Topology, machines: Collection[str], removed:
 
 def _iter_unprotected_chains(
     plan: Plan, topology: Topology, drains: Sequence[NodeDrain]
-) -> Iterator[tuple[Workload, str, float]]:
+) -> Iterator[tuple[ChainService, str, float]]:
     """Yield each replicated chain that Omni can stop, with the reason and the downtime in the worst order."""
     drains = [drain for drain in drains if plan[drain.steps[0]].until]
     if not drains:
         return
     settings = plan[drains[0].steps[0]].settings
     machines = {machine for drain in drains for machine in drain.machines}
-    for chain in topology.workloads:
-        if not chain.is_blockchain or len(machines.intersection(chain.machines)) < 2:
+    for chain in topology.platform.chain_services:
+        if len(machines.intersection(chain.machines)) < 2:
             continue
         node_s = _estimate_node_downtime(plan, drains[0])
         # The next drain starts once the node is Ready, or at the same time if workers are upgraded in parallel.
-        overlap_s = _estimate_chain_recovery(topology, chain, node_s) + (
+        overlap_s = _estimate_chain_recovery(topology, chain.main, node_s) + (
             node_s if count_parallel_workers(topology) > 1 else 0
         )
-        has_budget = any(step.id == f"kubernetes/{chain.name}-budget" for step in plan)
+        has_budget = any(step.id == f"kubernetes/{chain.main.name}-budget" for step in plan)
         if not (
-            has_budget and chain.budget and chain.budget.count_desired_pods(chain.replicas) >= chain.min_ready
+            has_budget
+            and chain.budget
+            and chain.budget.count_desired_pods(chain.replica_count) >= chain.needed
         ):
             yield chain, "no PodDisruptionBudget keeps enough replicas Ready", round(overlap_s, 1)
         elif timeout_s := settings.get(FORCED_DRAIN_SETTING):

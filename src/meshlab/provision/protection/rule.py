@@ -94,7 +94,7 @@ def _check_recovery(topology: Topology, group: ServingGroup, machine: str) -> Ob
     if ready >= group.replicas:
         return None
     lost = _count_ready(group, machine)
-    budget = group.members[0].budget
+    budget = topology.platform.get_budget(group.members[0])
     if ready - lost < count_required_pods(topology, group):
         can_spare = False
     elif budget is not None:

@@ -6,29 +6,19 @@ yet, or have dropped some that still run.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
-from dataclasses import dataclass, replace
+from collections.abc import Collection
+from dataclasses import replace
 
-from meshlab.live.chains import get_pinned_machine
 from meshlab.model import Topology, Workload
-from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.profiles.deployment import ROLE_LABEL, WORKLOAD_LABEL
+from meshlab.model.chains.data import ChainData
+from meshlab.model.chains.replicas import NAMESPACE, as_designed
 from meshlab.model.snapshot import Snapshot
-from meshlab.provision.systems.kubernetes.baseline import is_chain_object, is_ready
+from meshlab.provision.systems.chains.head_watch import FreshBlocks
+from meshlab.provision.systems.chains.running import DeployedReplica, parse_snapshot
+from meshlab.provision.systems.kubernetes.baseline import is_ready
 
 CHAIN_KINDS = ("Node", "Pod", "StatefulSet")
 """The kinds that `find_running_chains` reads."""
-
-
-@dataclass(frozen=True)
-class _Replica:
-    """`name` is that of its StatefulSet, and `workload` the one that it was deployed for."""
-
-    name: str
-    role: str
-    workload: str
-    machine: str
-    is_ready: bool
 
 
 def find_running_chains(
@@ -39,49 +29,82 @@ def find_running_chains(
     Replicas on `retired` machines are left out, as are those whose machine is neither a Node nor in the spec:
     they will never be Ready again.
     """
-    replicas_by_chain: dict[Workload, dict[str, _Replica]] = {}
+    replicas_by_chain: dict[Workload, dict[str, DeployedReplica]] = {}
     # Release 0.4.0 could leave two StatefulSets on one machine, of which at most one is Ready.
-    for replica in sorted(_iter_replicas(snapshot), key=lambda replica: replica.is_ready):
+    for replica in sorted(parse_snapshot(snapshot).replicas, key=lambda replica: replica.is_ready):
         is_known = replica.machine in spec or snapshot.find("Node", "", replica.machine)
         if is_known and replica.machine not in retired:
             replicas_by_chain.setdefault(_find_workload(spec, replica), {})[replica.machine] = replica
     return {
-        _place(spec, chain, replicas.values()): [replica.name for replica in replicas.values()]
+        _place(spec, chain, replicas.values(), snapshot): [replica.name for replica in replicas.values()]
         for chain, replicas in sorted(replicas_by_chain.items(), key=lambda item: item[0].name)
     }
 
 
-def _iter_replicas(snapshot: Snapshot) -> Iterator[_Replica]:
-    for stateful_set in filter(is_chain_object, snapshot.get_records("StatefulSet")):
-        role = stateful_set.labels[ROLE_LABEL]
-        pod = snapshot.find("Pod", NAMESPACE, f"{stateful_set.name}-0")
-        yield _Replica(
-            stateful_set.name,
-            role,
-            stateful_set.get("spec", "template", "metadata", "labels", WORKLOAD_LABEL) or role,
-            (pod and pod.node) or get_pinned_machine(stateful_set.get("spec", "template", "spec") or {}),
-            pod is not None and is_ready(snapshot, pod),
-        )
+def find_unconfirmed_spares(
+    topology: Topology, snapshot: Snapshot, machines: Collection[str], fresh_blocks: FreshBlocks
+) -> dict[str, list[str]]:
+    """Return, by Service, the Ready replicas that must import a new block before one of the machines goes down.
+
+    `topology` has the running chains. Replicas that are not Ready are the concern of `rule.find_objections`.
+    """
+    chains = parse_snapshot(snapshot)
+    unconfirmed: dict[str, list[str]] = {}
+    for service in topology.platform.chain_services:
+        members = filter(None, (chains.find(service.role, machine) for machine in service.machines))
+        ready = [replica for replica in members if _serves(snapshot, replica)]
+        if len(ready) < 2 or not (stopped := [replica for replica in ready if replica.machine in machines]):
+            continue
+        # Omni takes several machines in an order of its own, so each replica is then a spare for another.
+        spares = [replica for replica in ready if [replica] != stopped]
+        minimum = service.budget.count_desired_pods(service.replica_count) if service.budget else 0
+        needed = len(spares) if len(stopped) > 1 else min(len(spares), max(service.needed, minimum))
+        following = fresh_blocks.poll(spares)
+        if len(following) < needed:
+            unconfirmed[service.main.name] = [spare.name for spare in spares if spare.name not in following]
+    return unconfirmed
 
 
-def _find_workload(spec: Topology, replica: _Replica) -> Workload:
-    """Return the spec's workload of a replica, or a new one if the spec has dropped its chain."""
-    candidates = [chain for chain in spec.workloads if chain.role == replica.role]
+def _serves(snapshot: Snapshot, replica: DeployedReplica) -> bool:
+    """The snapshot also knows if the pod's Node is down."""
+    pod = snapshot.find("Pod", NAMESPACE, replica.pod_name)
+    return pod is not None and is_ready(snapshot, pod)
+
+
+def _find_workload(spec: Topology, replica: DeployedReplica) -> Workload:
+    """Return the spec's workload with a replica's data, or a new one if the spec has none."""
+    candidates = [
+        workload
+        for service in spec.platform.chain_services
+        for workload in service.workloads
+        if service.data == replica.data or _has_unrecorded_mode(replica, workload, service.data)
+    ]
     if candidates:
         return max(
             candidates, key=lambda chain: (replica.machine in chain.machines, chain.name == replica.workload)
         )
-    name = f"{NAMESPACE}-{replica.workload}" if replica.workload in spec else replica.workload
-    return Workload(name=name, role=replica.role)
+    name = replica.workload
+    if name in spec:
+        name = f"{name}-{replica.data.network}-{replica.data.mode}"
+    return replace(replica.to_workload(), name=name, machines=())
 
 
-def _place(spec: Topology, chain: Workload, replicas: Collection[_Replica]) -> Workload:
+def _has_unrecorded_mode(replica: DeployedReplica, workload: Workload, data: ChainData) -> bool:
+    """A snapshot lacks the files that show the mode of an earlier release's replica, so the spec's is taken."""
+    return (
+        not replica.stated_mode and replica.machine in workload.machines and data.shares_network(replica.data)
+    )
+
+
+def _place(
+    spec: Topology, chain: Workload, replicas: Collection[DeployedReplica], snapshot: Snapshot
+) -> Workload:
     """Put a chain on the machines of its replicas. One on a Node that the spec lacks counts as unscheduled."""
-    readiness = {replica.machine: replica.is_ready for replica in replicas}
+    readiness = {replica.machine: _serves(snapshot, replica) for replica in replicas}
     machines = tuple(machine.name for machine in spec.machines if machine.name in readiness)
     unplaced_count = sum(not ready for machine, ready in readiness.items() if machine not in machines)
     return replace(
-        chain,
+        as_designed(chain),
         machines=machines,
         replicas=len(machines) + unplaced_count,
         unscheduled=unplaced_count,

@@ -77,7 +77,7 @@ def _warn_unprotected(topology: Topology) -> list[str]:
         for group in list_services(topology)
         if is_replicated_and_stateful(group)
         and group.members[0].role != "vault"  # The upgrade applies its budget.
-        and group.members[0].budget is None
+        and topology.platform.get_budget(group.members[0]) is None
     ]
     if not unprotected:
         return []

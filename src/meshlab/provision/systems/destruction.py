@@ -52,7 +52,7 @@ WHEN_PERFORMED = _index(
             kubernetes.load-balancers kubernetes.uncordon kubernetes.node kubernetes.claim kubernetes.empty-namespace
             vault.storage vault.init vault.unseal vault.autopilot vault.audit vault.policy vault.kv
             vault.kubernetes-auth vault.kept-unsealed vault.certificate vault.under-way vault.shares vault.save
-            vault.known vault.may-save verify.claims
+            vault.known vault.may-save chains.label verify.claims
         """,
         Destroys.POD_SCRATCH: """
             talos.reboot talos.upgrade omni.version kubernetes.apply kubernetes.drain kubernetes.version

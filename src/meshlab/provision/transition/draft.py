@@ -11,6 +11,7 @@ from meshlab.model import InputError, Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.builder import CannotPlan, Mode, PlanBuilder
 from meshlab.provision.plan.data_loss import DataLoss
+from meshlab.provision.plan.plan import BadPlan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.chains.deployed import assume_deployed
 from meshlab.provision.systems.table import SYSTEMS
@@ -91,7 +92,7 @@ def build_draft(topology: Topology, target: Target, mode: Mode, running: Draft |
     refusals = {}
     try:
         plan_bringup(topology, target, mode, fresh=True, compare_live=False, created_with=created_with)
-    except (CannotPlan, InputError) as error:
+    except (BadPlan, CannotPlan, InputError) as error:
         refusals["bring-up"] = str(error)
     for system in SYSTEMS:
         try:

@@ -5,8 +5,9 @@ from __future__ import annotations
 from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
 from meshlab.model.units import humanize_duration, parse_kubernetes_quantity
 from meshlab.provision.manifests.vault import list_pod_names
-from meshlab.provision.plan.data_loss import CHAIN_DATA, DataLoss
+from meshlab.provision.plan.data_loss import CHAIN_DATA, LAST_COPY, DataLoss
 from meshlab.provision.systems.chains.deployed import list_planned_replicas
+from meshlab.provision.systems.chains.existing_data import list_unusable_data
 from meshlab.provision.systems.chains.rollout import applies_replica, stops_serving_replica
 from meshlab.provision.systems.chains.volumes import require_partitions_fit
 from meshlab.provision.systems.kubernetes.objects import diff_manifest
@@ -42,7 +43,11 @@ def compare_vault(before: Draft, after: Draft, transition: Transition) -> None:
 
 def compare_chains(before: Draft, after: Draft, transition: Transition) -> None:
     """Add what the planned rollouts and removals do, and the volumes that need another disk."""
-    if "chains" in before.refusals or "chains" in after.refusals:
+    if "chains" in before.refusals:
+        return
+    for replica, _ in list_unusable_data(after.builder, _index_replicas(after).values()):
+        transition.operations.append(f"--resync {replica.workload.name}@{replica.machine}")
+    if "chains" in after.refusals:
         return
     down_s: dict[str, float] = {}
     for step in filter(stops_serving_replica, after.builder.steps):
@@ -50,13 +55,16 @@ def compare_chains(before: Draft, after: Draft, transition: Transition) -> None:
         if applies_replica(step):
             transition.restarts.append(step.settings["replica"])
         if outage.get("lasting"):
-            transition.last_copies.append(outage["workload"])
+            transition.outages.append(f"{outage['workload']} from then on")
         elif outage.get("seconds"):
             down_s[outage["workload"]] = down_s.get(outage["workload"], 0.0) + outage["seconds"]
     transition.outages += [
         f"{name} for about {humanize_duration(seconds)}" for name, seconds in down_s.items()
     ]
     transition.losses += [loss for loss in after.builder.losses if loss.kind == CHAIN_DATA]
+    suffix = f":{LAST_COPY}"
+    names = (loss.name for loss in after.builder.losses)
+    transition.last_copies += [name.removesuffix(suffix) for name in names if name.endswith(suffix)]
     existing = _index_replicas(before)
     for key, replica in _index_replicas(after).items():
         if key in existing and not replica.workload.storage_class:
@@ -82,13 +90,16 @@ def _compare_volumes(before: Draft, old: ChainReplica, new: ChainReplica, transi
     )
     if replaces_disk:
         transition.operations.append(f"--resync {new.workload.name}@{new.machine}")
-        others = tuple(name for name in old.workload.machines if name != new.machine)
+        platform = before.topology.platform
+        copies = (service for service in platform.chain_services if service.data.holds(old.data))
+        others = tuple(name for service in copies for name in service.machines if name != new.machine)
         transition.losses += [
             DataLoss("", new.machine, f"{NAMESPACE}/{new.get_claim(volume)}", CHAIN_DATA, others)
             for volume in new.volumes
         ]
-        if not others:
-            transition.outages.append(f"{new.workload.name} until it has synced on its new disk")
+        service = platform.get_service(old.workload)
+        if service.replica_count <= service.needed:
+            transition.outages.append(f"{service.main.name} until it has synced on its new disk")
         return
     layout = build_disk_layout(before.builder, before.topology.machine(old.machine))
     limits = {volume["name"]: volume["max_size"] for volume in layout["user_volumes"]}

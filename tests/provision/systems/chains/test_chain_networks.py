@@ -7,13 +7,9 @@ import json
 import pytest
 
 import meshlab
-from fakes.chain_objects import deploy, list_objects, own, plan_chains
-from meshlab.live.target import Target
-from meshlab.provision.maintenance.resync import add_resync_steps
+from fakes.chain_objects import deploy, list_objects, own, plan_chains, plan_resync
 from meshlab.provision.manifests.chains import NETWORK_ANNOTATION
-from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
-from meshlab.provision.plan.plan import Plan, sort_topologically
-from meshlab.provision.systems.chains import deployed
+from meshlab.provision.plan.builder import CannotPlan
 
 
 @pytest.fixture(scope="module")
@@ -24,14 +20,6 @@ def mainnet():
 @pytest.fixture(scope="module")
 def sepolia(mainnet):
     return mainnet.update("ethereum", chain_network="sepolia")
-
-
-def plan_resync(cluster, chains, machine):
-    builder = PlanBuilder(cluster.topology, Target.live())
-    builder.cache[deployed._CACHE_KEY] = chains
-    add_resync_steps(builder, cluster["ethereum"], machine)
-    steps = sort_topologically(tuple(builder.steps))
-    return Plan("", "maintenance", cluster.name, "live", "direct", steps, losses=tuple(builder.losses))
 
 
 def test_existing_data_cannot_change_its_network(mainnet, sepolia):

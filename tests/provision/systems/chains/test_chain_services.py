@@ -13,6 +13,7 @@ import meshlab
 from fakes.chain_objects import deploy, list_objects, own, plan_chains
 from meshlab.emulate.kubernetes.node.policies import PolicyEndpoint, is_connection_allowed
 from meshlab.model import FirewallRule, InputError
+from meshlab.model.firewall.talos import read_allowed_traffic
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import WORKLOAD_LABEL
 from meshlab.provision.bringup import SYSTEMS, plan_bringup
@@ -26,7 +27,7 @@ from meshlab.provision.systems.aws.firewall import build_ingress_rules
 from meshlab.provision.systems.chains.addresses import describe_addresses, read_addresses
 from meshlab.provision.systems.kubernetes.objects import diff_manifest
 from meshlab.provision.systems.talos.config_drift import diff_patch
-from meshlab.provision.systems.talos.firewall import build_firewall_documents, read_allowed_traffic
+from meshlab.provision.systems.talos.firewall import build_firewall_documents
 from meshlab.provision.workloads import plan_workloads
 
 SOURCES, CLIENT, STRANGER = "192.0.2.0/24", "192.0.2.9", "198.51.100.7"
@@ -220,8 +221,10 @@ def test_workloads_share_a_service_only_if_they_are_alike(hardened):
         "ethereum": first,
         "second": second,
     }
-    with pytest.raises(CannotPlan, match="earlier release"):
-        plan_chains(exposed, own(as_release_0_4(list_objects(hardened.topology))))
+    plan = plan_chains(exposed, own(as_release_0_4(list_objects(hardened.topology))))
+    assert {"chains/label-ethereum-0", "chains/label-ethereum-1"} <= plan.ancestors(
+        "kubernetes/ethereum-service"
+    )
     assert "Service chains/second" in list_deleted(plan_chains(hardened.topology, deploy(exposed)))
 
 

@@ -32,6 +32,16 @@ def test_an_unreadable_replica_must_stay_ready_for_longer_than_a_stalled_one_cou
     assert find_first_success(lambda now: ChainHead()) > 60 + 30
 
 
+def test_a_replica_that_freezes_during_a_long_wait_stops_passing():
+    for frozen in (ChainHead(400, 10.0), ChainHead()):
+        watch = HeadWatch("tron", 0.0, 0.0)
+        assert [watch.record(ChainHead(100 + now, 2.0), now, is_ready=True) for now in (0, 300)] == [
+            False,
+            True,
+        ]
+        assert not watch.record(frozen, 310, is_ready=True)
+
+
 def test_only_a_rising_head_is_progress():
     watch = HeadWatch("tron", 0.0, 0.0)
     for now, head in enumerate(

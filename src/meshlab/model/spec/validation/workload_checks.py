@@ -49,6 +49,8 @@ def check_pod_counts(spec: Spec) -> Iterator[SpecViolation]:
             ("min-ready", workload.min_ready, replicas + part_pods[workload.name]),
             ("unscheduled", workload.unscheduled, replicas),
         ):
+            if key == "min-ready" and getattr(workload, "role", None) in CHAINS:
+                continue  # It applies to the chain's whole Service: see `check_chain_services`.
             if count > max(limit, 1):
                 message = f"`{key}` of {workload.name} is {count}, which exceeds its replica count of {limit}"
                 yield SpecViolation((*path, key), message, f"lower `{key}`", ((*path, "replicas"),))

@@ -2,23 +2,30 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from meshlab.live.target import Target
-from meshlab.model import State, Topology
+from meshlab.model import Topology
+from meshlab.model.chains.service import ChainService, build_service
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
-from meshlab.provision.systems.chains.deployed import DeployedReplica, require_deployed
+from meshlab.provision.systems.chains.deployed import get_deployed, require_deployed
 from meshlab.provision.systems.chains.jwt_rotation import fingerprint_jwt
+from meshlab.provision.systems.chains.membership import find_service, plan_services
 from meshlab.provision.systems.chains.replica_steps import (
     STARTUP_DURATIONS,
     STOP_DURATION,
     add_head_wait,
     build_guard,
+    describe_shortage,
     estimate_time_to_head,
+    list_outage_effects,
+    predict_outage,
 )
+from meshlab.provision.systems.chains.running import DeployedReplica
 from meshlab.provision.systems.chains.steps import add_chain_secret_steps
 from meshlab.provision.systems.kubernetes.secrets import JWT, JWT_ROTATION_STEP
 
@@ -64,10 +71,17 @@ def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         natural_key="secret store",
     )
     (last_step,) = add_chain_secret_steps(builder, "ethereum", "ethereum", last_step)
-    is_serving = any(replica.is_ready for replica in replicas)
-    for replica in replicas:
-        spares = [other.name for other in replicas if other is not replica]
-        last_step = _add_restart(builder, replica, spares, last_step)
+    add_restarts(builder, replicas, last_step)
+
+
+def add_restarts(builder: PlanBuilder, replicas: Sequence[DeployedReplica], last_step: str) -> None:
+    """Restart replicas in turn. Each waits for its own spares, and for no replica of another Service."""
+    deployed, services = get_deployed(builder), plan_services(builder)
+    for position, replica in enumerate(replicas):
+        planned = find_service(services, replica)
+        service = planned.service if planned else build_service([replica.to_workload()], replica.data)
+        spares = [other.name for other in deployed.list_spares(replica)]
+        last_step = _add_restart(builder, replica, service, spares, last_step)
         last_step = builder.add(
             f"chains/{replica.name}",
             "chains.serves",
@@ -75,18 +89,29 @@ def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
             "The Ethereum node keeps its data and catches up on missed blocks.",
             STARTUP_DURATIONS[replica.role],
             last_step,
-            settings={"pods": {f"{replica.name}-0": replica.machine}},
+            settings={"pods": {replica.pod_name: replica.machine}},
         )
-        if is_serving and replica is not replicas[-1]:
+        if any(
+            later.is_ready and replica in deployed.list_spares(later) for later in replicas[position + 1 :]
+        ):
             duration = estimate_time_to_head(replica.role)
             last_step = add_head_wait(
                 builder, replica.role, replica.name, replica.machine, duration, last_step, settles=True
             )
 
 
-def _add_restart(builder: PlanBuilder, replica: DeployedReplica, spares: list[str], prerequisite: str) -> str:
-    pod = f"{replica.name}-0"
+def _add_restart(
+    builder: PlanBuilder,
+    replica: DeployedReplica,
+    service: ChainService,
+    spares: list[str],
+    prerequisite: str,
+) -> str:
+    pod = replica.pod_name
     settings = {"pod": pod, "uid": replica.pod["metadata"]["uid"] if replica.pod else "none"}
+    is_down = len(spares) < service.needed
+    seconds = estimate_time_to_head(replica.role).for_target(builder.target).quantile(0.5)
+    settings |= {"machine": replica.machine, **predict_outage(service, seconds if is_down else 0.0)}
     return builder.add(
         f"chains/end-{replica.name}",
         "chains.end-pod",
@@ -95,6 +120,8 @@ def _add_restart(builder: PlanBuilder, replica: DeployedReplica, spares: list[st
         STOP_DURATION,
         prerequisite,
         settings=settings | build_guard(replica.name, spares, len(spares)),
-        effects=() if spares else (Effect(replica.role, during=State.DOWN),),
-        caution="" if spares else f"{replica.workload} has one replica, so it is down while {pod} restarts",
+        effects=list_outage_effects(settings),
+        caution=f"{describe_shortage(service, len(spares))}, so it is down while {pod} restarts"
+        if is_down
+        else "",
     )

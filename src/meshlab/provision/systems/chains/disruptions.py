@@ -1,8 +1,9 @@
-"""The operations that restart or stop a chain replica, or erase its data.
+"""The operations that label, restart or stop a chain replica, or erase its data.
 
-Each checks the other replicas just before it acts, because these can fail after the plan is made. The setting
-`spares` has their names, and `needed` how many must be at the head. With `last_copy`, an approval that contains that
-name lifts the requirement.
+A disruptive one asks other replicas for a new block just before it acts, because these can fail after the plan is made:
+
+- `needed` of the `spares` must follow the chain, so that the Service stays up.
+- One of the `copies` must follow it, so that the data survives. An approval with the name `last_copy` lifts this.
 """
 
 from __future__ import annotations
@@ -10,16 +11,17 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from meshlab.live.chains import read_head
-from meshlab.model.chains.replicas import NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE, get_pod_name
 from meshlab.model.messages.sanitize import join_names
 from meshlab.model.parsing.coercion import dig
 from meshlab.model.units import parse_kubernetes_quantity
 from meshlab.provision.plan.data_loss import format_consent
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.ownership import LiveResource
-from meshlab.provision.systems.chains.deployed import READ_PERMISSIONS, DeployedReplica, read_chains
+from meshlab.provision.systems.chains.deployed import read_chains
+from meshlab.provision.systems.chains.head_watch import FreshBlocks
 from meshlab.provision.systems.chains.pods import PROXY_PERMISSIONS
+from meshlab.provision.systems.chains.running import READ_PERMISSIONS, DeployedReplica
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation, WaitOperation
 from meshlab.provision.systems.kubernetes.calls import is_condition_true, translate_kubernetes_errors
@@ -43,31 +45,34 @@ def changes_pod(manifest: Mapping[str, Any], replica: DeployedReplica) -> bool:
 def wait_for_spares(
     operation: Operation, context: OperationContext, *, even_if_unready: bool = False
 ) -> None:
-    """Wait until the chain can spare the operation's `replica`. It can always spare one that is not Ready."""
+    """Wait until the operation's `replica` can be spared. Its Service can always spare one that is not Ready."""
     settings = operation.settings
-    if settings.get("last_copy") in _list_approved_wipes(context):
-        return
+    gives_up_data = settings.get("last_copy") in _list_approved_wipes(context)
+    if gives_up_data and settings.get("copies") != []:
+        return  # The operator has given up on the replicas that the plan counted on.
+    fresh_blocks = FreshBlocks(context)
 
     def check() -> Probe:
         chains = read_chains(context)
         replica = chains.get(settings["replica"])
-        if not (even_if_unready or (replica and replica.is_ready)):
-            return Found()
-        behind = [name for name in settings["spares"] if not _is_at_head(context, chains.get(name))]
-        if len(settings["spares"]) - len(behind) >= settings["needed"]:
+        spares = settings["spares"] if even_if_unready or (replica and replica.is_ready) else []
+        copies = settings.get("copies", [])
+        following = fresh_blocks.poll(item for item in chains.replicas if item.name in (*spares, *copies))
+        serving = {
+            item.name
+            for item in chains.replicas
+            if item.name in following and (replica is None or chains.can_take_requests(item, replica))
+        }
+        if spares and len(serving.intersection(spares)) < settings["needed"]:
+            awaited = [name for name in spares if name not in serving]
+        elif copies and following.isdisjoint(copies):
+            awaited = copies
+        else:
             return Found()
         hint = "Repair that replica, or remove it from the spec, and apply again"
-        return Absent(f"waiting for {join_names(behind)} to reach the head first", hint)
+        return Absent(f"waiting for {join_names(awaited)} to serve a new block first", hint)
 
     _wait(operation, context, check, context.target.timeouts.replicas_healthy)
-
-
-def _is_at_head(context: OperationContext, replica: DeployedReplica | None) -> bool:
-    if replica is None or not replica.is_settled:
-        return False
-    # A pod leaves its Service only after several failed probes.
-    head = read_head(context.connections.kubernetes, replica.role, f"{replica.name}-0")
-    return head.age_s is None or head.is_recent(replica.role)
 
 
 def _list_approved_wipes(context: OperationContext) -> frozenset[str]:
@@ -92,6 +97,10 @@ def _find_ready_node(context: OperationContext, machine: str) -> Mapping[str, An
 
 def _refer_to_replica(name: str) -> dict[str, Any]:
     return refer_to("apps/v1", "StatefulSet", name, NAMESPACE)
+
+
+def _find_stateful_set(context: OperationContext, name: str) -> list[LiveResource]:
+    return find_existing_object(context, f"kubernetes/{name}-statefulset", _refer_to_replica(name))
 
 
 class ApplyReplica(ApplyManifest):
@@ -135,6 +144,35 @@ class ApplyReplica(ApplyManifest):
                 )
 
 
+class LabelReplica(Operation):
+    """Give the running pod of a `replica` these `labels`, without restarting it."""
+
+    name = "chains.label"
+    repeatable = True
+
+    @property
+    def _pod(self) -> dict[str, Any]:
+        return refer_to("v1", "Pod", get_pod_name(self.settings["replica"]), NAMESPACE)
+
+    def permissions(self) -> set[Permission]:
+        stateful_set = _refer_to_replica(self.settings["replica"])
+        return allow_manifest("get patch", self._pod) | allow_manifest("get", stateful_set)
+
+    def find_resources(self, context: OperationContext) -> list[LiveResource]:
+        return _find_stateful_set(context, self.settings["replica"])
+
+    def probe(self, context: OperationContext) -> Probe:
+        with translate_kubernetes_errors(self.step.title):
+            pod = context.connections.kubernetes.read(self._pod)
+        desired = {"metadata": {"labels": self.settings["labels"]}}
+        return Found({}, tuple(diff_manifest(desired, pod))) if pod else Found()
+
+    def perform(self, context: OperationContext) -> Result:
+        with translate_kubernetes_errors(self.step.title):
+            context.connections.kubernetes.merge(self._pod, {"metadata": {"labels": self.settings["labels"]}})
+        return {}
+
+
 class ScaleReplica(Operation):
     """Stop the `replica` on its `machine`, or start it again, by setting its StatefulSet's `count` of pods."""
 
@@ -146,13 +184,11 @@ class ScaleReplica(Operation):
         return _refer_to_replica(self.settings["replica"])
 
     def permissions(self) -> set[Permission]:
-        pod = allow_kubernetes("delete", "pods", NAMESPACE, f"{self.settings['replica']}-0")
+        pod = allow_kubernetes("delete", "pods", NAMESPACE, get_pod_name(self.settings["replica"]))
         return allow_manifest("get patch", self._reference) | pod | GUARD_PERMISSIONS
 
     def find_resources(self, context: OperationContext) -> list[LiveResource]:
-        return find_existing_object(
-            context, f"kubernetes/{self.settings['replica']}-statefulset", self._reference
-        )
+        return _find_stateful_set(context, self.settings["replica"])
 
     def probe(self, context: OperationContext) -> Probe:
         replica = read_chains(context).get(self.settings["replica"])
@@ -174,7 +210,7 @@ class ScaleReplica(Operation):
                 and not _find_ready_node(context, self.settings["machine"])
             ):
                 # No kubelet would confirm the deletion. Nothing else will run with this pod's identity.
-                api.delete("v1", "Pod", f"{self.settings['replica']}-0", NAMESPACE, grace_s=0)
+                api.delete("v1", "Pod", get_pod_name(self.settings["replica"]), NAMESPACE, grace_s=0)
         timeout_s = context.target.timeouts.pods_running + self.settings.get("grace_s", 0)
         return _wait(self, context, lambda: self.probe(context), timeout_s)
 
@@ -198,14 +234,17 @@ class EraseVolumes(PodWatchingOperation):
         return bool(pod["metadata"]["name"] == self.settings["pod"]["metadata"]["name"])
 
     def find_resources(self, context: OperationContext) -> list[LiveResource]:
-        name = self.settings["replica"]
-        return find_existing_object(context, f"kubernetes/{name}-statefulset", _refer_to_replica(name))
+        return _find_stateful_set(context, self.settings["replica"])
 
     def probe(self, context: OperationContext) -> Probe:
         return Found({}, (FieldDiff("files", "chain data", None, "the volumes are emptied"),))
 
     def perform(self, context: OperationContext) -> Result:
-        if missing := set(self.settings["erases"]) - _list_approved_wipes(context):
+        names = set(self.settings["erases"])
+        # The plans of earlier releases have no `copies`: their spares were the copies.
+        if "last_copy" in self.settings and not self.settings.get("copies", self.settings["spares"]):
+            names.add(self.settings["last_copy"])
+        if missing := names - _list_approved_wipes(context):
             words = format_consent(sorted(missing))
             raise StepFailed(f"{self.step.title}: approve again, and add to the phrase: {words}", "needs-you")
         wait_for_spares(self, context, even_if_unready=True)
@@ -268,4 +307,4 @@ class ConfirmReplicas(WaitOperation):
         return Found()
 
 
-OPERATIONS = (ApplyReplica, ScaleReplica, EraseVolumes, ConfirmReplicas)
+OPERATIONS = (ApplyReplica, LabelReplica, ScaleReplica, EraseVolumes, ConfirmReplicas)

@@ -12,9 +12,10 @@ from meshlab.live.initial_data import ArchiveDownload, read_download
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.errors import LiveError
 from meshlab.model.units import humanize_duration
-from meshlab.provision.systems.chains.deployed import READ_PERMISSIONS, read_chains
+from meshlab.provision.systems.chains.deployed import read_chains
 from meshlab.provision.systems.chains.head_watch import HeadWatch
 from meshlab.provision.systems.chains.pods import POD_STATUS_PERMISSIONS, PROXY_PERMISSIONS, find_pod_problems
+from meshlab.provision.systems.chains.running import READ_PERMISSIONS
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
@@ -54,7 +55,7 @@ class WaitForChainRpc(PodWatchingOperation, WaitOperation):
         if "pods" in self.settings:
             return dict(self.settings["pods"])
         replica = read_chains(context).find(self.settings["role"], self.settings["machine"])
-        return {f"{replica.name}-0": replica.machine} if replica and replica.is_started else {}
+        return {replica.pod_name: replica.machine} if replica and replica.is_started else {}
 
     def check(self, context: OperationContext) -> Probe:
         # `said` is the step's result message.
@@ -184,7 +185,7 @@ class WaitForChainHead(WaitForChainRpc):
             if not isinstance(probe, Found) or replica is None:
                 watch.record(ChainHead(), now, is_ready=False)
                 return Absent(probe.reason)
-            head = read_head(context.connections.kubernetes, role, f"{replica.name}-0")
+            head = read_head(context.connections.kubernetes, role, replica.pod_name)
             if watch.record(head, now, is_ready=replica.is_settled):
                 return Found({"said": watch.describe()})
             if now >= report_at:

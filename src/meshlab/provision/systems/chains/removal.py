@@ -6,20 +6,25 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from meshlab.model.chains.replicas import NAMESPACE, as_designed
+from meshlab.model.chains.data import ChainData
+from meshlab.model.chains.replicas import NAMESPACE
+from meshlab.model.chains.service import ChainService, build_service
 from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.manifests import chain_files
 from meshlab.provision.plan.builder import PlanBuilder
-from meshlab.provision.plan.data_loss import get_last_copy_name
-from meshlab.provision.systems.chains.deployed import DeployedReplica, DeployedVolume, get_deployed
+from meshlab.provision.systems.chains.deployed import get_deployed
+from meshlab.provision.systems.chains.membership import PlannedService, find_service, list_lasting_copies
 from meshlab.provision.systems.chains.replica_steps import (
     STOP_DURATION,
     add_erase_step,
     add_stop_step,
+    build_copy_guard,
     build_guard,
+    describe_shortage,
     predict_outage,
 )
+from meshlab.provision.systems.chains.running import DeployedReplica, DeployedVolume
 from meshlab.provision.systems.kubernetes.steps import add_delete_step, refer_to
 
 _RELEASES = "releases"
@@ -27,32 +32,65 @@ _RELEASES = "releases"
 _REASON = "The spec no longer has it."
 
 
+def add_retirements(builder: PlanBuilder, services: Sequence[PlannedService], prerequisite: str) -> None:
+    """Add the steps that remove the replicas whose Service the spec no longer has."""
+    deployed = get_deployed(builder)
+    retired: dict[tuple[ChainData, frozenset[str]], list[DeployedReplica]] = {}
+    for replica in deployed.list_departing(builder.list_chain_workloads()):
+        if find_service(services, replica) is None:
+            retired.setdefault((replica.data, frozenset(deployed.list_service_names(replica))), []).append(
+                replica
+            )
+    # The Services of one role go in turn, because the last replica takes the objects that they share.
+    last_steps: dict[str, str] = {}
+    for (data, _), replicas in retired.items():
+        service = build_service([replica.to_workload() for replica in replicas], data)
+        previous = last_steps.get(data.role, prerequisite)
+        [last_steps[data.role]] = add_replica_removals(builder, service, replicas, {}, services, previous)
+        release_machines(builder, service.machines, last_steps[data.role])
+
+
 def add_replica_removals(
     builder: PlanBuilder,
-    workload: str,
+    service: ChainService,
     departing: Sequence[DeployedReplica],
     remaining: Mapping[str, str],
+    services: Sequence[PlannedService],
     *prerequisites: str,
 ) -> tuple[str, ...]:
-    """Add the steps that remove a chain's replicas one at a time, and return the last.
+    """Add the steps that remove replicas from a Service one at a time, and return the last.
 
-    `remaining` has the machine of each replica that is at the head once the `prerequisites` are done, by name.
+    Parameters
+    ----------
+    remaining
+        The machine of each of its replicas that is at the head once the `prerequisites` are done, by name.
+    services
+        All Services that stay. Any of them may have a copy of the data.
     """
     previous = prerequisites
     for replica in departing:
-        settings = build_guard(replica.name, list(remaining), int(replica.has_data))
-        settings |= {"leaves": True, "last_copy": get_last_copy_name(workload)}
-        is_last = replica.is_ready and not remaining and replica is departing[-1]
-        seconds = STOP_DURATION.median if is_last else 0.0
+        copies = list_lasting_copies(services, replica.data)
+        if service.data.holds(replica.data):
+            copies |= remaining
+        needed = min(service.needed, len(remaining)) if replica.has_data else 0
+        settings = build_guard(replica.name, list(remaining), needed) | {"leaves": True}
+        if replica.has_data:
+            owner = service.main.name if replica.data == service.data else replica.workload
+            settings |= build_copy_guard(owner, copies)
+        caution = ""
         if replica.is_ready:
-            settings |= predict_outage(workload, len(remaining) + len(departing), seconds, lasting=is_last)
-        caution = f"{workload} goes down: {replica.name} is its last replica that serves" if is_last else ""
+            is_down = len(remaining) < service.needed and replica is departing[-1]
+            settings |= predict_outage(service, STOP_DURATION.median if is_down else 0.0, lasting=is_down)
+            if is_down:
+                caution = (
+                    f"{describe_shortage(service, len(remaining))}, so it goes down when {replica.name} stops"
+                )
         previous = (add_stop_step(builder, replica, settings, *previous, caution=caution),)
-        previous = _add_volume_removals(builder, replica, replica.volumes, settings, remaining, *previous)
+        previous = _add_volume_removals(builder, replica, replica.volumes, settings, copies, *previous)
         previous = (
             *previous,
             *add_files_removal(builder, replica, *previous),
-            *_add_shared_removals(builder, replica, departing, *previous),
+            *_add_shared_removals(builder, replica, *previous),
         )
         # The StatefulSet goes last: until then, a new plan finds the replica and finishes its removal.
         stateful_set = refer_to("apps/v1", "StatefulSet", replica.name, NAMESPACE)
@@ -82,12 +120,12 @@ def _add_volume_removals(
     replica: DeployedReplica,
     volumes: Sequence[DeployedVolume],
     settings: Mapping[str, Any],
-    remaining: Mapping[str, str],
+    copies: Mapping[str, str],
     *prerequisites: str,
 ) -> tuple[str, ...]:
     previous = prerequisites
     if bound := [volume for volume in volumes if volume.volume]:
-        previous = (add_erase_step(builder, replica, bound, settings, list(remaining.values()), *previous),)
+        previous = (add_erase_step(builder, replica, bound, settings, list(copies.values()), *previous),)
     for volume in volumes:
         claim = refer_to("v1", "PersistentVolumeClaim", volume.claim_name, NAMESPACE)
         previous = (add_delete_step(builder, claim, _REASON, *previous),)
@@ -100,12 +138,12 @@ def _add_volume_removals(
     return previous
 
 
-def _add_shared_removals(
-    builder: PlanBuilder, replica: DeployedReplica, departing: Sequence[DeployedReplica], *prerequisites: str
-) -> list[str]:
+def _add_shared_removals(builder: PlanBuilder, replica: DeployedReplica, *prerequisites: str) -> list[str]:
     """Delete a replica's own Secret, and with a chain's last replica the objects that all of them use."""
     role = replica.role
-    is_last = replica is departing[-1] and not any(
+    stopped = {step.settings["replica"] for step in builder.steps if step.operation == "chains.scale"}
+    owned = {item.name for item in get_deployed(builder).replicas if item.role == role and item.is_owned}
+    is_last = owned <= stopped and not any(
         chain.role == role and chain.machines for chain in builder.list_chain_workloads()
     )
     objects = []
@@ -115,21 +153,6 @@ def _add_shared_removals(
         objects.append(refer_to("v1", "Service", role, NAMESPACE))
         objects.append(refer_to("networking.k8s.io/v1", "NetworkPolicy", role, NAMESPACE))
     return [add_delete_step(builder, item, _REASON, *prerequisites) for item in objects]
-
-
-def add_budget_removals(builder: PlanBuilder, *prerequisites: str) -> None:
-    """Delete the budgets of chains that no longer have one. With one replica left, it would block every drain."""
-    wanted = {
-        chain.name for chain in builder.list_chain_workloads() if chain.machines and as_designed(chain).budget
-    }
-    for budget in get_deployed(builder).budgets:
-        if (name := budget["metadata"]["name"]) not in wanted:
-            add_delete_step(
-                builder,
-                refer_to("policy/v1", "PodDisruptionBudget", name, NAMESPACE),
-                _REASON,
-                *prerequisites,
-            )
 
 
 def release_machines(builder: PlanBuilder, machines: Sequence[str], last_step: str) -> None:

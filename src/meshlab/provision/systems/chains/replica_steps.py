@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from meshlab.model import State
 from meshlab.model.chains.recovery import SyncTime
-from meshlab.model.chains.replicas import NAMESPACE
+from meshlab.model.chains.replicas import NAMESPACE, get_pod_name
+from meshlab.model.chains.service import ChainService
 from meshlab.model.profiles import CHAINS
 from meshlab.parameters import Parameters
 from meshlab.provision.manifests import chains, probe
 from meshlab.provision.plan.builder import PlanBuilder
-from meshlab.provision.plan.data_loss import CHAIN_DATA, DataLoss
+from meshlab.provision.plan.data_loss import CHAIN_DATA, DataLoss, get_last_copy_name
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.systems.chains.deployed import DeployedReplica, DeployedVolume
+from meshlab.provision.systems.chains.running import DeployedReplica, DeployedVolume
 
 STARTUP_DURATIONS = {
     name: StepDuration(profile.first_start, 0.6, profile.emulated_start) for name, profile in CHAINS.items()
@@ -46,7 +47,7 @@ def add_head_wait(
 ) -> str:
     """Add the wait until a replica follows the head. It `settles` if it was down and another goes down next."""
     settings = {
-        "pods": {f"{name}-0": machine},
+        "pods": {get_pod_name(name): machine},
         "role": role,
         "machine": machine,
         "settle_s": SETTLE_S if settles and builder.target.real else 0.0,
@@ -68,16 +69,29 @@ def build_guard(replica: str, spares: Sequence[str], needed: int) -> dict[str, A
     return {"replica": replica, "spares": list(spares), "needed": needed}
 
 
-def predict_outage(workload: str, replicas: int, seconds: float, *, lasting: bool = False) -> dict[str, Any]:
-    """Return the setting with a step's predicted interruption of a chain; 0 seconds if another replica serves."""
+def build_copy_guard(workload: str, copies: Iterable[str]) -> dict[str, Any]:
+    """Return the settings with which a step waits for one of the `copies`, unless the last copy is given up."""
+    return {"copies": list(copies), "last_copy": get_last_copy_name(workload)}
+
+
+def predict_outage(service: ChainService, seconds: float, *, lasting: bool = False) -> dict[str, Any]:
+    """Return the setting with a step's predicted interruption of a Service; 0 seconds if enough replicas serve."""
     return {
         "outage": {
-            "workload": workload,
-            "replicas": replicas,
+            "workload": service.main.name,
+            "replicas": service.replica_count,
+            "required": service.needed,
             "seconds": round(seconds, 1),
             "lasting": lasting,
         }
     }
+
+
+def describe_shortage(service: ChainService, spares: int) -> str:
+    """Say why a Service is down while only `spares` of its replicas serve."""
+    if spares:
+        return f"{service.main.name} needs {service.needed} replicas (`min-ready`) and keeps only {spares}"
+    return f"{service.main.name} has no spare replica"
 
 
 def list_outage_effects(settings: Mapping[str, Any]) -> tuple[Effect, ...]:
@@ -138,7 +152,14 @@ def add_erase_step(
     builder.losses += [
         DataLoss(step, replica.machine, name, CHAIN_DATA, tuple(other_copies)) for name in names
     ]
-    last_copy = settings.get("last_copy")
-    if last_copy and not other_copies and all(loss.name != last_copy for loss in builder.losses):
-        builder.losses.append(DataLoss(step, replica.machine, last_copy, "the chain's last synced copy"))
+    if "last_copy" in settings and not other_copies:
+        add_last_copy_loss(builder, step, replica, settings["last_copy"])
     return step
+
+
+def add_last_copy_loss(builder: PlanBuilder, step: str, replica: DeployedReplica, name: str) -> None:
+    """Make the approval name the data of a replica that has no copy."""
+    if all(loss.name != name for loss in builder.losses):
+        builder.losses.append(
+            DataLoss(step, replica.machine, name, f"the last synced copy of {replica.data}")
+        )

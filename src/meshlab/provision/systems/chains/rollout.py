@@ -1,4 +1,4 @@
-"""Order the steps of a chain's replicas, so that a change never stops more than one that serves.
+"""Order the steps of a Service's replicas, so that a change never stops more than one that serves.
 
 New and unready replicas go first. The others follow one at a time, each once the previous one is at the head.
 """
@@ -12,22 +12,28 @@ from typing import Any
 from meshlab.model import State
 from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.chains.replicas import ChainReplica
+from meshlab.model.profiles.deployment import SERVICE_LABEL
 from meshlab.model.units import humanize_duration
 from meshlab.provision.manifests import chain_files, chains
 from meshlab.provision.manifests.vault import Manifest
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect, Step
-from meshlab.provision.systems.chains.deployed import DeployedReplica, get_deployed
+from meshlab.provision.systems.chains.deployed import get_deployed
 from meshlab.provision.systems.chains.disruptions import changes_pod
+from meshlab.provision.systems.chains.membership import PlannedService, list_lasting_copies
 from meshlab.provision.systems.chains.replica_steps import (
     STARTUP_DURATIONS,
     add_head_wait,
+    add_last_copy_loss,
+    build_copy_guard,
     build_guard,
+    describe_shortage,
     estimate_time_to_head,
     list_outage_effects,
     predict_outage,
 )
+from meshlab.provision.systems.chains.running import DeployedReplica
 from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION, add_apply_step
 
 
@@ -38,17 +44,18 @@ class ReplicaChange:
     replica: ChainReplica
     manifest: Manifest
     deployed: DeployedReplica | None
+    planned: PlannedService
 
     @classmethod
-    def build(cls, builder: PlanBuilder, replica: ChainReplica) -> ReplicaChange:
-        manifest = chains.build_stateful_set(replica)
+    def build(cls, builder: PlanBuilder, replica: ChainReplica, planned: PlannedService) -> ReplicaChange:
+        manifest = chains.build_stateful_set(replica, planned.labels.get(SERVICE_LABEL, ""))
         deployed = get_deployed(builder).get(replica.name)
         if deployed:  # The claim template is immutable. Volumes grow through their own steps.
             [template] = manifest["spec"]["volumeClaimTemplates"]
             template["spec"]["resources"] = deployed.stateful_set["spec"]["volumeClaimTemplates"][0]["spec"][
                 "resources"
             ]
-        return cls(replica, manifest, deployed)
+        return cls(replica, manifest, deployed, planned)
 
     @property
     def is_ready(self) -> bool:
@@ -62,6 +69,12 @@ class ReplicaChange:
     def interrupts(self) -> bool:
         """Whether the change stops a pod that serves."""
         return self.is_ready and self.changes_pod
+
+    @property
+    def pruned(self) -> DeployedReplica | None:
+        """The running replica, if its new mode makes it delete a part of its data."""
+        old = self.deployed
+        return old if old and old.has_data and not self.replica.data.holds(old.data) else None
 
     def list_old_images(self) -> list[str]:
         """Return the images that the change replaces."""
@@ -78,17 +91,18 @@ def add_rollout_steps(
     builder: PlanBuilder,
     changes: Sequence[ReplicaChange],
     prerequisites: Mapping[str, Sequence[str]],
-    departing: Sequence[DeployedReplica],
+    services: Sequence[PlannedService],
 ) -> dict[str, str]:
-    """Add the steps that apply a workload's StatefulSets, and return the waits for the head by replica.
+    """Add the steps that apply a Service's StatefulSets, and return the waits for the head by replica.
 
     Parameters
     ----------
     prerequisites
         The steps that each replica's StatefulSet needs, by replica name.
-    departing
-        The replicas that are removed afterwards. They serve until then.
+    services
+        All Services of the plan.
     """
+    service, departing = changes[0].planned.service, changes[0].planned.departing
     deployed = get_deployed(builder)
     turns = [change for change in changes if change.interrupts]
     is_serving = any(change.is_ready for change in changes) or any(item.is_ready for item in departing)
@@ -99,17 +113,24 @@ def add_rollout_steps(
         replica = change.replica
         others = [other.replica.name for other in changes if other is not change]
         spares = [*others, *(item.name for item in departing if item.is_ready)]
-        guard = build_guard(replica.name, spares, len(others) or min(1, len(spares)))
+        guard = build_guard(replica.name, spares, max(len(others), min(service.needed, len(spares))))
+        if pruned := change.pruned:
+            guard |= build_copy_guard(replica.workload.name, list_lasting_copies(services, pruned.data))
         needs = [*prerequisites[replica.name], *(head_waits.values() if change.interrupts else ())]
         needs += add_files_step(builder, replica, *needs)
         # An unready replica can be Ready by its turn, so no two pods are replaced at the same moment.
         may_restart = change.changes_pod or bool(deployed.read_error)
         step = _add_apply_step(builder, change, guard, *needs, *(last_apply if may_restart else ()))
+        if pruned and not guard["copies"]:
+            add_last_copy_loss(builder, step, pruned, guard["last_copy"])
         last_apply = (step,) if may_restart else last_apply
         rollback = _describe_rollback(change, changes) if is_running else ""
         step = _add_rpc_wait(builder, change, step, rollback)
         is_joining = change.deployed is None or replica.name in deployed.unverified
-        if turns or (change.changes_pod and is_serving) or (departing and (is_joining or change.is_ready)):
+        # A restart counts on every other replica. A removal counts on those that serve or are about to.
+        is_counted_on = bool(turns or (departing and (is_joining or change.is_ready)))
+        is_repair = change.changes_pod and is_serving
+        if is_counted_on or is_repair:
             was_down = change.changes_pod or not change.is_ready
             is_followed = bool(departing or (turns and change is not turns[-1]))
             head_waits[replica.name] = add_head_wait(
@@ -146,8 +167,11 @@ def get_replica_and_workload(step: Step) -> tuple[str, str]:
 
 
 def stops_serving_replica(step: Step) -> bool:
-    """Return whether a step of a bring-up can take a Ready replica down. It must not overlap with a reboot."""
-    return "outage" in step.settings or step.operation == "chains.scale"
+    """Return whether a step of a bring-up can take a Ready replica down. It must not overlap with a reboot.
+
+    That includes labelling a pod, because a drain would replace it with one that its Service does not select.
+    """
+    return "outage" in step.settings or step.operation in ("chains.scale", "chains.label")
 
 
 def _estimate_wait(builder: PlanBuilder, change: ReplicaChange) -> StepDuration:
@@ -162,6 +186,7 @@ def _estimate_wait(builder: PlanBuilder, change: ReplicaChange) -> StepDuration:
 
 def _add_apply_step(builder: PlanBuilder, change: ReplicaChange, guard: dict[str, Any], *needs: str) -> str:
     replica, workload = change.replica, change.replica.workload.name
+    service = change.planned.service
     title = f"Apply StatefulSet {replica.name}"
     cautions = []
     outage = {}
@@ -172,15 +197,26 @@ def _add_apply_step(builder: PlanBuilder, change: ReplicaChange, guard: dict[str
     if change.interrupts:
         seconds = _estimate_wait(builder, change).for_target(builder.target).quantile(0.5)
         duration = f"about {humanize_duration(seconds)}"
-        is_down = guard["needed"] < replica.workload.min_ready
-        outage = predict_outage(workload, replica.workload.replicas, seconds if is_down else 0.0)
+        is_down = guard["needed"] < service.needed
+        outage = predict_outage(service, seconds if is_down else 0.0)
         if is_down:
             cautions.append(
-                f"{workload} has no spare replica, so it is down for {duration} while {replica.name} restarts. To"
-                " avoid the outage, add a replica"
+                f"{describe_shortage(service, guard['needed'])}, so it is down for {duration} while {replica.name}"
+                " restarts. To avoid the outage, add a replica"
             )
-        elif len(guard["spares"]) == 1:
-            cautions.append(f"{workload} has no spare replica while each one restarts, for {duration}")
+        elif len(guard["spares"]) == service.needed:
+            cautions.append(
+                f"{service.main.name} has no spare replica while each one restarts, for {duration}"
+            )
+    if change.pruned:
+        cautions.append(
+            f"In mode {replica.data.mode}, {replica.name} deletes the history that it has in mode"
+            f" {change.pruned.data.mode}. Only a resync restores that"
+        )
+    elif not change.deployed and _joins_running_service(change):
+        cautions.append(
+            f"{workload} joins Service {service.name}, and answers its clients once it has synced"
+        )
     if change.list_old_images():
         cautions.append(
             f"A newer {workload} client may migrate its database, which an older one may then be unable to open"
@@ -197,6 +233,11 @@ def _add_apply_step(builder: PlanBuilder, change: ReplicaChange, guard: dict[str
         effects=list_outage_effects(outage),
         caution=". ".join(cautions),
     )
+
+
+def _joins_running_service(change: ReplicaChange) -> bool:
+    workloads = {replica.workload for replica in change.planned.existing}
+    return bool(workloads) and change.replica.workload.name not in workloads
 
 
 def _add_rpc_wait(builder: PlanBuilder, change: ReplicaChange, apply_step: str, rollback: str) -> str:

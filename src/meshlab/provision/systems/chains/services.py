@@ -2,26 +2,27 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from ipaddress import ip_network
+from typing import Any
 
-from meshlab.model import Workload
+from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.parsing.coercion import dig
-from meshlab.model.profiles.deployment import MAINNET, WORKLOAD_LABEL
+from meshlab.model.chains.service import EXTERNAL_SUFFIX, ChainService, list_sources
+from meshlab.model.messages.sanitize import join_names
+from meshlab.model.units import humanize_duration
 from meshlab.provision.manifests import endpoints, policies
-from meshlab.provision.manifests.chains import NETWORK_LABEL, get_network_label
-from meshlab.provision.manifests.endpoints import EXTERNAL_SUFFIX, ChainService
 from meshlab.provision.manifests.vault import Manifest
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.step import Step
-from meshlab.provision.systems.chains.deployed import DeployedReplica, get_deployed, list_planned_replicas
+from meshlab.provision.systems.chains.deployed import get_deployed
+from meshlab.provision.systems.chains.membership import PlannedService
+from meshlab.provision.systems.chains.replica_steps import estimate_time_to_head, predict_outage
 from meshlab.provision.systems.ingress import ANYWHERE
 from meshlab.provision.systems.kubernetes.objects import diff_manifest
 from meshlab.provision.systems.kubernetes.steps import (
     API_READY_STEP,
+    APPLY_DURATION,
     add_apply_step,
     add_delete_step,
     add_network_policy_step,
@@ -29,86 +30,86 @@ from meshlab.provision.systems.kubernetes.steps import (
 )
 
 
-def list_services(builder: PlanBuilder, workloads: Sequence[Workload]) -> list[ChainService]:
-    """Return the Services that the cluster needs for these chain workloads."""
-    services = []
-    for role in dict.fromkeys(workload.role for workload in workloads):
-        chains = [workload for workload in workloads if workload.role == role]
-        replicas = [replica for chain in chains for replica in list_planned_replicas(builder, chain)]
-        services += [_keep_apart(builder, service) for service in endpoints.group_replicas(replicas)]
-    return services
+def add_service_steps(builder: PlanBuilder, planned: PlannedService, *needs: str) -> list[str]:
+    """Add the steps for a Service in the cluster and its policy, and return those that its pods must wait for."""
+    service = planned.service
+    needs = (*needs, *_add_pod_labels(builder, planned, *needs))
+    steps = [_add_internal_service(builder, planned, name, *needs) for name in service.names]
+    policy = policies.build_service_policy(planned, _list_cluster_sources(builder))
+    reason = "Allows inbound API and peer traffic and blocks all other ports."
+    return [*steps, *add_network_policy_step(builder, service.main.name, policy, reason, *needs)]
 
 
-def add_service_steps(
-    builder: PlanBuilder, services: Sequence[ChainService], *needs: str
-) -> dict[str, list[str]]:
-    """Add the steps for the Services and their policies. Return, by workload, those that its pods must wait for."""
-    steps: dict[str, list[str]] = {}
-    for service in services:
-        name = service.workload.name
-        if not builder.report_only:
-            _require_labelled_pods(builder, service)
-        reason = "Gives the APIs of the chain's synced replicas a stable DNS name."
-        internal = add_apply_step(
-            builder, f"{name}-service", endpoints.build_internal_service(service), reason, *needs
+def _get_step_name(service: ChainService, name: str) -> str:
+    """A Service's steps are named after its main workload, unless an alias has that name."""
+    return service.main.name if name == service.name and service.main.name not in service.aliases else name
+
+
+def _add_pod_labels(builder: PlanBuilder, planned: PlannedService, *needs: str) -> list[str]:
+    """Label the running pods that the Service's new selector would otherwise drop until they restart."""
+    return [
+        builder.add(
+            f"chains/label-{replica.name}",
+            "chains.label",
+            f"Label pod {replica.pod_name} for Service {planned.service.name}",
+            "The pod stays in its Service when the selector changes. It does not restart.",
+            APPLY_DURATION,
+            *needs,
+            settings={"replica": replica.name, "labels": dict(planned.labels)},
         )
-        policy = policies.build_service_policy(service, _list_cluster_sources(builder))
-        reason = "Allows inbound API and peer traffic and blocks all other ports."
-        shared = [internal, *add_network_policy_step(builder, name, policy, reason, *needs)]
-        steps |= {replica.workload.name: shared for replica in service.replicas}
-        _add_exposure(builder, service, *shared, *needs)
-    _require_distinct(builder)
-    return steps
+        for replica in planned.existing
+        if not planned.labels.items() <= replica.labels.items()
+    ]
+
+
+def _add_internal_service(builder: PlanBuilder, planned: PlannedService, name: str, *needs: str) -> str:
+    """Add the step for one of a Service's names. It says if running replicas join or leave the Service."""
+    service = planned.service
+    settings: dict[str, Any] = {"manifest": endpoints.build_internal_service(planned, name)}
+    members = get_deployed(builder).list_members(name)
+    caution = describe_member_changes(builder, planned, name)
+    ready_count = sum(replica.is_ready for replica in planned.existing)
+    if ready_count < min(service.needed, sum(replica.is_ready for replica in members)):
+        recovery = estimate_recovery(builder.topology, service.main)
+        seconds = (
+            estimate_time_to_head(service.role, recovery.unattended).for_target(builder.target).quantile(0.5)
+        )
+        settings |= {"machine": service.machines[0], **predict_outage(service, seconds)}
+        caution += f". It is down until its replicas have synced, in about {humanize_duration(seconds)}"
+    return builder.add(
+        f"kubernetes/{_get_step_name(service, name)}-service",
+        "kubernetes.apply",
+        f"Apply Service {name}",
+        "Gives the APIs of the chain's synced replicas a stable DNS name.",
+        APPLY_DURATION,
+        *needs,
+        settings=settings,
+        natural_key=f"Service {NAMESPACE}/{name}",
+        caution=caution,
+    )
+
+
+def describe_member_changes(builder: PlanBuilder, planned: PlannedService, name: str) -> str:
+    """Say which running replicas an existing Service loses and gains; empty if none."""
+    before = {replica.name for replica in get_deployed(builder).list_members(name)}
+    after = {replica.name for replica in planned.existing}
+    if not before or before == after:
+        return ""
+    changes = [
+        f"{verb} {join_names(sorted(names))}"
+        for verb, names in (("loses", before - after), ("gains", after - before))
+        if names
+    ]
+    return (
+        f"Service {name} keeps its address, but {', and '.join(changes)}. It then serves"
+        f" {planned.service.data} from {join_names(planned.service.workload_names)}"
+    )
 
 
 def exposes_chain(step: Step) -> bool:
     """Return whether a step opens a chain to outside clients. The machines' firewalls must be set before."""
     metadata = step.settings.get("manifest", {}).get("metadata", {})
     return endpoints.SOURCES_ANNOTATION in metadata.get("annotations", {})
-
-
-def _find_deployed(builder: PlanBuilder, name: str) -> Manifest:
-    services = get_deployed(builder).services
-    return next((dict(item) for item in services if item["metadata"]["name"] == name), {})
-
-
-def _get_label(replica: DeployedReplica, key: str) -> str:
-    """Return a label of a replica's pod; empty if an earlier release deployed it without."""
-    return str(replica.stateful_set["spec"]["template"]["metadata"]["labels"].get(key, ""))
-
-
-def _keep_apart(builder: PlanBuilder, service: ChainService) -> ChainService:
-    """Narrow a selector so that it leaves out the replicas of another network, which serve until they are removed.
-
-    A workload label then stays. The next plan drops a network label again, because a resync can change the network.
-    """
-    name, network = service.workload.name, get_network_label(service.replicas[0])
-    strangers = {
-        _get_label(replica, WORKLOAD_LABEL)
-        for replica in get_deployed(builder).replicas
-        if replica.role == service.workload.role
-        and (_get_label(replica, NETWORK_LABEL) or MAINNET) != network
-    }
-    current = dig(_find_deployed(builder, service.name), "spec", "selector", WORKLOAD_LABEL)
-    is_shared = any(replica.workload.name != name for replica in service.replicas)
-    labels = dict(service.labels)
-    if not is_shared and (strangers - {name} or current == name):
-        labels[WORKLOAD_LABEL] = name
-    if name in strangers or (is_shared and strangers):
-        labels[NETWORK_LABEL] = network
-    return replace(service, labels=labels)
-
-
-def _require_labelled_pods(builder: PlanBuilder, service: ChainService) -> None:
-    """Refuse a selector that would drop all serving pods from a Service until they have restarted."""
-    name = service.labels.get(WORKLOAD_LABEL)
-    deployed = [get_deployed(builder).get(replica.name) for replica in service.replicas]
-    serving = [item for item in deployed if item and item.is_ready]
-    if name and serving and not any(_get_label(item, WORKLOAD_LABEL) for item in serving):
-        raise CannotPlan(
-            f"{name} needs a Service of its own, but its pods are from an earlier release and lack the labels for"
-            f" that: first apply the spec with one network and one `expose` for all {service.workload.role} workloads"
-        )
 
 
 def _list_cluster_sources(builder: PlanBuilder) -> list[str]:
@@ -124,22 +125,28 @@ def _list_cluster_sources(builder: PlanBuilder) -> list[str]:
     return [topology.networks.pods, *(str(ip_network(address)) for address in addresses if address)]
 
 
-def _add_exposure(builder: PlanBuilder, service: ChainService, *needs: str) -> None:
-    workload = service.workload
-    if not (exposure := workload.expose):
-        return
-    manifest = endpoints.build_external_service(service, exposure)
-    sources = endpoints.list_sources(exposure)
-    if not builder.report_only:
-        _require_enforceable(builder, workload.name, manifest, sources)
-    add_apply_step(
-        builder,
-        f"{workload.name}{EXTERNAL_SUFFIX}-service",
-        manifest,
-        "The APIs have no authentication or TLS. A machine answers only while its own replica is synced.",
-        *needs,
-        title=f"Expose {workload.name} to {', '.join(sources)} ({exposure.type})",
-    )
+def add_exposure_steps(builder: PlanBuilder, planned: PlannedService, *needs: str) -> list[str]:
+    """Add the steps for the Services that outside clients use."""
+    service = planned.service
+    if not (exposure := service.expose):
+        return []
+    sources = list_sources(exposure)
+    steps = []
+    for name in service.exposed_names:
+        manifest = endpoints.build_external_service(planned, name, exposure)
+        if not builder.report_only:
+            _require_enforceable(builder, service.main.name, manifest, sources)
+        step_name = _get_step_name(service, name)
+        reason = (
+            "The APIs have no authentication or TLS. A machine answers only while its own replica is synced."
+        )
+        title = f"Expose {step_name} to {', '.join(sources)} ({exposure.type})"
+        steps.append(
+            add_apply_step(
+                builder, f"{step_name}{EXTERNAL_SUFFIX}-service", manifest, reason, *needs, title=title
+            )
+        )
+    return steps
 
 
 def _require_enforceable(builder: PlanBuilder, name: str, manifest: Manifest, sources: Sequence[str]) -> None:
@@ -151,7 +158,7 @@ def _require_enforceable(builder: PlanBuilder, name: str, manifest: Manifest, so
         )
     if manifest["spec"]["type"] != "NodePort" or ANYWHERE in sources or not builder.only_workloads:
         return
-    if any(diff_manifest(manifest, _find_deployed(builder, manifest["metadata"]["name"]))):
+    if any(diff_manifest(manifest, get_deployed(builder).get_service(manifest["metadata"]["name"]))):
         ports = ", ".join(str(port["nodePort"]) for port in manifest["spec"]["ports"])
         raise CannotPlan(
             f"{name}: only a firewall can limit a NodePort to `expose.sources`, and --only workloads sets none. If"
@@ -163,9 +170,10 @@ def _require_enforceable(builder: PlanBuilder, name: str, manifest: Manifest, so
 def add_service_removals(builder: PlanBuilder, services: Sequence[ChainService]) -> list[str]:
     """Delete the Services that the spec no longer has. A chain that leaves keeps its own until its last replica."""
     deployed = get_deployed(builder)
-    wanted = {service.name for service in services}
-    wanted |= {service.name + EXTERNAL_SUFFIX for service in services if service.workload.expose}
-    wanted |= {item.role for item in deployed.replicas} - {service.workload.role for service in services}
+    wanted = {name for service in services for name in service.names}
+    wanted |= {name + EXTERNAL_SUFFIX for service in services for name in service.exposed_names}
+    wanted |= {item.role for item in deployed.replicas} - {service.role for service in services}
+    reason = "The spec no longer has this endpoint."
     steps = []
     for service in deployed.services:
         if (name := service["metadata"]["name"]) in wanted:
@@ -173,21 +181,20 @@ def add_service_removals(builder: PlanBuilder, services: Sequence[ChainService])
         objects = [refer_to("v1", "Service", name, NAMESPACE)]
         if service["spec"].get("type") == "ClusterIP":
             objects.append(refer_to("networking.k8s.io/v1", "NetworkPolicy", name, NAMESPACE))
-        reason = "The spec no longer has this endpoint."
         steps += [add_delete_step(builder, item, reason, API_READY_STEP) for item in objects]
+    # The policy of an alias's earlier Service would go on admitting that Service's sources.
+    for alias in (name for service in services for name in service.aliases if deployed.get_service(name)):
+        policy = refer_to("networking.k8s.io/v1", "NetworkPolicy", alias, NAMESPACE)
+        steps.append(
+            add_delete_step(builder, policy, "Its Service has one policy for all names.", API_READY_STEP)
+        )
     return steps
 
 
-def _require_distinct(builder: PlanBuilder) -> None:
-    services = list(_iter_planned_services(builder))
-    for name, count in Counter(item["metadata"]["name"] for item in services).items():
-        if count > 1 or not name[0].isalpha():
-            problem = (
-                "two Services would have that name" if count > 1 else "a Service must start with a letter"
-            )
-            raise CannotPlan(f"rename the chain workload {name}: {problem}")
+def require_distinct_node_ports(builder: PlanBuilder) -> None:
+    """Raise `CannotPlan` if two of the planned Services need the same node port."""
     owners: dict[int, str] = {}
-    for service in services:
+    for service in _iter_planned_services(builder):
         name = service["metadata"]["name"]
         for port in filter(None, (port.get("nodePort") for port in service["spec"]["ports"])):
             if owners.setdefault(port, name) != name:

@@ -16,14 +16,20 @@ from meshlab.model.profiles import CHAINS
 from meshlab.provision.manifests import chains
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.systems.chains import removal
-from meshlab.provision.systems.chains.deployed import DeployedReplica, get_deployed, list_planned_replicas
-from meshlab.provision.systems.chains.networks import get_deployed_network, require_same_network
+from meshlab.provision.systems.chains.budgets import add_budget_removals, add_budget_step
+from meshlab.provision.systems.chains.deployed import get_deployed, list_planned_replicas
+from meshlab.provision.systems.chains.existing_data import require_usable_data
+from meshlab.provision.systems.chains.membership import PlannedService, plan_services
 from meshlab.provision.systems.chains.rollout import ReplicaChange, add_rollout_steps
-from meshlab.provision.systems.chains.services import add_service_removals, add_service_steps, list_services
+from meshlab.provision.systems.chains.services import (
+    add_exposure_steps,
+    add_service_removals,
+    add_service_steps,
+    require_distinct_node_ports,
+)
 from meshlab.provision.systems.chains.volumes import add_volume_steps
 from meshlab.provision.systems.kubernetes.steps import API_READY_STEP, APPLY_DURATION, add_apply_step
 
-ReplicaGroups = dict[str, list[DeployedReplica]]
 _VOLUME_NAME_PATTERN = re.compile(r"[a-z0-9-]{1,33}[a-z0-9]")
 """Talos limits the name of a user volume to 34 characters."""
 
@@ -41,11 +47,12 @@ def add_chain_steps(builder: PlanBuilder) -> None:
     for workload in workloads:
         replicas = list_planned_replicas(builder, workload)
         require_deployable(workload, replicas)
-        require_same_network(builder, replicas)
-    replaced, retired = _group_departing(builder, workloads)
-    removal.add_budget_removals(builder, API_READY_STEP)
-    groups = list_services(builder, workloads)
-    removed_services = add_service_removals(builder, groups)
+        require_usable_data(builder, replicas)
+    _require_free_machines(builder, workloads)
+    services = plan_services(builder)
+    wanted = [planned.service for planned in services]
+    removed_budgets = add_budget_removals(builder, wanted, API_READY_STEP)
+    removed_services = add_service_removals(builder, wanted)
     if workloads:
         reason = (
             "A separate namespace for blockchain nodes, which allows the host ports that their peers use."
@@ -54,49 +61,47 @@ def add_chain_steps(builder: PlanBuilder) -> None:
             builder, "chains-namespace", chains.build_namespace(), reason, API_READY_STEP
         )
         confirmation = _add_confirmation(builder, workloads)
-        services = add_service_steps(builder, groups, namespace_step, *removed_services)
-        for workload in workloads:
-            leaving = replaced.get(workload.name, [])
-            _add_workload_steps(
-                builder, workload, leaving, namespace_step, confirmation, services[workload.name]
+        # No pod starts before all Services of its role have their selectors. It could join the wrong one.
+        steps_by_role: dict[str, list[str]] = {}
+        for planned in services:
+            needs = [namespace_step, *removed_services]
+            steps = add_service_steps(builder, planned, *needs)
+            exposures = add_exposure_steps(builder, planned, *steps, *needs)
+            steps_by_role.setdefault(planned.service.role, []).extend(
+                [*steps, *(exposures if planned.labels else ())]
             )
-    for name, leaving in retired.items():
-        [last_step] = removal.add_replica_removals(builder, name, leaving, {}, API_READY_STEP)
-        removal.release_machines(builder, [replica.machine for replica in leaving], last_step)
-
-
-def _group_departing(
-    builder: PlanBuilder, workloads: Sequence[Workload]
-) -> tuple[ReplicaGroups, ReplicaGroups]:
-    """Return the replicas that the spec no longer has: those that a workload on their network replaces, and the rest.
-
-    The first are grouped by that workload. The rest are grouped by their own, or by role if the role leaves too.
-    """
-    replaced: ReplicaGroups = {}
-    retired: ReplicaGroups = {}
-    for replica in get_deployed(builder).list_departing(workloads):
-        networks = {
-            workload.name: chains.describe_network(list_planned_replicas(builder, workload)[0])
-            for workload in workloads
-            if workload.role == replica.role
-        }
-        if names := [name for name, network in networks.items() if network == get_deployed_network(replica)]:
-            replaced.setdefault(replica.workload if replica.workload in names else names[0], []).append(
-                replica
+        require_distinct_node_ports(builder)
+        for planned in services:
+            # The eviction API refuses a pod that two budgets select.
+            budget = add_budget_step(
+                builder, planned.service, planned.selector, namespace_step, *removed_budgets
             )
-        else:
-            retired.setdefault(replica.workload if networks else replica.role, []).append(replica)
+            shared_steps = [*steps_by_role[planned.service.role], *budget, *confirmation]
+            _add_replica_steps(builder, planned, services, namespace_step, confirmation, shared_steps)
+    removal.add_retirements(builder, services, API_READY_STEP)
+
+
+def _require_free_machines(builder: PlanBuilder, workloads: Sequence[Workload]) -> None:
+    """A role and a machine identify a replica, and a machine runs only one chain pod."""
+    owners: dict[tuple[str, str], str] = {}
+    for workload in workloads:
+        if repeated := [name for name, count in Counter(workload.machines).items() if count > 1]:
+            raise CannotPlan(
+                f"{workload.name}: `machines` repeats {join_names(repeated)}. Each replica needs its own machine"
+            )
+        for machine in workload.machines:
+            owner = owners.setdefault((workload.role, machine), workload.name)
+            if owner != workload.name:
+                raise CannotPlan(
+                    f"{owner} and {workload.name} both list {machine} in `machines`. Each replica needs its own machine"
+                )
+    for replica in () if builder.report_only else get_deployed(builder).list_departing(workloads):
         for workload in workloads:
-            if (
-                workload.role != replica.role
-                and replica.machine in workload.machines
-                and not builder.report_only
-            ):
+            if workload.role != replica.role and replica.machine in workload.machines:
                 raise CannotPlan(
                     f"{replica.machine} still runs {replica.name}, so it cannot take a replica of {workload.name}:"
                     f" apply the removal of {replica.name} first"
                 )
-    return replaced, retired
 
 
 def _add_confirmation(builder: PlanBuilder, workloads: Sequence[Workload]) -> list[str]:
@@ -119,34 +124,29 @@ def _add_confirmation(builder: PlanBuilder, workloads: Sequence[Workload]) -> li
     return [step]
 
 
-def _add_workload_steps(
+def _add_replica_steps(
     builder: PlanBuilder,
-    workload: Workload,
-    departing: Sequence[DeployedReplica],
+    planned: PlannedService,
+    services: Sequence[PlannedService],
     namespace_step: str,
     confirmation: Sequence[str],
-    service_steps: Sequence[str],
+    shared_steps: Sequence[str],
 ) -> None:
-    replicas = list_planned_replicas(builder, workload)
-    if repeated := [name for name, count in Counter(workload.machines).items() if count > 1]:
-        raise CannotPlan(
-            f"{workload.name}: `machines` repeats {join_names(repeated)}. Each replica needs its own machine"
-        )
-    role = workload.role
-    shared_steps = [*service_steps, *add_budget_step(builder, workload, namespace_step), *confirmation]
+    """Add the rollout of one of the `services`, and then the removal of what it no longer needs."""
+    service, replicas, departing = planned.service, planned.replicas, planned.departing
     prerequisites = {
         replica.name: [
             *shared_steps,
-            *add_chain_secret_steps(builder, role, replica.name, namespace_step),
+            *add_chain_secret_steps(builder, service.role, replica.name, namespace_step),
             *add_volume_steps(builder, replica, namespace_step, *confirmation),
         ]
         for replica in replicas
     }
-    changes = [ReplicaChange.build(builder, replica) for replica in replicas]
-    head_waits = add_rollout_steps(builder, changes, prerequisites, departing)
+    changes = [ReplicaChange.build(builder, replica, planned) for replica in replicas]
+    head_waits = add_rollout_steps(builder, changes, prerequisites, services)
     remaining = {replica.name: replica.machine for replica in replicas if replica.name in head_waits}
     previous = tuple(head_waits.values())
-    released = [replica.machine for replica in departing if replica.machine not in workload.machines]
+    released = [replica.machine for replica in departing if replica.machine not in service.machines]
     for change in changes:
         if change.deployed and not change.replica.files:
             removal.add_files_removal(builder, change.deployed, f"chains/{change.replica.name}")
@@ -159,7 +159,7 @@ def _add_workload_steps(
                 builder, change.deployed, dropped, restarted, *previous
             )
             released.append(change.replica.machine)
-    previous = removal.add_replica_removals(builder, workload.name, departing, remaining, *previous)
+    previous = removal.add_replica_removals(builder, service, departing, remaining, services, *previous)
     if released:
         removal.release_machines(builder, released, previous[0])
 
@@ -170,17 +170,6 @@ def _require_no_new_volume(builder: PlanBuilder, replica: ChainReplica, added: s
         raise CannotPlan(
             f"{replica.workload.name}: add {join_names(sorted(added))} and remove other `extra-volumes` in two applies"
         )
-
-
-def add_budget_step(builder: PlanBuilder, workload: Workload, *prerequisites: str) -> list[str]:
-    """Add the step that applies a chain's PodDisruptionBudget, if it has one."""
-    shares_role = sum(chain.role == workload.role for chain in builder.list_chain_workloads()) > 1
-    if not (budget := chains.build_disruption_budget(workload, shares_role=shares_role)):
-        return []
-    reason = (
-        "A drain cannot evict a synced replica while another is down. A syncing one can always be evicted."
-    )
-    return [add_apply_step(builder, f"{workload.name}-budget", budget, reason, *prerequisites)]
 
 
 def add_chain_secret_steps(builder: PlanBuilder, role: str, name: str, prerequisite: str) -> list[str]:

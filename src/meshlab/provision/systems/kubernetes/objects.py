@@ -48,7 +48,7 @@ _EXPLICIT_ZERO_FIELDS = frozenset(
     }
 )
 """Optional pod fields that the server stores even if they are false or 0, and that mean something else when unset."""
-_SELECTOR_PATHS = ("spec.selector", "spec.podSelector.matchLabels")
+_SELECTOR_PATHS = ("spec.selector", "spec.selector.matchLabels", "spec.podSelector.matchLabels")
 """An additional label in a selector changes its meaning."""
 _NOT_OBSERVED_MESSAGE = "the controller has not observed the latest generation yet"
 APPLY_VERBS = "get patch create"

@@ -9,12 +9,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
-from meshlab.live.chains import index_replica_pods
 from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.parsing.coercion import dig
 from meshlab.model.profiles import CHAINS
-from meshlab.model.profiles.deployment import WORKLOAD_LABEL
 from meshlab.provision.plan.data_loss import CHAIN_DATA
+from meshlab.provision.systems.chains.running import DeployedChains, fetch_chains
 from meshlab.provision.systems.kubernetes.calls import is_condition_true
 
 if TYPE_CHECKING:
@@ -54,15 +53,12 @@ class DataCopy:
 
 @dataclass(frozen=True)
 class StoredData:
-    """The `copies` that storage objects declare, the `host_paths` that pods write to, and each Node's addresses.
-
-    `chain_names` has the workload of each chain replica, by role and node.
-    """
+    """The `copies` that storage objects declare, the `host_paths` that pods write to, and each Node's addresses."""
 
     copies: Sequence[DataCopy]
     host_paths: Sequence[DataCopy]
     addresses: Mapping[str, Sequence[str]]
-    chain_names: Mapping[tuple[str, str], str] = field(default_factory=dict)
+    chains: DeployedChains = field(default_factory=DeployedChains)
 
     def get_node_name(self, machine: str, address: str) -> str:
         """Return the name of a machine's Node, which can differ in an adopted cluster."""
@@ -84,9 +80,10 @@ def read_stored_data(api: KubernetesApi) -> StoredData:
             raise
         replicas = []
     pods = api.list("v1", "Pod")
-    chain_pods = index_replica_pods(pods)
+    has_chains = any(dig(volume, "spec", "claimRef", "namespace") == NAMESPACE for volume in volumes)
+    chains = fetch_chains(api, with_files=True) if has_chains else DeployedChains()
     copies = [
-        *(_mark_chain_data(copy, chain_pods, nodes) for copy in _iter_local_volumes(volumes, nodes)),
+        *(_mark_chain_data(copy, chains, nodes) for copy in _iter_local_volumes(volumes, nodes)),
         *_iter_longhorn_replicas(replicas, volumes, nodes),
         *_iter_ceph_daemons(api.list("apps/v1", "Deployment"), nodes),
     ]
@@ -98,22 +95,17 @@ def read_stored_data(api: KubernetesApi) -> StoredData:
         ]
         for name, node in nodes.items()
     }
-    chain_names = {
-        key: pod["metadata"]["labels"].get(WORKLOAD_LABEL, key[0]) for key, pod in chain_pods.items()
-    }
-    return StoredData(copies, list(_iter_host_paths(pods)), addresses, chain_names)
+    return StoredData(copies, list(_iter_host_paths(pods)), addresses, chains)
 
 
-def _mark_chain_data(
-    copy: DataCopy, chain_pods: Mapping[tuple[str, str], Object], nodes: Mapping[str, Object]
-) -> DataCopy:
-    """Recognise a volume of a chain replica: by its pod's claims, or without a pod by the name of its folder."""
+def _mark_chain_data(copy: DataCopy, chains: DeployedChains, nodes: Mapping[str, Object]) -> DataCopy:
+    """Recognise a volume of a chain replica: by its claim, or without a replica by the name of its folder."""
     if not copy.name.startswith(f"{NAMESPACE}/"):
         return copy
-    for (role, node), pod in chain_pods.items():
-        if node == copy.node and copy.name.endswith(f"-{pod['metadata']['name']}"):
-            is_serving = is_condition_true(pod, "Ready") and "deletionTimestamp" not in pod["metadata"]
-            return replace(copy, kind=CHAIN_DATA, chain=role, healthy=is_serving and _is_ready(nodes, node))
+    for replica in chains.replicas:
+        if replica.machine == copy.node and copy.name.endswith(f"-{replica.pod_name}"):
+            is_serving = replica.is_ready and _is_ready(nodes, copy.node)
+            return replace(copy, kind=CHAIN_DATA, chain=replica.role, healthy=is_serving)
     folder = copy.path.rpartition("/")[2]
     return replace(copy, kind=CHAIN_DATA, chain=folder) if folder in CHAINS else copy
 

@@ -1,0 +1,150 @@
+"""Match the Services of a spec with the replicas that run, and choose the labels that select each one's pods.
+
+A change of a pod's template restarts it. So a selector uses the first of these that tells its pods from all others:
+
+1. The role, which the pods of every release have.
+2. The workload, if the Service has only one.
+3. `SERVICE_LABEL`. Running pods get it before the selector changes, and their templates in a rollout afterwards.
+
+A label that is in use stays in use, so that the plan after a removal is empty.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
+
+from meshlab.model.chains.data import ChainData, find_files_folder
+from meshlab.model.chains.replicas import as_designed
+from meshlab.model.chains.service import ChainService, group_workloads
+from meshlab.model.profiles.deployment import SERVICE_LABEL, WORKLOAD_LABEL
+from meshlab.provision.manifests.chains import NETWORK_LABEL
+from meshlab.provision.manifests.endpoints import ServiceSelection
+from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.systems.chains.deployed import get_deployed, list_planned_replicas
+from meshlab.provision.systems.chains.running import DeployedChains, DeployedReplica
+
+
+@dataclass(frozen=True)
+class PlannedService(ServiceSelection):
+    """A Service with the replicas that already exist.
+
+    Attributes
+    ----------
+    staying
+        Those that the spec has.
+    departing
+        Those that the spec has dropped, the unready ones first. They serve until they are removed.
+    """
+
+    staying: tuple[DeployedReplica, ...] = ()
+    departing: tuple[DeployedReplica, ...] = ()
+
+    @property
+    def existing(self) -> tuple[DeployedReplica, ...]:
+        return (*self.staying, *self.departing)
+
+
+def plan_services(builder: PlanBuilder) -> list[PlannedService]:
+    """Return the Services that the cluster needs."""
+    deployed = get_deployed(builder)
+    services = _name_services(builder)
+    departing = deployed.list_departing(builder.list_chain_workloads())
+    planned: list[PlannedService] = []
+    for service in services:
+        replicas = [replica for item in service.workloads for replica in list_planned_replicas(builder, item)]
+        staying = filter(None, (deployed.get(replica.name) for replica in replicas))
+        replaced = (item for item in departing if _find_successor(deployed, item, services) is service)
+        members = PlannedService(service, tuple(replicas), {}, tuple(staying), tuple(replaced))
+        has_rivals = any(other.role == service.role and other is not service for other in services)
+        taken = [other.labels.get(SERVICE_LABEL, "") for other in planned]
+        planned.append(
+            replace(members, labels=_choose_labels(deployed, members, taken, has_rivals=has_rivals))
+        )
+    return planned
+
+
+def find_service(services: Sequence[PlannedService], replica: DeployedReplica) -> PlannedService | None:
+    """Return the Service in which a running replica stays or is replaced; None if its Service is removed."""
+    return next((planned for planned in services if replica in planned.existing), None)
+
+
+def list_lasting_copies(services: Sequence[PlannedService], data: ChainData) -> dict[str, str]:
+    """Return the machine of each Ready replica that still holds this data after the plan, by name."""
+    return {
+        replica.name: replica.machine
+        for planned in services
+        for replica in planned.staying
+        if replica.is_ready and planned.service.data.holds(data)
+    }
+
+
+def _name_services(builder: PlanBuilder) -> list[ChainService]:
+    """Return the spec's Services under the names that their clients already use."""
+    deployed = get_deployed(builder)
+    # A workload that is planned for a later date may have no machine yet.
+    workloads = [as_designed(workload) for workload in builder.list_chain_workloads() if workload.machines]
+    incumbents = [
+        workload.name
+        for workload in workloads
+        if any(replica.machine in workload.machines for replica in deployed.list_members(workload.role))
+    ]
+    services = group_workloads(workloads, find_files_folder(builder.topology.origin), incumbents)
+    main_names = {service.name for service in services}
+    named = []
+    for service in services:
+        in_use = (name for name in service.workload_names if deployed.get_service(name))
+        named.append(replace(service, aliases=tuple(sorted({*service.aliases, *in_use} - main_names))))
+    return named
+
+
+def _find_successor(
+    deployed: DeployedChains, replica: DeployedReplica, services: Sequence[ChainService]
+) -> ChainService | None:
+    """Return the Service that takes over the clients of a departing replica."""
+    on_network = [service for service in services if service.data.shares_network(replica.data)]
+    if names := deployed.list_service_names(replica):
+        candidates = [service for service in on_network if not names.isdisjoint(service.names)]
+    else:
+        candidates = [service for service in on_network if service.data == replica.data]
+    own = [service for service in on_network if replica.workload in service.workload_names]
+    return next(iter([*own, *candidates]), None)
+
+
+def _choose_labels(
+    deployed: DeployedChains, planned: PlannedService, taken: Collection[str], *, has_rivals: bool
+) -> dict[str, str]:
+    """Return the labels of a selector. `has_rivals` means that the spec has another Service of the same role."""
+    service, workload = planned.service, planned.service.main.name
+    outsiders = [
+        replica
+        for replica in deployed.replicas
+        if replica.role == service.role and replica not in planned.existing
+    ]
+    on_other_networks = [item for item in outsiders if not item.data.shares_network(service.data)]
+    workload_suffices = (
+        len(service.workloads) == 1
+        and all(item.labels.get(WORKLOAD_LABEL, workload) == workload for item in planned.existing)
+        and all(
+            item in on_other_networks or item.labels.get(WORKLOAD_LABEL) != workload for item in outsiders
+        )
+    )
+    role_suffices = not (has_rivals or outsiders)
+    has_service_label = any(SERVICE_LABEL in item.labels for item in planned.existing)
+
+    labels = {}
+    if has_service_label or not (role_suffices or workload_suffices):
+        labels[SERVICE_LABEL] = _choose_service_label(deployed, service, taken)
+    elif workload_suffices and (not role_suffices or WORKLOAD_LABEL in deployed.get_selector(service.name)):
+        labels[WORKLOAD_LABEL] = workload
+    # The next plan drops this label again, because a resync can change the network.
+    if any(labels.items() <= item.labels.items() for item in on_other_networks):
+        labels[NETWORK_LABEL] = service.data.network_label
+    return labels
+
+
+def _choose_service_label(deployed: DeployedChains, service: ChainService, taken: Collection[str]) -> str:
+    """Keep the value in use: a pod would leave its Service between its new label and the new selector."""
+    in_use = (deployed.get_selector(name).get(SERVICE_LABEL) for name in service.names)
+    numbered = (f"{service.role}-{number}" for number in range(len(taken) + 1))
+    return next(value for value in (*in_use, service.name, *numbered) if value and value not in taken)
