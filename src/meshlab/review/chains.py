@@ -117,7 +117,7 @@ def check_chain_pods_unprotected(topology: Topology) -> Iterator[Finding]:
     """Flag imported chain replicas that lack the budget or the tolerations with which meshlab deploys a chain."""
     for workload in (w for w in topology.workloads if w.is_blockchain and w.replicas > 1):
         missing = {}
-        if not workload.budget:
+        if not topology.platform.get_budget(workload):
             missing["a disruption budget"] = (
                 f"`disruption-budget: {{min-available: {workload.replicas - 1}}}`"
             )

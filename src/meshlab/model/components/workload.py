@@ -19,7 +19,7 @@ from meshlab.model.constraints import (
     tolerates,
 )
 from meshlab.model.profiles import PROFILES, is_managed_role
-from meshlab.model.profiles.deployment import LOST_NODE_TAINTS, build_chain_budget
+from meshlab.model.profiles.deployment import LOST_NODE_TAINTS
 from meshlab.model.profiles.options import OptionValue
 
 Controller = Literal["deployment", "statefulset", "daemonset", "job", "static", "none"]
@@ -249,10 +249,15 @@ class Workload(Component):
 
     @property
     def budget(self) -> DisruptionBudget | None:
-        """The disruption budget of its pods: the stated one, or the one with which meshlab deploys a chain."""
-        if not self.is_designed_chain:
-            return self.disruption_budget
-        return build_chain_budget(len(self.machines), self.disruption_budget)
+        """The disruption budget that its own keys imply. It ignores a chain's Service and `min_ready`.
+
+        Use ``topology.platform.get_budget(workload)`` for the budget that is deployed and analysed.
+        """
+        stated, replicas = self.disruption_budget, len(self.machines)
+        if not self.is_designed_chain or (stated is None and replicas < 2):
+            return stated
+        minimum = stated.count_desired_pods(replicas) if stated else replicas - 1
+        return DisruptionBudget(min_available=minimum, evicts_unhealthy=True)
 
     @property
     def evictable(self) -> bool:
