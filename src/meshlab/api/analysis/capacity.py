@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from meshlab.planning.progress import Progress
     from meshlab.planning.purchasing.schedule import Schedule
 
+_FORECAST_STEP_DAYS = 30
 MAX_MACHINES_WITH_FIX = 100
 """For a larger cluster, the search for a fix takes longer than the forecast, so it runs only on request."""
 
@@ -433,6 +434,36 @@ class Capacity(Result):
         return running_out[
             ["runs_out_p10_days", "runs_out_p50_days", "probability_within_horizon", "growth_basis"]
         ]
+
+    def forecast(self) -> pd.DataFrame:
+        """Return the use of each resource of `to_frame`, in its ``unit``, every 30 days and at the horizon.
+
+        The columns are ``date``, ``component``, ``resource``, the percentiles ``p10``, ``p50`` and ``p90``, and
+        today's ``limit``. No order of `schedule` is applied.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> forecast = meshlab.reference().capacity(samples=200).forecast()
+        >>> disks = forecast.query("resource == 'disk space'")
+        >>> list(disks.pivot(index="date", columns="component", values="p50"))
+        ['worker-1', 'worker-2', 'worker-3']
+        """
+        last_day = count_horizon_days(self._horizon_s, self._day)
+        rows = (
+            (
+                self._day + timedelta(days),
+                forecast.consumption.subject,
+                forecast.consumption.resource,
+                *forecast.project_use(self._growth_factor * days, (0.1, 0.5, 0.9)),
+                forecast.consumption.limit,
+            )
+            for forecast in iter_sampled_forecasts(self._topology, self._samples, self._seed, self._day)
+            for days in (*range(0, last_day, _FORECAST_STEP_DAYS), last_day)
+        )
+        amounts = dict.fromkeys(("p10", "p50", "p90", "limit"), float)
+        columns = {"date": "datetime64[s]", "component": str, "resource": str, **amounts}
+        return build_frame(rows, columns).reset_index()
 
     def machines(self) -> pd.DataFrame:
         """Return today's need against each machine's resources. Memory and storage are in bytes."""

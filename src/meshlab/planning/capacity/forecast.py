@@ -106,6 +106,11 @@ class SampledForecast:
         """Return quantiles of the days left; infinity means never."""
         return pick_quantiles(self.days, probabilities)
 
+    def project_use(self, days: float, probabilities: Iterable[float]) -> tuple[float, ...]:
+        """Return quantiles of the amount in use after `days`."""
+        used = self.consumption.used + days * self.consumption.daily
+        return pick_quantiles(used.clip(min=0.0), probabilities)
+
     def summarise(self, horizon: float) -> Resource:
         """Return the forecast for a horizon in seconds."""
         consumption = self.consumption
