@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from meshlab.model.constraints import DisruptionBudget
 from meshlab.model.profiles.options import Options
 
 ROLE_LABEL = "app.kubernetes.io/name"
@@ -274,15 +273,3 @@ def build_readiness_script(head_command: str, max_head_age_s: int) -> str:
 def repeat_option(option: str, *values: str) -> tuple[str, ...]:
     """Return command-line arguments that pass an option once for each value."""
     return tuple(word for value in values for word in (option, value))
-
-
-def build_chain_budget(replicas: int, stated: DisruptionBudget | None) -> DisruptionBudget | None:
-    """Return the budget of a chain: one replica at a time unless another limit is stated, and none for one replica.
-
-    The limit is always a minimum number of pods. Each replica is its own StatefulSet, and Kubernetes would
-    resolve any other limit against only those whose pod exists. A syncing pod can always be evicted.
-    """
-    if stated is None and replicas < 2:
-        return None
-    minimum = stated.count_desired_pods(replicas) if stated else replicas - 1
-    return DisruptionBudget(min_available=minimum, evicts_unhealthy=True)
