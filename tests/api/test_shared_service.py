@@ -46,9 +46,7 @@ def split(cluster, count=1, **fields):
     chain = replace(chain, requests_per_second=chain.requests_per_second / 2)
     main = replace(chain, machines=chain.machines[:-count], replicas=chain.replicas - count)
     canary = replace(chain, name=CANARY, machines=chain.machines[-count:], replicas=count)
-    for member in (main, replace(canary, **fields)):
-        cluster = cluster.with_component(replace(member, min_ready=min(member.min_ready, member.replicas)))
-    return cluster
+    return cluster.with_component(main).with_component(replace(canary, **fields))
 
 
 def collect_answers(cluster, lost):
@@ -94,10 +92,10 @@ def draw_design(pair, seed):
         MAIN,
         machines=machines,
         replicas=len(machines),
-        min_ready=len(machines) - 1,
+        min_ready=1 + seed // 2,
         requests_per_second=rng.randrange(2000, 9000, 2),
         max_requests_per_second=4000,
-        planned_restarts=f"{rng.choice([0, 12])}/y",
+        planned_restarts=f"{rng.randrange(1, 24) if seed else 0}/y",
     )
     return cluster.add_workload("indexer", cores=0.1, memory="1GiB", needs=[MAIN]), rng.choice(machines)
 
@@ -211,6 +209,18 @@ def test_an_unready_replica_leaves_no_tolerance_in_any_row(pair):
     ):
         rows = result.to_frame().loc[[MAIN, CANARY], ["state", "tolerates"]]
         assert rows.to_numpy().tolist() == [["degraded", 0]] * 2
+
+
+def test_a_chain_at_its_min_ready_has_no_spare(pair):
+    cluster, lost = draw_design(pair, 3)
+    [warning] = split(cluster).advise(lost).format_chain_warnings()
+    assert all((machine in warning) == (machine != lost) for machine in cluster.workload(MAIN).machines)
+    assert "min-ready" in str(split(pair, min_ready=2).chains())
+
+
+def test_a_service_needs_what_any_of_its_workloads_needs(pair):
+    states = split(pair, needs=("vault",)).fail("vault").states
+    assert states[MAIN] is states[CANARY] is State.DOWN
 
 
 def test_a_budget_that_any_workload_states_is_reviewed(pair):
