@@ -101,13 +101,14 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
         """
         from meshlab.api.analysis.check import DesignCheck
         from meshlab.model.spec import load
+        from meshlab.planning.inputs import with_spec_usage
 
         horizon_s = arguments.parse_horizon(horizon)
         day = arguments.parse_date(on)
         if isinstance(against, Analyses):
             against = against._validated_topology
         elif against is not None and not isinstance(against, Topology):
-            against = load(arguments.check_path("against", against))
+            against = with_spec_usage(load(arguments.check_path("against", against)))
         with NotebookProgressBar("Checking") as bar:
             return DesignCheck(self._validated_topology, against, budget, horizon_s, day, bar.update)
 

@@ -11,14 +11,15 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
-from meshlab.api import arguments, edits, saving
+from meshlab.api import arguments, edits
 from meshlab.api.listings import Components, Records
+from meshlab.api.project.spec_file import prepare_save
 from meshlab.api.result import finish_plot, format_name_list, raise_missing_attribute, shorten
 from meshlab.keywords import accepts_spec_keys
 from meshlab.model import Component, InputError, Topology, UnknownComponent
 from meshlab.model.spec.schemas import cluster as schema
 from meshlab.model.spec.schemas.base import SpecModel
-from meshlab.model.spec.talos_options import save_private_patches, without_private_patches
+from meshlab.model.spec.talos_options import without_private_patches
 from meshlab.model.tables.loading import find_table_files
 from meshlab.model.topology import C
 from meshlab.planning.reference_date import resolve_date
@@ -57,7 +58,7 @@ def get_topology_fields(topology: Topology) -> dict[str, Any]:
 def _describe_design(topology: Topology) -> tuple[object, ...]:
     """Return the spec and the files that it uses, in a form that does not depend on where it is saved."""
     table_files = [[file.resolve() for file in find_table_files(topology, key)] for key in edits.TABLE_KEYS]
-    return edits.relocate_files(topology, Path()), table_files
+    return edits.relocate_files(topology, Path()) | {"usage": None}, table_files
 
 
 class Design(Topology):
@@ -332,7 +333,18 @@ class Design(Topology):
         >>> meshlab.reference().update("master-1", name="cp-1").raft_group("etcd").voters
         ('cp-1', 'master-2', 'master-3')
         """
-        return self._with_topology(edits.update(self.topology, arguments.get_name(component), fields))
+        name = arguments.get_name(component)
+        edited = self._with_topology(edits.update(self.topology, name, fields))
+        if edited.tables.usage != self.tables.usage:
+            from meshlab.planning.inputs import with_spec_usage
+            from meshlab.planning.usage.batches import without_usage
+
+            return with_spec_usage(without_usage(edited))
+        if self.inputs.batches and name in self and fields.get("name"):
+            from meshlab.planning.usage.batches import follow_rename
+
+            return replace(edited, inputs=follow_rename(self.inputs, name, str(fields["name"])))
+        return edited
 
     def remove(self, *components: arguments.Names) -> Self:
         """Return a design without these components. Raft groups shrink; to model an outage, use `fail`.
@@ -357,21 +369,21 @@ class Design(Topology):
         """
         return self._with_topology(edits.remove(self.topology, arguments.resolve_names(self, *components)))
 
-    def save(self, file: str | Path) -> Path:
-        """Write the spec as YAML and return its path. `meshlab.load` reads it back as an equal cluster.
+    def save(self, file: str | Path | None = None) -> Path:
+        """Write the spec with its inputs, and return its path. `meshlab.load` then gives the same answers.
 
-        A cluster that was loaded from a spec keeps that file's comments and layout. Only the edited lines differ,
-        except that entries which merge a removed YAML anchor are written in full.
+        The spec names the files from `with_inputs`. Other inputs, such as DataFrames, are written to ``inputs/``.
+        The layout of the loaded file is kept, and so are its comments, except those about what has changed.
 
         Parameters
         ----------
         file
-            Where to write. An existing file is replaced.
+            Where to write; by default the file that the cluster was loaded from. Any other file is replaced.
 
         Raises
         ------
         InputError
-            The design is not valid, or the file cannot be written. An existing file is then unchanged.
+            The file has changed since it was loaded, it cannot be written, or the design is not valid.
 
         Examples
         --------
@@ -380,18 +392,8 @@ class Design(Topology):
         ...     meshlab.load(meshlab.reference().save(f"{folder}/cluster.yaml")).name
         'hybrid'
         """
-        from meshlab.model.spec.rewrite import dump_like
-
-        path = arguments.check_path("file", file)
-        spec = edits.relocate_files(self.topology, path.parent)
-        if Path(self.origin).absolute().parent == path.absolute().parent:
-            for key in edits.TABLE_KEYS:
-                if not getattr(self.tables, key):  # a table beside the spec applies without being named
-                    spec.pop(key, None)
-        topology = edits.validate_spec(spec, self.name, str(path))
-        text = dump_like(save_private_patches(topology, path.parent), self.origin)
-        saving.replace_file(path, text.encode())
-        return path
+        path = None if file is None else arguments.check_path("file", file)
+        return prepare_save(self.topology, path).write()
 
     def to_dict(self) -> dict[str, Any]:
         """Return the spec as plain data, which `meshlab.load` accepts. File names start from the working directory.
@@ -500,7 +502,7 @@ class Design(Topology):
         return [component.name for component in self]
 
     def __eq__(self, other: object) -> bool:
-        """Compare the designs. The file name, the binding and the data from `with_inputs` are not part of one."""
+        """Compare the designs. The file name, the binding, usage and the data of `with_inputs` do not count."""
         if not isinstance(other, Topology):
             return NotImplemented
         if get_topology_fields(self) == get_topology_fields(other):

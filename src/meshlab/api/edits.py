@@ -43,7 +43,7 @@ Entry = dict[str, Any]
 SETTINGS_SECTIONS = {"versions": "versions", "networks": "networks", "settings": "control-plane"}
 """Sections that are not components, by the name of their `Topology` attribute."""
 TABLE_KEYS = ("prices", "growth", "requirements", "forks")
-_SECTIONS_WITHOUT_COMPONENTS = ("drawn", "left-out", "profiles", "patches", "extensions", "demand")
+_SECTIONS_WITHOUT_COMPONENTS = ("drawn", "left-out", "profiles", "patches", "extensions", "demand", "usage")
 _REFERENCE_KEYS = (
     *("site", "zone", "host", "between", "discovery", "within", "group", "needs", "leader", "part-of"),
     *("voters", "members", "machines", "targets", "sources", "destinations"),
@@ -116,26 +116,36 @@ def _drop_unused_sources(entry: Entry) -> None:
 def relocate_files(topology: Topology, folder: Path) -> Entry:
     """Return the spec document with its file names relative to another folder.
 
-    A table that applies because it is beside the spec is named too, unless the spec has rows of that kind.
+    A table that applies because it is beside the spec is named too.
     """
     spec = relocate_patch_paths(to_spec(topology), topology.origin, folder)
+
+    def relocate_name(name: str, base: Path = Path(topology.origin).parent) -> str:
+        return name if name.startswith(("/", "~")) else get_relative_name(base / name, folder)
+
     for workload in spec.get("workloads", ()):
         if "files" in workload:
-            workload["files"] = [
-                name
-                if name.startswith(("/", "~"))
-                else _get_relative_name(find_files_folder(topology.origin) / name, folder)
-                for name in workload["files"]
-            ]
+            base = find_files_folder(topology.origin)
+            workload["files"] = [relocate_name(name, base) for name in workload["files"]]
     for key in TABLE_KEYS:
-        files = find_table_files(topology, key)
-        stated = spec.get(key, "")
-        if len(files) == 1 and isinstance(stated, str) and not stated.startswith(("/", "~")):
-            spec[key] = _get_relative_name(files[0], folder)
+        entries = [spec[key]] if isinstance(spec.get(key), str) else spec.get(key, [])
+        if not any(isinstance(entry, str) for entry in entries):
+            entries = [*(file.name for file in find_table_files(topology, key)), *entries]
+        entries = [relocate_name(entry) if isinstance(entry, str) else entry for entry in entries]
+        if entries:
+            spec[key] = entries[0] if len(entries) == 1 and isinstance(entries[0], str) else entries
+    for index, entry in enumerate(spec.get("usage", ())):
+        if isinstance(entry, str):
+            spec["usage"][index] = relocate_name(entry)
+        else:
+            entry["files"] = [relocate_name(name) for name in entry["files"]]
+            if "measured-on" in entry:
+                entry["measured-on"] = relocate_name(entry["measured-on"])
     return spec
 
 
-def _get_relative_name(file: Path, folder: Path) -> str:
+def get_relative_name(file: Path, folder: Path) -> str:
+    """Return the name by which a spec in `folder` refers to a file."""
     resolved_file = file.parent.resolve() / file.name
     try:
         return Path(os.path.relpath(resolved_file, folder.resolve())).as_posix()

@@ -13,10 +13,12 @@ from meshlab.api import arguments, edits
 from meshlab.api.cluster import Cluster
 from meshlab.api.design import get_topology_fields
 from meshlab.api.listings import Records
+from meshlab.api.project.spec_file import find_spec, open_spec
 from meshlab.keywords import accepts_spec_keys
 from meshlab.model import InputError, Machine, Topology, spec
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.spec.schemas.cluster import MachineSpec
+from meshlab.planning.inputs import with_spec_usage
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -24,13 +26,14 @@ if TYPE_CHECKING:
 
 
 @arguments.explain_call_errors
-def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot) -> Cluster:
-    """Load a cluster from a spec.
+def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot | None = None) -> Cluster:
+    """Load a cluster from a spec, with the prices and measurements that it names.
 
     Parameters
     ----------
     file
-        A YAML spec file, the same content as a dict, a plain `Topology`, or a `Snapshot`.
+        A YAML spec file, the same content as a dict, a plain `Topology`, or a `Snapshot`. By default, the nearest
+        ``cluster.yaml`` in the working directory or above it.
 
     Raises
     ------
@@ -48,11 +51,14 @@ def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot) -> Cluster:
     if isinstance(file, Snapshot):
         return _load_captured_cluster(file)
     if isinstance(file, Mapping):
-        return load(edits.validate_spec({"meshlab": "v1", **edits.to_yaml_value(file)}, "spec"))
+        return load(
+            with_spec_usage(edits.validate_spec({"meshlab": "v1", **edits.to_yaml_value(file)}, "spec"))
+        )
+    file = find_spec() if file is None else file
     path = _expand_home(file)
     try:
         with NotebookProgressBar("Reading the spec"):
-            return load(spec.load(path))
+            return load(with_spec_usage(open_spec(path)))
     except InputError:
         from meshlab.importers import detect_format
 

@@ -203,12 +203,12 @@ def write_output(file: Path, text: str) -> None:
 
 
 def load_topology(spec: Path) -> Topology:
-    """Load a spec. If the file is in an importable format instead, the error suggests `meshlab import`."""
+    """Load a spec and its usage. For a file in an importable format, the error suggests `meshlab import`."""
     from meshlab.model.spec import load
 
     try:
         with show_activity("reading the spec"):
-            return load(spec)
+            topology = load(spec)
     except InputError:
         from meshlab.importers import detect_format
 
@@ -217,6 +217,12 @@ def load_topology(spec: Path) -> Topology:
             raise
         hint = f"convert it: `meshlab import {spec} -o cluster.yaml`"
         raise InputError.single(spec, f"expected a meshlab spec, found {notation}", hint, 1) from None
+    if not topology.tables.usage:
+        return topology
+    from meshlab.planning.inputs import with_spec_usage
+
+    with show_activity("reading usage"):
+        return with_spec_usage(topology)
 
 
 def resolve_target(name: str, topology: Topology, *, download: bool = True) -> Target:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 from meshlab.model.distribution import Distribution
 
@@ -98,6 +100,24 @@ class Measurement:
     measured_pods: int = 0
     """The last week's low of CPU use, and the number of pods that it is the total of; 0 with under a day of history."""
 
+    @property
+    def key(self) -> tuple[str, ...]:
+        """What is measured."""
+        return self.subject, self.resource, self.part, self.claim
+
+
+@dataclass(eq=False)
+class SpecFile:
+    """The file that a design was loaded from. The design and its edits share it, so each knows the others' saves."""
+
+    path: Path
+    loaded_text: str
+    latest_text: str
+
+    def is_at(self, path: Path) -> bool:
+        """Return whether `path` leads to this file."""
+        return os.path.realpath(path) == os.path.realpath(self.path)
+
 
 @dataclass(frozen=True)
 class Inputs:
@@ -107,3 +127,6 @@ class Inputs:
     measurements: tuple[Measurement, ...] = ()
     notes: tuple[str, ...] = ()
     parameters: ParameterValues = ()
+    batches: tuple[Any, ...] = field(default=(), repr=False, compare=False)
+    """The series behind the measurements, as `meshlab.planning.usage.batches.UsageBatch`."""
+    spec_file: SpecFile | None = field(default=None, repr=False, compare=False)

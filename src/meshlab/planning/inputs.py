@@ -7,15 +7,17 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, date, datetime
-from itertools import islice
+from itertools import groupby, islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from meshlab.model import Topology
+from meshlab.model.components.settings import UsageFiles
 from meshlab.model.errors import InputError
 from meshlab.model.hardware.instances import instance_type
 from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.messages.suggestions import suggest_names
+from meshlab.model.parsing import read_text
 from meshlab.model.parsing.table import CsvTable, parse_table, read_table, table_from_rows
 from meshlab.model.tables import loading as tables
 from meshlab.model.tables.clients import RowSelector, build_row_selector
@@ -26,6 +28,7 @@ from meshlab.planning.usage.sample import SAMPLE_USAGE_FILE, SAMPLE_USAGE_NOTE
 if TYPE_CHECKING:
     import pandas as pd
 
+    from meshlab.planning.usage.batches import UsageBatch
     from meshlab.planning.usage.series import Usage
     from meshlab.prometheus.client import Prometheus
 
@@ -65,44 +68,94 @@ def with_inputs(
     LiveError
         Prometheus cannot be queried.
     """
-    inputs = topology.inputs
+    stated_tables = []
     for kind, source in (("prices", prices), ("growth", growth), ("requirements", requirements)):
         if _is_provided(source):
             table = _load_table(source, kind)
             tables.get_validated_rows(table, kind)
-            inputs = replace(inputs, tables=(*inputs.tables, (kind, table)))
-    stated_tables = inputs.tables[len(topology.inputs.tables) :]
+            stated_tables.append((kind, table))
     if _is_provided(usage) or prometheus:
-        from meshlab.planning.usage.measure import measure
-        from meshlab.planning.usage.rates import read_rates
+        from meshlab.planning.usage.batches import add_batch, measure_batch, without_usage
         from meshlab.planning.usage.series import Usage
 
         end = datetime.combine(day or date.max, datetime.max.time(), UTC).timestamp()
         loaded_usage = _read_usage(usage, prometheus, selector, min(end, time.time()), history, progress)
-        series, rates, rate_notes = read_rates(topology, loaded_usage.series)
-        measurements, unused_series_notes = measure(topology, series, progress)
-        notes = (*loaded_usage.notes, *unused_series_notes, *rate_notes)
-        if rates:  # Only a table of the same call overrides them.
-            inputs = replace(inputs, tables=(*topology.inputs.tables, ("growth", rates), *stated_tables))
-        is_auto_discovered = (
-            isinstance(usage, Usage) and not prometheus
-        )  # a cluster may have no metrics at all
-        if not measurements and SAMPLE_USAGE_NOTE in notes:  # the starter's applications were replaced
-            notes = (
-                f"{SAMPLE_USAGE_FILE} matches nothing in the spec and is not used; supply your own usage",
-            )
-        elif not (measurements or rates or is_auto_discovered):
-            raise InputError.single("usage", "\n".join(["no series could be used", *notes[:10]]))
-        measurements_by_key = {
-            (measurement.subject, measurement.resource, measurement.part, measurement.claim): measurement
-            for measurement in (*inputs.measurements, *measurements)
-        }
-        inputs = replace(
-            inputs, measurements=tuple(measurements_by_key.values()), notes=(*inputs.notes, *notes)
-        )
+        if _has_only_sample_file(topology):
+            topology = without_usage(topology)
+        batch = measure_batch(topology, loaded_usage, progress)
+        is_auto_discovered = isinstance(usage, Usage) and not prometheus  # a cluster may have no metrics
+        if not (batch.keys or is_auto_discovered or SAMPLE_USAGE_NOTE in loaded_usage.notes):
+            raise InputError.single("usage", "\n".join(["no series could be used", *batch.inputs.notes[:10]]))
+        topology = add_batch(topology, replace(batch, files={} if selector else _locate_files(usage)))
     elif selector:
         raise InputError.single("selector", "there are no series to select from", "add usage or prometheus")
-    return topology if inputs is topology.inputs else replace(topology, inputs=inputs)
+    if not stated_tables:
+        return topology
+    # A table overrides the rates that were measured in the same call.
+    return replace(
+        topology, inputs=replace(topology.inputs, tables=(*topology.inputs.tables, *stated_tables))
+    )
+
+
+def with_spec_usage(topology: T) -> T:
+    """Return the topology with the measurements that its spec names under ``usage``, unless it has read them.
+
+    Plain file names are read together. Each entry with ``measured-on`` then overrides what precedes it.
+
+    Raises
+    ------
+    InputError
+        A file is missing or invalid.
+    """
+    entries = topology.tables.usage
+    if not entries or topology.inputs.batches:
+        return topology
+    from meshlab.planning.usage.batches import add_batch
+
+    for earlier_entry, group in groupby(entries, lambda entry: entry if entry.measured_on else None):
+        files = tuple(dict.fromkeys(name for entry in group for name in entry.files))
+        topology = add_batch(topology, _read_batch(topology, earlier_entry or UsageFiles(files)))
+    return topology
+
+
+def _read_batch(topology: Topology, entry: UsageFiles) -> UsageBatch:
+    from meshlab.model.spec import load
+    from meshlab.planning.usage.batches import find_last_day, measure_batch
+
+    files = [_find_named_file(topology, name) for name in entry.files]
+    usage = _read_usage(files, None, "", 0.0, 0.0, None)
+    has_new_samples = entry.until and find_last_day(usage).isoformat() > entry.until
+    if not entry.measured_on or has_new_samples:
+        return replace(measure_batch(topology, usage), files=_locate_files(files))
+    design = load(_find_named_file(topology, entry.measured_on))
+    return replace(measure_batch(design, usage), files=_locate_files(files), renamed=dict(entry.renamed))
+
+
+def _find_named_file(topology: Topology, name: str) -> Path:
+    """Return the path of a file of ``usage``, or raise an error at the spec's line."""
+    spec = Path(topology.origin)
+    path = spec.parent / (Path(name).expanduser() if name.startswith("~/") else name)
+    if os.path.lexists(path):
+        return path
+    lines = read_text(spec).splitlines() if spec.is_file() else []
+    line = next((number for number, text in enumerate(lines, 1) if name in text.partition(" #")[0]), 0)
+    problem = (
+        "must be a file, not a URL" if "://" in name else f"no such file: {name}"
+    )  # it may have a password
+    hint = "name a file relative to the spec, or remove the entry"
+    raise InputError.single(topology.origin or "spec", f"usage: {problem}", hint, line)
+
+
+def _has_only_sample_file(topology: Topology) -> bool:
+    """Return whether all usage is the sample that the spec names, which the user's own then replaces."""
+    names = {Path(series.file).name for batch in topology.inputs.batches for series in batch.usage.series}
+    return bool(topology.tables.usage) and names == {SAMPLE_USAGE_FILE}
+
+
+def _locate_files(usage: UsageSource | None) -> dict[str, Path]:
+    sources = usage if isinstance(usage, (list, tuple)) else [usage]
+    paths = (Path(source).expanduser() for source in sources if isinstance(source, (str, os.PathLike)))
+    return {str(path): path.absolute() for path in paths}
 
 
 def _is_provided(source: object) -> bool:

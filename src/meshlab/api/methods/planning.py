@@ -40,7 +40,7 @@ class PlanningMethods(AnalysedDesign):
     ) -> Self:
         """Return the cluster with your tables and measurements, for `capacity`, `cost`, `explore` and `report`.
 
-        They override the tables in and beside the spec. Edits keep them; `save` does not write them.
+        They override the tables in and beside the spec. Edits keep them, and `save` adds them to the project.
 
         Parameters
         ----------

@@ -22,6 +22,7 @@ class Site(Component):
     network: str = ""  # CIDR
     vpc_id: str = ""
     internet_via: str = ""
+    monthly_cost: float | None = None  # rent in USD
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -31,6 +32,7 @@ class Uplink(Component):
     kind: ClassVar[str] = "uplink"
     site: str
     bandwidth: float = 0.0
+    monthly_cost: float | None = None  # USD for the port and its traffic
 
 
 @dataclass(frozen=True, kw_only=True)

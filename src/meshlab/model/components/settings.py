@@ -95,13 +95,27 @@ class Monitoring:
 
 
 @dataclass(frozen=True)
-class Tables:
-    """The user's tables. Each is a file name relative to the spec, or rows of (column, text) pairs."""
+class UsageFiles:
+    """Files of measurements. `measured_on` names the spec that they describe, if it has been edited since."""
 
-    prices: str | tuple[Labels, ...] = ()
-    growth: str | tuple[Labels, ...] = ()
-    requirements: str | tuple[Labels, ...] = ()
-    forks: str | tuple[Labels, ...] = ()
+    files: tuple[str, ...]
+    measured_on: str = ""
+    until: str = ""
+    renamed: Labels = ()
+
+
+@dataclass(frozen=True)
+class Tables:
+    """The user's tables and measurements.
+
+    A table is a file name relative to the spec, or a list of such names and of rows of (column, text) pairs.
+    """
+
+    prices: str | tuple[str | Labels, ...] = ()
+    growth: str | tuple[str | Labels, ...] = ()
+    requirements: str | tuple[str | Labels, ...] = ()
+    forks: str | tuple[str | Labels, ...] = ()
+    usage: tuple[UsageFiles, ...] = ()
 
 
 @dataclass(frozen=True)

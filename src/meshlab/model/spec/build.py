@@ -7,7 +7,7 @@ from dataclasses import fields, replace
 from typing import Any
 
 from meshlab.model import components
-from meshlab.model.components.settings import AcceptedRisk, DemandStep, Monitoring
+from meshlab.model.components.settings import AcceptedRisk, DemandStep, Monitoring, UsageFiles
 from meshlab.model.components.workload import Exposure, InitialData
 from meshlab.model.constraints import (
     Container,
@@ -33,6 +33,10 @@ _ENGINE_TIMES = {"etcd": (0.1, 1.0, 0.0), "hashicorp": (5.0, 5.0, 2.5)}
 def topology_from_spec(spec: schema.Spec, origin: str = "") -> Topology:
     """Build the topology of a spec whose references have already been checked."""
     profiles = tuple(map(build_profile, spec.profiles))
+    usage = tuple(
+        UsageFiles(entry.files, entry.measured_on, entry.until, tuple(entry.renamed.items()))
+        for entry in spec.usage
+    )
     return Topology(
         name=spec.name,
         components=tuple(_build_components(spec, profiles)),
@@ -44,7 +48,7 @@ def topology_from_spec(spec: schema.Spec, origin: str = "") -> Topology:
         settings=components.ControlPlane(**spec.control_plane.model_dump()),
         left_out=spec.left_out,
         origin=origin,
-        tables=components.Tables(spec.prices, spec.growth, spec.requirements, spec.forks),
+        tables=components.Tables(spec.prices, spec.growth, spec.requirements, spec.forks, usage),
         profiles=profiles,
         patches=spec.patches,
         installer_image=spec.installer_image,

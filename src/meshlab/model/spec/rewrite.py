@@ -18,10 +18,14 @@ _MAX_ROUNDS = 3
 """An edit can change a default or uncover a merged value, which the next round corrects."""
 
 
-def dump_like(topology: Topology, original: str) -> str:
-    """Return the spec as an edit of the file `original`, or in the compact layout if that is not a YAML spec."""
-    text = ""
-    if original.endswith((".yaml", ".yml")) and os.path.isfile(original):  # noqa: PTH113 - never raises
+def dump_like(topology: Topology, original: str, text: str = "") -> str:
+    """Return the spec as an edit of the file `original`, or in the compact layout if that is not a YAML spec.
+
+    `text` is the file's content, if it has been read before.
+    """
+    if not original.endswith((".yaml", ".yml")):
+        return dump(topology, compact=True)
+    if not text and os.path.isfile(original):  # noqa: PTH113 - never raises
         with suppress(InputError):
             text = read_text(original, YAML_LIMITS)
     try:

@@ -7,10 +7,12 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
+from itertools import groupby
 from pathlib import Path
 from types import MappingProxyType
 from typing import NamedTuple
 
+from meshlab.model.constraints import Labels
 from meshlab.model.data_files import data_file, read_bundled_csv
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import YAML_LIMITS, cells, parse_yaml, read_text
@@ -126,12 +128,23 @@ def load_disk_table() -> dict[tuple[str, str], RangeRow]:
     return {(keys["medium"], keys["quantity"]): row for keys, row in _load_range_rows("disks.csv")}
 
 
-def find_table_files(topology: Topology, kind: str) -> list[Path]:
-    """Return the file of one kind of table that the spec names, or else the files beside the spec."""
-    name = getattr(topology.tables, kind)
+def list_table_entries(topology: Topology, kind: str) -> list[Path | Labels]:
+    """Return the spec's files and rows of one kind of table. If it names no file, those beside it come first."""
+    stated = getattr(topology.tables, kind)
+    items = [stated] if stated and isinstance(stated, str) else stated
     spec_path = Path(topology.origin)
-    if name and isinstance(name, str):
-        return [spec_path.parent / name]
+    entries = [spec_path.parent / item if isinstance(item, str) else item for item in items]
+    if any(isinstance(entry, Path) for entry in entries):
+        return entries
+    return [*_find_files_beside(spec_path, kind), *entries]
+
+
+def find_table_files(topology: Topology, kind: str) -> list[Path]:
+    """Return the files of one kind of table that the spec names, or else the files beside the spec."""
+    return [entry for entry in list_table_entries(topology, kind) if isinstance(entry, Path)]
+
+
+def _find_files_beside(spec_path: Path, kind: str) -> list[Path]:
     if not spec_path.is_file() or spec_path.parent.samefile(data_file("prices.csv").parent):
         return []
     names = filter(None, dict.fromkeys((BUNDLED_FILES.get(kind), f"{kind}.csv")))
@@ -143,10 +156,11 @@ def load_user_tables(topology: Topology | None, kind: str) -> tuple[CsvTable, ..
     """Return the user's tables of one kind, in rising precedence: next to the spec, in the spec, by option."""
     if topology is None:
         return ()
-    path_or_rows = getattr(topology.tables, kind)
-    user_tables = [_load_table(path, kind) for path in find_table_files(topology, kind)]
-    if path_or_rows and not isinstance(path_or_rows, str):
-        user_tables.append(_build_inline_table(path_or_rows, kind, topology.origin))
+    user_tables = []
+    entries = list_table_entries(topology, kind)
+    for file, rows in groupby(entries, lambda entry: entry if isinstance(entry, Path) else None):
+        table = _load_table(file, kind) if file else _build_inline_table(tuple(rows), kind, topology.origin)
+        user_tables.append(table)
     return (
         *user_tables,
         *(table for name, table in topology.inputs.tables if name == kind),

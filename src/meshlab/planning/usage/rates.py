@@ -29,6 +29,7 @@ from meshlab.planning.usage.sampling import get_last_sample_date
 from meshlab.planning.usage.series import Series
 from meshlab.planning.usage.trend import fit_load_trend
 
+RATES_TABLE = "measured rates"
 PHYSICAL_INTERFACES = "(e|bond).*"
 COUNTERS = {
     "node_disk_written_bytes_total": "writes",
@@ -95,7 +96,7 @@ def read_rates(
             unused.setdefault(str(reason), []).append(series)
     file = rates[0].file if "://" in rates[0].file else Path(rates[0].file).name
     rows = [row | {"source": f"{file} [M]"} for row in reader.iter_rows()]
-    table = table_from_rows("measured rates", enumerate(rows, 1), COLUMNS["growth"]) if rows else None
+    table = table_from_rows(RATES_TABLE, enumerate(rows, 1), COLUMNS["growth"]) if rows else None
     notes = [format_unused_note(reason, series) for reason, series in unused.items()]
     return others, table, [*notes, *reader.notes]
 

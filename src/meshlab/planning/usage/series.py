@@ -115,10 +115,16 @@ def read_series(path: str | Path) -> Usage:
 
 
 def write_series(usage: Usage, path: Path) -> None:
-    """Write series in bytes or cores as a Prometheus range result. The notes become its warnings."""
+    """Write series to a file that `read_series` reads."""
+    path.write_text(format_series(usage), encoding="utf-8")
+
+
+def format_series(usage: Usage) -> str:
+    """Return series as a Prometheus range result, with any units. The notes become its warnings."""
     result: list[dict[str, Any]] = [
         {
             "metric": {"__name__": series.name, **series.labels},
+            **({"unit": series.unit} if series.unit else {}),
             "values": [
                 [round(time), f"{value:.15g}"]
                 for time, value in zip(series.times.tolist(), series.values.tolist(), strict=True)
@@ -128,7 +134,7 @@ def write_series(usage: Usage, path: Path) -> None:
     ]
     data = {"resultType": "matrix", "result": result}
     document = {"status": "success", "warnings": usage.notes, "data": data}
-    path.write_text(json.dumps(document, separators=(",", ":")) + "\n", encoding="utf-8")
+    return json.dumps(document, separators=(",", ":")) + "\n"
 
 
 def from_frame(frame: pd.DataFrame | pd.Series[float]) -> list[Series]:
@@ -166,7 +172,7 @@ def from_result(document: Any, file: str, name: str = "") -> Iterator[Series]:
             raise InputError.single(file, f"entry {index} is not a Prometheus series", hint) from None
         metric_name = labels.pop("__name__", "")
         if len(times):
-            yield Series(name or metric_name, labels, times, values, file)
+            yield Series(name or metric_name, labels, times, values, file, unit=str(entry.get("unit", "")))
 
 
 def _sort_finite_samples(samples: Sequence[tuple[float, float]]) -> tuple[Values, Values]:

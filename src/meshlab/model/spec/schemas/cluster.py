@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
-from pydantic import ConfigDict, Field, StringConstraints, field_validator, model_validator
+from pydantic import Field, StringConstraints, field_validator
 
 from meshlab.model.assumptions.observed import HARDWARE
 from meshlab.model.components import Controller, Medium, Reliability
@@ -13,6 +13,13 @@ from meshlab.model.distribution import Distribution
 from meshlab.model.profiles import PROFILES
 from meshlab.model.spec.schemas.base import AssumedValues, Name, SpecModel
 from meshlab.model.spec.schemas.chains import ArgumentMap, ExposureSpec, Files, InitialDataSpec, RequestRate
+from meshlab.model.spec.schemas.constraints import (
+    MAX_PODS,
+    AffinitySpec,
+    DisruptionBudgetSpec,
+    SpreadSpec,
+    WebhookSpec,
+)
 from meshlab.model.spec.schemas.monitoring import MonitoringSpec
 from meshlab.model.spec.schemas.profiles import MAX_VOLUME_REPLICAS, ProfileSpec
 from meshlab.model.spec.schemas.provisioning_values import (
@@ -28,9 +35,7 @@ from meshlab.model.spec.schemas.scheduling_values import (
     Cores,
     Date,
     HostPort,
-    LabelKey,
     LabelMap,
-    PodCount,
     ReplicaNames,
     Resources,
     Selector,
@@ -39,6 +44,7 @@ from meshlab.model.spec.schemas.scheduling_values import (
     Taint,
     Toleration,
 )
+from meshlab.model.spec.schemas.usage import UsageList
 from meshlab.model.spec.schemas.values import (
     Address,
     Duration,
@@ -50,9 +56,6 @@ from meshlab.model.spec.schemas.values import (
     Share,
     Size,
 )
-
-MAX_PODS = 150_000
-"""The number of pods that Kubernetes supports in one cluster."""
 
 ObservedValue = Annotated[str, StringConstraints(pattern=rf"^(labels\..+|taints\..+|{'|'.join(HARDWARE)})$")]
 
@@ -99,6 +102,7 @@ class ZoneSpec(ComponentSpec):
 
 class UplinkSpec(ComponentSpec):
     bandwidth: Rate = Field(0.0, description="Bandwidth, such as 1Gbps.")
+    monthly_cost: float | None = Field(None, ge=0, le=1e9, description="USD per month, including traffic.")
 
 
 class SiteSpec(ComponentSpec):
@@ -112,6 +116,7 @@ class SiteSpec(ComponentSpec):
         (), description="Redundant internet connections; default: one for a data centre."
     )
     internet_via: Name | Literal[""] = Field("", description="Site through which internet traffic leaves.")
+    monthly_cost: float | None = Field(None, ge=0, le=1e9, description="Rent in USD per month.")
 
 
 class DiskSpec(SpecModel):
@@ -246,46 +251,6 @@ class ServiceSpec(ComponentSpec):
     role: Literal["api", "controller", "mesh", "management"] = Field("api", description="Type of service.")
     members: tuple[Name, ...] = Field((), description="Components that provide the service.")
     needs: tuple[Name, ...] = Field((), description="Components that the service depends on.")
-
-
-class TopologyTerm(SpecModel):
-    """A constraint over topology domains. A bare name, such as `zone`, is short for `{topology: zone}`."""
-
-    topology: LabelKey = Field(description="`node`, `host`, `zone`, `site` or a node label.")
-    selector: Selector = Field("", description="Pods to count; default: this workload's.")
-    required: bool = Field(True, description="If false, only a preference.")
-
-    @model_validator(mode="before")
-    @classmethod
-    def _expand(cls, value: Any) -> Any:
-        return {"topology": value} if isinstance(value, str) else value
-
-    model_config = ConfigDict(json_schema_extra={"type": ["object", "string"]})
-
-
-class AffinitySpec(TopologyTerm):
-    namespaces: tuple[str, ...] = Field((), description="Default: the workload's; `*`: all.")
-
-
-class SpreadSpec(TopologyTerm):
-    max_skew: int = Field(1, ge=1, le=MAX_PODS, description="Largest difference in pods between domains.")
-    min_domains: int = Field(1, ge=1, description="Minimum number of eligible domains.")
-    honor_node_affinity: bool = Field(True, description="`nodeAffinityPolicy: Honor`.")
-    honor_taints: bool = Field(False, description="`nodeTaintsPolicy: Honor`.")
-
-
-class DisruptionBudgetSpec(SpecModel):
-    min_available: PodCount | None = Field(None, description="Pods that must stay ready, such as 2 or 50%.")
-    max_unavailable: PodCount | None = Field(None, description="Pods that may be unavailable.")
-    name: str = Field("", description="Workloads of a namespace that give the same name share the budget.")
-    evicts_unhealthy: bool = Field(False, description="`unhealthyPodEvictionPolicy: AlwaysAllow`.")
-    blocked: str = Field("", description="Why Kubernetes allows no disruption, whatever the limit.")
-
-
-class WebhookSpec(SpecModel):
-    namespaces: tuple[str, ...] = Field((), description="Namespaces that it checks; default: all.")
-    except_namespaces: tuple[str, ...] = Field((), description="Namespaces that it skips.")
-    selector: Selector = Field("", description="Pods that it checks; default: all.")
 
 
 class VolumeSpec(SpecModel):
@@ -568,7 +533,8 @@ class Spec(SpecModel):
         (), description="Imported diagram arrows, for the design review."
     )
     demand: tuple[DemandSpec, ...] = Field((), description="Expected changes in demand, for capacity plans.")
-    prices: Table = Field((), description="Your prices: a CSV file or a list of rows.")
+    usage: UsageList = Field((), description="Your measurements: CSV or JSON files, relative to the spec.")
+    prices: Table = Field((), description="Your prices: a CSV file, or a list of rows and files.")
     growth: Table = Field((), description="Your data sizes and growth rates, in the same forms.")
     requirements: Table = Field((), description="Your resource requirements, in the same forms.")
     forks: Table = Field((), description="Your chain forks and minimum client versions, in the same forms.")

@@ -20,6 +20,8 @@ _BUILTIN_RESOURCE_KEYS = {
     "pods": "max-pods",
 }
 
+_TABLE_FORMS = "expected a file name or a list of rows, each a mapping from column to value"
+
 
 def _make_annotations(
     convert: Callable[[Any], Any], description: str, *types: str
@@ -124,15 +126,18 @@ def _parse_date(value: Any) -> str:
         raise ValueError(f"expected a date such as 2027-12-31, got {str(value)[:80]!r}") from None
 
 
-def _parse_table(value: Any) -> str | tuple[Labels, ...]:
+def _parse_table(value: Any) -> str | tuple[str | Labels, ...]:
     if isinstance(value, str):
         return value
-    if not isinstance(value, list | tuple) or not all(
-        isinstance(row, dict) and not any(isinstance(cell, dict | list) for cell in row.values())
-        for row in value
-    ):
-        raise ValueError("expected a file name or a list of rows, each a mapping from column to value")
-    return tuple(tuple((str(k), "" if v is None else str(v)) for k, v in row.items()) for row in value)
+    if not isinstance(value, list | tuple):
+        raise ValueError(_TABLE_FORMS)
+    return tuple(item if item and isinstance(item, str) else _parse_row(item) for item in value)
+
+
+def _parse_row(row: Any) -> Labels:
+    if not isinstance(row, dict) or any(isinstance(cell, dict | list) for cell in row.values()):
+        raise ValueError(_TABLE_FORMS)
+    return tuple((str(column), "" if cell is None else str(cell)) for column, cell in row.items())
 
 
 Cores = Annotated[
@@ -156,6 +161,6 @@ PodCount = Annotated[
     int | str, *_make_annotations(_parse_pod_count, "a number of pods or a percentage", "integer", "string")
 ]
 Table = Annotated[
-    str | tuple[Labels, ...],
+    str | tuple[str | Labels, ...],
     *_make_annotations(_parse_table, "a CSV file or a list of rows", "string", "array"),
 ]

@@ -11,7 +11,8 @@ from meshlab.model.platform.platform import WORKERS
 from meshlab.model.platform.profiles import NO_SOFTWARE, load_bundled_profiles
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.options import get_key
-from meshlab.model.spec.schemas.cluster import MAX_PODS, ApplicationSpec, Spec
+from meshlab.model.spec.schemas.cluster import ApplicationSpec, Spec
+from meshlab.model.spec.schemas.constraints import MAX_PODS
 from meshlab.model.spec.validation.source_map import KeyPath
 from meshlab.model.spec.validation.violation import SpecViolation
 

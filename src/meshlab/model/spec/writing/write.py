@@ -9,6 +9,7 @@ from typing import Any
 
 from meshlab.model import components
 from meshlab.model.assumptions.gaps import iter_gap_values
+from meshlab.model.components.settings import UsageFiles
 from meshlab.model.distribution import Distribution
 from meshlab.model.platform.profiles import PlatformProfile, get_base_profile
 from meshlab.model.spec.inline_patch import InlinePatch
@@ -87,7 +88,7 @@ def to_spec_dict(topology: Topology) -> dict[str, Any]:
         data["demand"] = [dump_fields(step) for step in topology.demand]
     for key, table in vars(topology.tables).items():
         if table:
-            data[key] = table if isinstance(table, str) else [dict(row) for row in table]
+            data[key] = table if isinstance(table, str) else [_dump_input(item) for item in table]
     if topology.profiles:
         data["profiles"] = [dump_profile(profile) for profile in topology.profiles]
     if topology.accepted_risks:
@@ -95,6 +96,13 @@ def to_spec_dict(topology: Topology) -> dict[str, Any]:
     if topology.left_out:
         data["left-out"] = list(topology.left_out)
     return data
+
+
+def _dump_input(item: Any) -> Any:
+    """Return a file name, a row of a table or an entry of `usage`."""
+    if isinstance(item, UsageFiles):
+        return item.files[0] if item == UsageFiles(item.files[:1]) else dump_fields(item)
+    return item if isinstance(item, str) else dict(item)
 
 
 def dump(topology: Topology, comments: Mapping[str, str] | None = None, *, compact: bool = False) -> str:
@@ -309,7 +317,7 @@ def dump_value(name: str, value: Any) -> Any:
     if name == "patches":
         return [patch.text if isinstance(patch, InlinePatch) else patch for patch in value]
     # `versions.images` has pairs, whereas the `images` of a profile are patterns.
-    if name in ("labels", "inferred_from", "replica_names") or (
+    if name in ("labels", "inferred_from", "replica_names", "renamed") or (
         name == "images" and any(isinstance(item, tuple) for item in value)
     ):
         return dict(value)

@@ -1,0 +1,1 @@
+"""Open a project, and write it back with its inputs."""

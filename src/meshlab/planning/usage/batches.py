@@ -1,0 +1,125 @@
+"""Attach series to a topology as measurements, and remember the design that they describe.
+
+A measurement means something only beside the design that ran when it was taken. A volume that has been enlarged since
+no longer has its measured capacity, and a renamed workload has its old name in the series.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from datetime import UTC, date, datetime
+from pathlib import Path
+from typing import TypeVar
+
+from meshlab.model import Topology
+from meshlab.model.inputs import Inputs
+from meshlab.model.parsing.table import CsvTable
+from meshlab.planning.progress import Progress
+from meshlab.planning.usage.measure import measure
+from meshlab.planning.usage.rates import RATES_TABLE, read_rates
+from meshlab.planning.usage.sample import SAMPLE_USAGE_FILE, SAMPLE_USAGE_NOTE
+from meshlab.planning.usage.series import Usage
+
+T = TypeVar("T", bound=Topology)
+
+
+@dataclass(frozen=True, eq=False)
+class UsageBatch:
+    """Series that were read together, and the `inputs` that they give for `design`.
+
+    `files` has the absolute path of each `Series.file` that was used whole. `renamed` maps names in `design` to the
+    current ones.
+    """
+
+    usage: Usage
+    design: Topology
+    inputs: Inputs
+    files: Mapping[str, Path] = field(default_factory=dict)
+    renamed: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def last_day(self) -> date:
+        """The day of the newest sample."""
+        return find_last_day(self.usage)
+
+    @property
+    def keys(self) -> set[tuple[str, ...]]:
+        """What the batch measures. A later batch overrides it key by key."""
+        inputs = _rename_subjects(self.inputs, self.renamed)
+        rates = {(row["workload"], row["quantity"]) for _, table in inputs.tables for row in table.rows}
+        return {*rates, *(measurement.key for measurement in inputs.measurements)}
+
+
+def find_last_day(usage: Usage) -> date:
+    """Return the day of the newest sample, in UTC."""
+    last_time = max((series.times.max(initial=0.0) for series in usage.series), default=0.0)
+    return datetime.fromtimestamp(last_time, UTC).date()
+
+
+def measure_batch(design: Topology, usage: Usage, progress: Progress | None = None) -> UsageBatch:
+    """Match series to the components of a design."""
+    series, rates, rate_notes = read_rates(design, usage.series)
+    measurements, unused_series_notes = measure(design, series, progress)
+    notes = (*usage.notes, *unused_series_notes, *rate_notes)
+    if not measurements and SAMPLE_USAGE_NOTE in notes:  # the starter's applications were replaced
+        notes = (f"{SAMPLE_USAGE_FILE} matches nothing in the spec and is not used; supply your own usage",)
+    tables = (("growth", rates),) if rates else ()
+    return UsageBatch(usage, design, Inputs(tables, tuple(measurements), notes))
+
+
+def add_batch(topology: T, batch: UsageBatch) -> T:
+    """Return the topology with a batch's measurements, which override those that it has."""
+    old, new = topology.inputs, _rename_subjects(batch.inputs, batch.renamed)
+    measurements = {measurement.key: measurement for measurement in (*old.measurements, *new.measurements)}
+    inputs = replace(
+        old,
+        tables=(*old.tables, *new.tables),
+        measurements=tuple(measurements.values()),
+        notes=tuple(dict.fromkeys((*old.notes, *new.notes))),
+        batches=(*old.batches, batch),
+    )
+    return replace(topology, inputs=inputs)
+
+
+def without_usage(topology: T) -> T:
+    """Return the topology without anything that was derived from series."""
+    tables = tuple((kind, table) for kind, table in topology.inputs.tables if table.file != RATES_TABLE)
+    inputs = replace(topology.inputs, tables=tables, measurements=(), notes=(), batches=())
+    return replace(topology, inputs=inputs)
+
+
+def follow_rename(inputs: Inputs, old: str, new: str) -> Inputs:
+    """Return the inputs after a component was renamed."""
+    batches = []
+    for batch in inputs.batches:
+        original = next((name for name, current in batch.renamed.items() if current == old), old)
+        was_measured = original in batch.design and batch.renamed.get(original, old) == old
+        batches.append(replace(batch, renamed={**batch.renamed, original: new}) if was_measured else batch)
+    return replace(_rename_subjects(inputs, {old: new}), batches=tuple(batches))
+
+
+def _rename_subjects(inputs: Inputs, names: Mapping[str, str]) -> Inputs:
+    if not names:
+        return inputs
+    measurements = tuple(
+        replace(
+            measurement,
+            subject=names.get(measurement.subject, measurement.subject),
+            spec_machines=frozenset(names.get(name, name) for name in measurement.spec_machines),
+        )
+        for measurement in inputs.measurements
+    )
+    tables = tuple(
+        (kind, _rename_rows(table, names) if table.file == RATES_TABLE else table)
+        for kind, table in inputs.tables
+    )
+    return replace(inputs, measurements=measurements, tables=tables)
+
+
+def _rename_rows(table: CsvTable, names: Mapping[str, str]) -> CsvTable:
+    rows = (
+        replace(row, cells={**row.cells, "workload": names.get(row["workload"], row["workload"])})
+        for row in table.rows
+    )
+    return replace(table, rows=tuple(rows))
