@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterable
 from html import escape
 from pathlib import Path
 from urllib.parse import quote
+
+from meshlab.model.environment.manual import REFERENCE_PATTERN, find_page
 
 
 class Links:
@@ -29,6 +32,20 @@ class Links:
             f"<li>{render_link(path)}: {escape(description)}</li>" for path, description in self.files
         )
         return f'<ul class="meshlab-links">{items}</ul>'
+
+
+def link_manual(markup: str) -> str:
+    """Link the references to the manual. No attribute in `markup` may contain one."""
+
+    def render_reference(match: re.Match[str]) -> str:
+        path = find_page(match["page"])
+        if path is None:
+            return match[0]
+        target = escape(path.as_posix() + match["anchor"])
+        # Jupyter does not serve the installed package.
+        return target if path.is_absolute() else f'<a href="{target}">{match[0]}</a>'
+
+    return REFERENCE_PATTERN.sub(render_reference, markup)
 
 
 def render_link(path: Path) -> str:
