@@ -7,11 +7,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from meshlab.model import Machine, State, Topology
+from meshlab.model import State, Topology
 from meshlab.model.components import LoadBalancer
 from meshlab.model.profiles import PROFILES
 from meshlab.views import style
 from meshlab.views.topology.pools import Card
+from meshlab.views.topology.replicas import describe_replicas
 from meshlab.views.topology.text import estimate_width, truncate, truncate_name
 
 if TYPE_CHECKING:
@@ -46,12 +47,16 @@ def arrange_badges(
     states: Mapping[str, State],
     card_width: float,
     placement: Placement | None,
+    *,
+    plain: bool = False,
 ) -> list[list[Badge]]:
-    """Return a card's badges in rows that fit its width."""
+    """Return a card's badges in rows that fit its width. `plain` badges have no colours."""
     text_width = card_width - 0.4
     badges = _list_unhealthy_members(card, states, text_width) if card.is_pool else []
     if not card.is_mixed:
-        badges += _list_services(topology, card.machines[0], states)
+        badges += _list_services(topology, card, states)
+    if plain:
+        badges = [Badge(badge.text, _PLAIN_FILL, style.TEXT_COLOUR) for badge in badges]
     badges += [
         Badge(truncate(label, text_width, BADGE_POINTS), _PLAIN_FILL, style.TEXT_COLOUR)
         for label in _list_plain_labels(topology, card, placement)
@@ -86,7 +91,9 @@ def _list_unhealthy_members(card: Card, states: Mapping[str, State], width: floa
     return badges + [_make_state_badge(f"{count:,} more {state}", state) for state, count in counts.items()]
 
 
-def _list_services(topology: Topology, machine: Machine, states: Mapping[str, State]) -> list[Badge]:
+def _list_services(topology: Topology, card: Card, states: Mapping[str, State]) -> list[Badge]:
+    machine = card.machines[0]
+    names = [member.name for member in card.machines]
     badges = []
     if any(machine.name in group.voters for group in topology.raft_groups if group.engine == "etcd"):
         badges.append(Badge("etcd", *style.BADGE_COLOURS["etcd"]))
@@ -95,14 +102,14 @@ def _list_services(topology: Topology, machine: Machine, states: Mapping[str, St
     for workload in topology.workloads:
         if machine.name not in workload.machines:
             continue
-        state = states.get(workload.name, State.UP)
         title = PROFILES[workload.role].title
         if workload.role == "vault":  # its state is on the rail of its Raft group
             badges.append(Badge("Vault", *style.BADGE_COLOURS["vault"]))
-        elif state is State.UP:
-            badges.append(Badge(title, *style.BADGE_COLOURS[workload.role]))
+        elif description := describe_replicas(topology, workload, names, states):
+            label, state = description
+            badges.append(_make_state_badge(f"{title}: {label}", state))
         else:
-            badges.append(_make_state_badge(f"{title}: {state}", state))
+            badges.append(Badge(title, *style.BADGE_COLOURS[workload.role]))
     return badges
 
 

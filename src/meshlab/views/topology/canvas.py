@@ -9,9 +9,18 @@ from meshlab.model import State, Topology
 from meshlab.views import style
 from meshlab.views.topology.layout import Layout
 from meshlab.views.topology.shapes import Box, Drawing, Label, Rectangle, Shape, Target
-from meshlab.views.topology.text import estimate_width
+from meshlab.views.topology.text import estimate_width, truncate
 
 _CHIP_POINTS = 6.5
+_MAX_MARK_WIDTH = 0.7
+
+
+@dataclass(frozen=True)
+class Mark:
+    """The colour and the label that show a component's value."""
+
+    colour: str
+    label: str
 
 
 @dataclass(frozen=True)
@@ -21,6 +30,7 @@ class Canvas:
     topology: Topology
     states: Mapping[str, State]
     layout: Layout
+    marks: Mapping[str, Mark] = field(default_factory=dict)
     shapes: list[Shape] = field(default_factory=list)
     targets: list[Target] = field(default_factory=list)
 
@@ -42,6 +52,8 @@ class Canvas:
         align: str = "left",
         background: str = "",
     ) -> None:
+        if self.marks and colour == style.MUTED_COLOUR:  # too faint on a coloured fill
+            colour = style.TEXT_COLOUR
         if text:
             self.add(Label(x, y, text, points, colour, bold, align, background))
 
@@ -50,10 +62,27 @@ class Canvas:
         if state is None:
             return right
         state_style = style.get_state_style(state)
-        width = measure_state_chip(state)
+        return self._add_chip(right, y, str(state), state_style.colour, state_style.text)
+
+    def get_fill(self, name: str, default: str) -> str:
+        """Return a component's fill. In a diagram that is coloured by values, one without a value is white."""
+        if name in self.marks:
+            return self.marks[name].colour
+        return style.BACKGROUND_COLOUR if self.marks else default
+
+    def add_chip(self, right: float, y: float, name: str, state: State | None) -> float:
+        """Draw a component's value, or else its state, ending at `right`. Return the left edge."""
+        if name not in self.marks:
+            return self.add_state_chip(right, y, state)
+        mark = self.marks[name]
+        label = truncate(mark.label, _MAX_MARK_WIDTH, _CHIP_POINTS)
+        return self._add_chip(right, y, label, mark.colour, style.TEXT_COLOUR)
+
+    def _add_chip(self, right: float, y: float, text: str, fill: str, text_colour: str) -> float:
+        width = measure_state_chip(text)
         box = Box(right - width, y - 0.085, width, 0.17)
-        self.add(Rectangle(box, state_style.colour, style.TEXT_COLOUR, 0.6, radius=0.05, z=5))
-        self.add_text(box.middle, y, str(state), _CHIP_POINTS, colour=state_style.text, align="center")
+        self.add(Rectangle(box, fill, style.TEXT_COLOUR, 0.6, radius=0.05, z=5))
+        self.add_text(box.middle, y, text, _CHIP_POINTS, colour=text_colour, align="center")
         return box.x
 
     def add_state_strip(self, box: Box, state: State, z: float) -> None:
@@ -73,7 +102,7 @@ class Canvas:
         )
 
 
-def measure_state_chip(state: State) -> float:
+def measure_state_chip(state: State | str) -> float:
     """Return the width of a state's chip in inches."""
     return estimate_width(str(state), _CHIP_POINTS) + 0.13
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from meshlab.model import State, Topology
+from meshlab.model import Machine, Site, State, Topology, Zone
+from meshlab.model.components import Uplink
 from meshlab.model.failover import initial_placement
 from meshlab.views.topology.badges import arrange_badges
-from meshlab.views.topology.canvas import Canvas
+from meshlab.views.topology.canvas import Canvas, Mark
 from meshlab.views.topology.dependencies import DependencyFocus, draw_dependencies
 from meshlab.views.topology.layout import COMPACT, FULL, compute_layout
 from meshlab.views.topology.links import draw_site_links, draw_site_mesh, list_drawn_links
@@ -38,6 +39,8 @@ class TopologyDrawer:
         List workloads, hosts, load balancers and links within a site even when healthy, so that they can be clicked.
     show_pods
         Show where application pods normally run.
+    marks
+        Colours and labels by component. A component that has no shape of its own is listed below the sites.
     """
 
     def __init__(
@@ -48,6 +51,7 @@ class TopologyDrawer:
         list_services: bool = True,
         list_healthy_components: bool = False,
         show_pods: bool = True,
+        marks: Mapping[str, Mark] | None = None,
     ) -> None:
         self.topology = topology
         self.cards = group_machines(topology)
@@ -57,12 +61,23 @@ class TopologyDrawer:
         self._list_healthy_components = list_healthy_components
         self._listed_workloads = select_workloads(topology) if list_healthy_components else []
         self._drawn_links = list_drawn_links(topology)
+        self._marks = marks or {}
+
+    def _has_shape(self, name: str) -> bool:
+        component = self.topology[name]
+        return (
+            isinstance(component, Machine | Site | Zone | Uplink)
+            or component in (self.topology.orchestrator, self.topology.discovery)
+            or name in self._drawn_links
+        )
 
     def draw(self, states: Mapping[str, State], focus: DependencyFocus | None = None) -> Drawing:
         """Return the diagram, with the dependencies of `focus`. A component without a state is drawn plain."""
         topology = self.topology
         badge_rows = {
-            card.name: arrange_badges(topology, card, states, self._sizes.card_width, self.placement)
+            card.name: arrange_badges(
+                topology, card, states, self._sizes.card_width, self.placement, plain=bool(self._marks)
+            )
             for card in self.cards
         }
         # The cards of single machines all have the same height.
@@ -78,6 +93,7 @@ class TopologyDrawer:
             topology, states, {*self._drawn_links, *services}, include_healthy=self._list_healthy_components
         )
         components += [name for name in self._listed_workloads if name not in services]
+        components += [name for name in self._marks if name not in components and not self._has_shape(name)]
         layout = compute_layout(
             topology,
             self.cards,
@@ -88,7 +104,7 @@ class TopologyDrawer:
         )
         if focus:
             layout.height += focus.height
-        canvas = Canvas(topology, states, layout)
+        canvas = Canvas(topology, states, layout, self._marks)
         draw_title(canvas)
         for site in layout.sites:
             draw_site(canvas, site)

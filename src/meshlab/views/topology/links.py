@@ -131,6 +131,8 @@ def _draw_adjacent_link(canvas: Canvas, link: Link, left: float, right: float, y
     chip_y = y + 0.20 + 0.17 * len(details)
     if state := canvas.states.get(link.name):
         canvas.add_state_chip(middle + measure_state_chip(state) / 2, chip_y, state)
+    else:
+        canvas.add_chip(middle + 0.2, chip_y, link.name, None)
     canvas.add_target(link.name, Box(left + 0.03, y - 0.28, right - left - 0.06, chip_y - y + 0.40))
 
 
@@ -147,11 +149,13 @@ def _draw_distant_link(canvas: Canvas, link: Link, first: Box, second: Box, y: f
     text = f"{link.a} - {link.b}: {', '.join(describe_link(link) + describe_internet_role(canvas.topology, link))}"
     half_width = estimate_width(text, 7) / 2
     canvas.add_text(middle, y, text, 7, align="center", background=style.BACKGROUND_COLOUR)
-    canvas.add_state_chip(middle + half_width + 0.9, y, canvas.states.get(link.name))
+    canvas.add_chip(middle + half_width + 0.9, y, link.name, canvas.states.get(link.name))
     canvas.add_target(link.name, Box(middle - half_width - 0.05, y - 0.14, 2 * half_width + 0.1, 0.28))
 
 
 def _choose_link_style(canvas: Canvas, link: Link) -> tuple[str, LineStyle]:
+    if link.name in canvas.marks:
+        return canvas.marks[link.name].colour, "-"
     state = canvas.states.get(link.name, State.UP)
     if state is State.UP:
         return style.TEXT_COLOUR, "-"

@@ -43,6 +43,7 @@ def draw_card(canvas: Canvas, card: Card, badge_rows: list[list[Badge]]) -> None
     common_state = worst_state if len(set(states)) == 1 else None
     colour = style.get_state_style(worst_state).colour
     fill = style.BACKGROUND_COLOUR if common_state in (None, State.UP) else tint(colour, 0.25)
+    fill = canvas.get_fill(card.name, fill)
     if worst_state is None or worst_state.serving:
         canvas.add(Rectangle(box, fill, style.MUTED_COLOUR, 0.9, z=3))
     else:
@@ -66,12 +67,12 @@ def _draw_machine_header(canvas: Canvas, machine: Machine, box: Box, state: Stat
     width = box.width - 0.2
     if canvas.layout.compact:
         canvas.add_text(left, box.y + 0.16, truncate_name(machine.name, width, 9.5), 8.5, bold=True)
-        chip_left = canvas.add_state_chip(box.right - 0.07, box.y + 0.35, state)
+        chip_left = canvas.add_chip(box.right - 0.07, box.y + 0.35, machine.name, state)
         _draw_detail(
             canvas, left, box.y + 0.36, describe_hardware(machine) or machine.address, chip_left - left
         )
         return
-    chip_left = canvas.add_state_chip(box.right - 0.07, box.y + 0.16, state)
+    chip_left = canvas.add_chip(box.right - 0.07, box.y + 0.16, machine.name, state)
     canvas.add_text(
         left, box.y + 0.16, truncate_name(machine.name, chip_left - left - 0.05, 10), 8.5, bold=True
     )
@@ -94,19 +95,20 @@ def _draw_detail(canvas: Canvas, x: float, y: float, text: str, width: float) ->
 
 
 def _draw_members(canvas: Canvas, card: Card, left: float, top: float) -> float:
-    """Draw a square in the colour of each member's state, and return the height used."""
+    """Draw a square in the colour of each member's state or value, and return the height used."""
     pitch, columns, height = _measure_grid(card, canvas.layout.sizes)
     size = 0.8 * pitch
     margin = (pitch - size) / 2
-    corners_by_state = defaultdict(list)
+    corners_by_colour = defaultdict(list)
     for index, machine in enumerate(card.machines):
         row, column = divmod(index, columns)
         x = left + column * pitch
         y = top + row * pitch
-        corners_by_state[canvas.states.get(machine.name)].append((x, y))
+        state_colour = style.get_state_style(canvas.states.get(machine.name)).colour
+        corners_by_colour[canvas.get_fill(machine.name, state_colour)].append((x, y))
         canvas.add_target(machine.name, Box(x - margin, y - margin, pitch, pitch))
-    for state, corners in corners_by_state.items():
-        canvas.add(Grid(tuple(corners), size, style.get_state_style(state).colour, style.MUTED_COLOUR))
+    for colour, corners in corners_by_colour.items():
+        canvas.add(Grid(tuple(corners), size, colour, style.MUTED_COLOUR))
     return height
 
 

@@ -35,12 +35,14 @@ def draw_site(canvas: Canvas, layout: SiteLayout) -> None:
     site = next(site for site in canvas.topology.sites if site.name == layout.name)
     box = layout.box
     fill, edge = style.SITE_COLOURS[site.place]
+    if canvas.marks:
+        fill, edge = canvas.get_fill(site.name, fill), style.MUTED_COLOUR
     state = canvas.states.get(site.name)
     canvas.add(Rectangle(box, fill, edge, 1.6, radius=0.12))
     if state is not None and not state.serving:
         canvas.add_state_strip(Box(box.x + 0.02, box.y + 0.12, 0.10, box.height - 0.24), state, 1.5)
     y = box.y + 0.21
-    chip_left = canvas.add_state_chip(box.right - 0.18, y, state)
+    chip_left = canvas.add_chip(box.right - 0.18, y, site.name, state)
     name = truncate(site.name, chip_left - box.x - 0.32, 12)
     canvas.add_text(box.x + 0.22, y, name, 10.5, bold=True, colour=edge)
     site_type = describe_site_type(site)
@@ -86,12 +88,12 @@ def _describe_site_contents(canvas: Canvas, name: str) -> str:
 def _draw_zone(canvas: Canvas, site: SiteLayout, name: str, edge: str) -> None:
     box = site.zones[name]
     state = canvas.states.get(name)
-    fill = "#fffaf0"
+    fill = canvas.get_fill(name, "#fffaf0")
     if state is not None and not state.serving:
         fill = "#f1eeee"
         canvas.add_state_strip(Box(box.x + 0.03, box.y + 0.07, 0.09, box.height - 0.14), state, 1.5)
     canvas.add(Rectangle(box, fill, edge, 0.9, radius=0.07, dashed=True))
-    chip_left = canvas.add_state_chip(box.right - 0.08, box.y + 0.15, state)
+    chip_left = canvas.add_chip(box.right - 0.08, box.y + 0.15, name, state)
     left = min((card.x for card in site.cards.values()), default=box.x + 0.16)
     canvas.add_text(
         left, box.y + 0.15, truncate_name(name, chip_left - left - 0.06, 9), 8, colour=edge, bold=True
@@ -130,8 +132,8 @@ def _draw_provider(canvas: Canvas, box: Box, name: str, title: str, subtitle: st
     colour = style.get_state_style(state).colour
     fill = "#f4f2fa" if state is State.UP else tint(colour, 0.25)
     edge, line_width = (style.MUTED_COLOUR, 1.0) if state.serving else (colour, 1.8)
-    canvas.add(Rectangle(box, fill, edge, line_width, z=3))
-    chip_left = canvas.add_state_chip(box.right - 0.08, box.y + 0.18, None if state is State.UP else state)
+    canvas.add(Rectangle(box, canvas.get_fill(name, fill), edge, line_width, z=3))
+    chip_left = canvas.add_chip(box.right - 0.08, box.y + 0.18, name, None if state is State.UP else state)
     canvas.add_text(box.x + 0.14, box.y + 0.18, truncate(title, chip_left - box.x - 0.2, 9), 9, bold=True)
     if not canvas.layout.compact:
         label = truncate(subtitle, box.width - 0.24, 7)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from meshlab.model import State, Topology
@@ -14,6 +15,8 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
+    from meshlab.views.topology.colouring import Colouring
+
 _MAX_WIDTH_INCHES = 20.0
 
 
@@ -23,6 +26,7 @@ def plot_topology(
     timeline_state: Mapping[str, State] | None = None,
     ax: Axes | None = None,
     compact: bool = False,
+    colouring: Colouring | None = None,
 ) -> Figure:
     """Draw a topology and its state at one moment. Identical workers are grouped into pools.
 
@@ -35,10 +39,16 @@ def plot_topology(
         Axes to draw on. By default a figure of the right size is created.
     compact
         Omit details so that the diagram fits beside a panel's controls at the same text size.
+    colouring
+        Values to show as colours, with a legend.
     """
     from matplotlib.figure import Figure
 
-    drawing = TopologyDrawer(topology, compact=compact).draw(timeline_state or {})
+    marks = colouring.marks if colouring else None
+    drawing = TopologyDrawer(topology, compact=compact, marks=marks).draw(timeline_state or {})
+    legend_top = drawing.height
+    if colouring:
+        drawing = replace(drawing, height=legend_top + colouring.measure_legend(drawing.width))
     if ax is None:
         scale = min(1.0, _MAX_WIDTH_INCHES / drawing.width)
         figure = Figure(
@@ -57,6 +67,8 @@ def plot_topology(
     ax.set_axis_off()
     for shape in drawing.shapes:
         _add_shape(ax, shape, scale)
+    if colouring:
+        colouring.draw_legend(ax, legend_top, drawing.width, scale)
     return figure
 
 

@@ -148,8 +148,9 @@ def draw_component_box(canvas: Canvas, name: str, box: Box) -> None:
     state = canvas.states.get(name, State.UP)
     is_healthy = state is State.UP
     edge = style.MUTED_COLOUR if is_healthy else style.get_state_style(state).colour
-    canvas.add(Rectangle(box, style.BACKGROUND_COLOUR, edge, 0.6 if is_healthy else 1.8, 0.05))
-    chip_left = canvas.add_state_chip(box.right - 0.04, y, None if is_healthy else state)
+    fill = canvas.get_fill(name, style.BACKGROUND_COLOUR)
+    canvas.add(Rectangle(box, fill, edge, 0.6 if is_healthy else 1.8, 0.05))
+    chip_left = canvas.add_chip(box.right - 0.04, y, name, None if is_healthy else state)
     canvas.add_text(box.x + 0.07, y, truncate_name(name, chip_left - box.x - 0.09, 7), 7)
     canvas.add_target(name, box, primary=all(target.name != name for target in canvas.targets))
 
