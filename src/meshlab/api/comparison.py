@@ -23,10 +23,14 @@ from meshlab.api.promise_text import (
     list_promise_notes,
     warn_of_overload,
 )
-from meshlab.api.result import Result, build_frame, format_name_list
+from meshlab.api.result import Result, build_frame, format_name_list, merge_caveats
+from meshlab.availability import ServiceAvailability
 from meshlab.model import InputError, Topology
 from meshlab.model.assumptions.scope import compute_scope
+from meshlab.model.imported_chains import list_chains
+from meshlab.planning.capacity.dated_demand import without_planned
 from meshlab.planning.capacity.headroom import GROWTH
+from meshlab.planning.capacity.unknown_storage import describe_unknown_storage
 from meshlab.planning.chains import HEADINGS, ChainSummary, list_replica_outages, summarize_chains
 from meshlab.planning.explore.measures import COMPARED_REQUEST_TYPES, list_summed_services
 from meshlab.planning.reference_date import today
@@ -35,6 +39,7 @@ from meshlab.planning.report.formatting import counted, span
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 from meshlab.planning.whatif import Change, WhatIfEvaluator, WhatIfResult
 from meshlab.reporting.html import Cell, html_table, keep_dates_whole
+from meshlab.review.blockers import describe_blockers
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -166,14 +171,24 @@ class DesignComparison(Result):
         self.objective = objective
         self._day = day
         self._designs = tuple(designs)
+        running = (without_planned(design.topology, day or today()) for design in designs)
+        self._rows_method = "chains" if any(map(list_chains, running)) else "summary"
         self._requests = [
             request
             for request in COMPARED_REQUEST_TYPES
             if any(design.get_p99_ms(request) is not None for design in designs)
         ]
 
+    def _describe_caveat(self) -> str:
+        caveats = {}
+        for design in self._designs:
+            blockers = describe_blockers(design.topology, day=self._day)
+            unknown = "" if self.objective else describe_unknown_storage(design.topology)
+            caveats[design.label] = ". ".join(filter(None, (blockers, unknown)))
+        return merge_caveats(caveats)
+
     @property
-    def title(self) -> str:
+    def _answer(self) -> str:
         if self.objective is not None:
             overloaded = [
                 f"{name} ({design.label})"
@@ -308,6 +323,40 @@ class DesignComparison(Result):
             frames[design.label] = build_order_frame(build_schedule(sizing))
         return pd.concat(frames, names=["design"])
 
+    def summary(self) -> pd.DataFrame:
+        """Return `to_frame` with the least available chain or service, and the highest load after a loss."""
+        worst = [_find_least_available(design) for design in self._designs]
+        loads = self.chains().groupby("design", sort=False)["load_after_loss"]
+        return self.to_frame().assign(
+            least_available=[service.service if service else "" for service in worst],
+            most_downtime_min_per_year=[
+                service.downtime_minutes_per_year if service else math.nan for service in worst
+            ],
+            most_load_after_loss=loads.max(),
+        )
+
+    def chains(self) -> pd.DataFrame:
+        """Return the columns of `Cluster.chains` by design and chain, and any ``monthly_miss_probability``.
+
+        Each design ends with the row ``cluster``: its ``machines``, the end of its N+1 capacity and its whole bill.
+        """
+        import pandas as pd
+
+        from meshlab.api.analysis.chains import tabulate_chains
+
+        totals = self.to_frame().rename(columns={"n_plus_one_date": "runs_out"})
+        frames = {}
+        for design, chains in zip(self._designs, self._chains, strict=True):
+            frame = tabulate_chains(chains)
+            if self.objective:
+                misses = [
+                    get_miss_probability(c.availability) if c.availability else math.nan for c in chains
+                ]
+                frame["monthly_miss_probability"] = pd.Series(misses, frame.index, float)
+            total = totals.loc[[design.label], ["machines", "n_plus_one", "runs_out", "usd_per_month"]]
+            frames[design.label] = pd.concat([frame, total.set_axis(["cluster"])])
+        return pd.concat(frames, names=["design", "chain"])
+
     def _display_frame(self) -> pd.DataFrame:
         return self._build_chain_frame() if any(self._chains) else self._summary_frame()
 
@@ -437,15 +486,20 @@ def _format_worst_load(chains: Sequence[ChainSummary]) -> str:
     return f"{worst.workload.name}: {worst.format_load()}" if worst else ""
 
 
-def _format_worst_downtime(design: EvaluatedDesign) -> str:
-    """Name the least available chain, or else application, or else service, with its downtime."""
+def _find_least_available(design: EvaluatedDesign) -> ServiceAvailability | None:
+    """Return the least available chain, or else application, or else service; None if that is unknown."""
     applications = {workload.name for workload in design.topology.applications}
     candidates = [
         name for name in design.promised_services if name in applications
     ] or design.promised_services
     services = (design.result.services[name] for name in candidates)
     worst = max(services, key=lambda service: service.unavailability, default=None)
-    if worst is None or worst.unknown:
+    return None if worst is None or worst.unknown else worst
+
+
+def _format_worst_downtime(design: EvaluatedDesign) -> str:
+    worst = _find_least_available(design)
+    if worst is None:
         return "unknown"
     return f"{worst.service}: {'at least ' if worst.unrated else ''}{_format_number(worst.downtime_minutes_per_year)}"
 

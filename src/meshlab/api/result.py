@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import math
+import re
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, overload
 
 from meshlab.api import arguments, saving
+from meshlab.model.environment.manual import resolve_references
 from meshlab.model.messages.guesses import suggest_by_meaning
 from meshlab.model.messages.sanitize import format_count
+from meshlab.model.units import humanize_duration
 from meshlab.views.terminal import SCREEN_LINES, SCREEN_WIDTH, count_screen_lines
 from meshlab.views.text_table import text_table
 
@@ -22,16 +26,22 @@ if TYPE_CHECKING:
 
 MAX_REPR_LENGTH = 1_900
 MAX_HTML_ROWS = 40
+MAX_NOTES = 3
 _MAX_REPR_ROWS = 20
+_MAX_TITLE_LENGTH = 700
 _MAX_TEXT_LENGTH = 300
+_DURATION_COLUMN = re.compile(r"(?!(?:start|end)_s$)(?P<name>.+)(?<!_per)_(?P<unit>s|days)")
+"""Rates are no durations. Nor are the ends of a period, which rounding would make equal."""
 
 
 class Result(ABC):
     """The answer to one question. A notebook shows its title, its table and its notes."""
 
     _rows_method = "to_frame"
-    """The method that returns all of the displayed rows."""
-    _min_repr_notes = 3
+    """The method that returns the displayed rows, with numbers as numbers."""
+    _max_notes: int | None = MAX_NOTES
+    """How many notes are shown; the rest is folded. None where the notes are the answer."""
+    _min_repr_notes = MAX_NOTES
     """How many notes take precedence over rows."""
 
     def __init_subclass__(cls, **options: Any) -> None:
@@ -55,12 +65,24 @@ class Result(ABC):
 
     @property
     def title(self) -> str:
-        """The answer in one line."""
+        """The answer in one line, after any review error or unknown input that invalidates it."""
+        return ". ".join(filter(None, (self._caveat, self._answer)))
+
+    @property
+    def _answer(self) -> str:
         return type(self).__name__
+
+    @cached_property
+    def _caveat(self) -> str:
+        return self._describe_caveat()
+
+    def _describe_caveat(self) -> str:
+        """Return what invalidates the answer, unless the answer itself says so."""
+        return ""
 
     @property
     def notes(self) -> Sequence[str]:
-        """Assumptions and limits that apply to this answer."""
+        """Assumptions and limits that apply to this answer, those with the most effect first."""
         return ()
 
     @property
@@ -69,64 +91,63 @@ class Result(ABC):
         return self.title
 
     def _display_frame(self) -> pd.DataFrame:
-        """The rows and columns to display; override it where the whole frame is too wide."""
-        return self.to_frame()
+        """The frame of `_rows_method`. An override may select and format columns and sort rows, but keeps every row."""
+        return getattr(self, self._rows_method)()
 
     def _summary_frame(self) -> pd.DataFrame | None:
-        """A shorter table, which text shows in place of one that does not fit; None to leave out rows instead."""
+        """The rows of `summary`, which text shows in place of a table that does not fit; None to leave out rows."""
         return None
 
     def __repr__(self) -> str:
-        text, has_all_rows = self._render_text(self._display_frame())
+        text, has_all_rows = self._render_text(self._display_frame(), self._rows_method)
         summary = None if has_all_rows else self._summary_frame()
-        return text if summary is None else self._render_text(summary)[0]
+        return resolve_references(text if summary is None else self._render_text(summary, "summary")[0])
 
-    def _render_text(self, frame: pd.DataFrame) -> tuple[str, bool]:
-        """Fill one screen with the title and the first notes, then with rows, and then with the other notes.
+    def _render_text(self, frame: pd.DataFrame, method: str) -> tuple[str, bool]:
+        """Fill one screen with the title and the first notes, then with rows, and then with further notes.
 
         Also return whether every row fits.
         """
         cells = _format_frame(frame.head(_MAX_REPR_ROWS))
-        title = shorten(self._heading, _MAX_TEXT_LENGTH)
+        title = shorten(self._heading, _MAX_TITLE_LENGTH)
         notes = [f"Note: {shorten(note.strip(), _MAX_TEXT_LENGTH)}" for note in self.notes]
 
         def render(row_count: int, note_count: int) -> str:
             lines = [title, *([_format_table(cells.head(row_count))] if row_count else [])]
-            if row_count < len(frame):
-                lines.append(
-                    f"({format_count(len(frame) - row_count, 'more row')} in .{self._rows_method}())"
-                )
             lines += notes[:note_count]
+            pointers = [describe_frame(method, len(frame) - row_count)] if len(frame) else []
             if note_count < len(notes):
-                lines.append(f"({len(notes) - note_count} more in .notes)")
-            return "\n".join(lines)
+                pointers.append(f"{len(notes) - note_count} more in .notes")
+            return "\n".join([*lines, f"({'; '.join(pointers)})"] if pointers else lines)
 
         row_count = len(cells)
         note_count = self._min_repr_notes
         while row_count and not fits_repr(render(row_count, note_count)):
             row_count -= 1
-        while note_count < len(notes) and fits_repr(render(row_count, note_count + 1)):
+        while note_count < len(notes[: self._max_notes]) and fits_repr(render(row_count, note_count + 1)):
             note_count += 1
         return render(row_count, note_count), row_count == len(frame)
 
     def _repr_html_(self) -> str:
         from meshlab.reporting.html import keep_dates_whole, render_message
+        from meshlab.views.links import link_manual
 
-        heading = f"<p><strong>{render_message(self._heading)}</strong></p>"
-        return keep_dates_whole(heading + self._render_details(self.notes))
+        heading = link_manual(f"<p><strong>{render_message(self._heading)}</strong></p>")
+        table = render_frame(self._display_frame(), self._rows_method)
+        return keep_dates_whole(heading + table + self._render_notes())
 
-    def _render_details(self, notes: Sequence[str]) -> str:
-        """Return the table and some notes as HTML."""
-        from meshlab.views.tables import Prose, Sheet
+    def _render_notes(self) -> str:
+        """Return the first notes as HTML, and the others folded."""
+        from meshlab.views.links import link_manual
+        from meshlab.views.tables import Prose
 
-        frame = self._display_frame()
-        if len(frame) > MAX_HTML_ROWS:
-            notes = [f"{len(frame) - MAX_HTML_ROWS} more rows are in .{self._rows_method}().", *notes]
-        cells = _format_frame(frame.head(MAX_HTML_ROWS))
-        if cells.index.nlevels > 1:
-            cells = cells.reset_index(list(range(1, cells.index.nlevels)))
-        table = Sheet(cells.rename(columns=lambda name: str(name).replace("_", " ")))
-        return (table._repr_html_() if len(frame) else "") + (Prose(notes)._repr_html_() if notes else "")
+        notes = self.notes
+        shown = notes[: self._max_notes]
+        html = Prose(shown)._repr_html_() if shown else ""
+        if folded := notes[len(shown) :]:
+            label = format_count(len(folded), "more note")
+            html += f"<details><summary>{label}</summary>{Prose(folded)._repr_html_()}</details>"
+        return link_manual(html)
 
     # Hidden from type checkers, which would otherwise accept any attribute name.
     if not TYPE_CHECKING:
@@ -144,8 +165,7 @@ class Table(Result):
         self._notes = tuple(notes)
 
     @property
-    def title(self) -> str:
-        """The answer in one line."""
+    def _answer(self) -> str:
         return self._title
 
     @property
@@ -156,6 +176,39 @@ class Table(Result):
     def to_frame(self) -> pd.DataFrame:
         """Return the result as a new DataFrame. Column names carry their units."""
         return self._frame.copy()
+
+
+def merge_caveats(caveats: Mapping[str, str]) -> str:
+    """Return the first caveat of several labelled designs, and name those that have one."""
+    affected = {label: caveat for label, caveat in caveats.items() if caveat}
+    first = next(iter(affected.values()), "")
+    if all(caveat == first for caveat in caveats.values()):
+        return first
+    text = f"For {format_name_list(label for label in affected if affected[label] == first)}: {first}"
+    others = [label for label in affected if affected[label] != first]
+    return f"{text}. Other errors or unknowns affect {format_name_list(others)}" if others else text
+
+
+def describe_frame(method: str, omitted_rows: int = 0) -> str:
+    """Name the method that returns a displayed table."""
+    if omitted_rows > 0:
+        return f"{format_count(omitted_rows, 'more row')} in .{method}()"
+    return f"DataFrame: .{method}()"
+
+
+def render_frame(frame: pd.DataFrame, method: str) -> str:
+    """Return the first rows as HTML, followed by the method that returns them all."""
+    from meshlab.views.links import link_manual
+    from meshlab.views.tables import Sheet
+
+    if not len(frame):
+        return ""
+    cells = _format_frame(frame.head(MAX_HTML_ROWS))
+    if cells.index.nlevels > 1:
+        cells = cells.reset_index(list(range(1, cells.index.nlevels)))
+    table = Sheet(cells.rename(columns=lambda name: str(name).replace("_", " ")))
+    source = describe_frame(method, len(frame) - MAX_HTML_ROWS)
+    return f"{link_manual(table._repr_html_())}<p><small>{source}</small></p>"
 
 
 def build_frame(rows: Iterable[Sequence[object]], columns: Mapping[str, Any], index: int = 1) -> pd.DataFrame:
@@ -215,8 +268,24 @@ def _format_table(cells: pd.DataFrame) -> str:
     return text_table("", [str(name).replace("_", " ") for name in flat.columns], rows, SCREEN_WIDTH)
 
 
+def format_seconds(seconds: float | None) -> str:
+    """Format a duration of a result. Fractions of a second matter only below ten seconds."""
+    if seconds is None or math.isnan(seconds):
+        return "-"
+    if math.isinf(seconds):
+        return "∞"
+    return humanize_duration(seconds if seconds < 10 else round(seconds))
+
+
 def _format_frame(frame: pd.DataFrame) -> pd.DataFrame:
-    return frame.astype(object).map(_format_cell)
+    """Format every cell. The unit of a duration moves from the column's name into its cells."""
+    cells = frame.astype(object).map(_format_cell)
+    for column in frame.select_dtypes("number"):
+        if match := _DURATION_COLUMN.fullmatch(str(column)):
+            seconds = frame[column].astype(float) * (86_400 if match["unit"] == "days" else 1)
+            cells[column] = [format_seconds(value) for value in seconds]
+            cells = cells.rename(columns={column: match["name"]})
+    return cells
 
 
 def _format_cell(value: Any) -> str:

@@ -32,6 +32,8 @@ class Snapshot(snapshot.Snapshot, Result):
     >>> meshlab.connect().snapshot().save("prod.zip")  # doctest: +SKIP
     """
 
+    _rows_method = "counts"
+
     @classmethod
     def _from_state(cls, source: snapshot.Snapshot) -> Self:
         return cls([*source, *source.superseded], source.reads, source.name, source.source_notes)
@@ -81,7 +83,8 @@ class Snapshot(snapshot.Snapshot, Result):
             len(self.events(record)),
         )
 
-    def _display_frame(self) -> pd.DataFrame:
+    def counts(self) -> pd.DataFrame:
+        """Return the number of objects of each kind, in all and by state."""
         state_columns = ("up", "degraded", "down", "unknown")
         rows = []
         for kind in sorted({record.kind for record in self}):

@@ -42,7 +42,7 @@ def fail(
         topology = load_topology(spec)
         result = SteadyState(topology, resolve_failure_targets(topology, components))
         document = result.to_dict()
-    details = {row["workload"]: row["detail"] for row in document["workloads"]}
+    details = {row["workload"]: row["detail"] for row in document["workloads"]} | result.lost_access
     rows = [
         [
             row["service"],

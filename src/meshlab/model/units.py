@@ -197,7 +197,9 @@ def humanize_duration(seconds: float) -> str:
         return f"{sign}{minutes} min" + (f" {rest} s" if rest else "")
     if magnitude < 2 * 86400:
         return f"{seconds / 3600:.3g} h"
-    return f"{seconds / 86400:.3g} d"
+    if magnitude < 999 * 86400:
+        return f"{seconds / 86400:.3g} d"
+    return f"{seconds / UNITS['duration']['y']:,.1f} y"
 
 
 def humanize_rounded_duration(seconds: float) -> str:

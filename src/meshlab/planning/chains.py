@@ -14,6 +14,7 @@ from meshlab.model.imported_chains import find_chain_role, list_chains
 from meshlab.planning.capacity.dated_demand import without_planned
 from meshlab.planning.capacity.demand import RESOURCES
 from meshlab.planning.capacity.exhaustion import list_exhaustions
+from meshlab.planning.capacity.unknown_storage import find_unknown_storage
 from meshlab.planning.cost.allocation import allocate_bill
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
@@ -40,7 +41,7 @@ class ChainSummary:
 
     `load` is the peak load of the replicas that are `serving` without a failure, and `load_after_loss` that of those
     that the worst single loss leaves: 1.0 is full, and it is infinite if none is left.
-    `limit` is what runs out first within `FORECAST_YEARS`.
+    `limit` is what runs out first within `FORECAST_YEARS`. With an `unknown_input`, storage may run out earlier.
     `usd_per_month` is a lower bound unless `is_fully_priced`.
 
     The values are those of the Service that has these `members` and needs `needed` replicas. Only `replicas` and the
@@ -59,6 +60,7 @@ class ChainSummary:
     members: tuple[Workload, ...]
     replicas: int
     needed: int
+    unknown_input: str = ""
 
     @property
     def service(self) -> str:
@@ -78,7 +80,7 @@ class ChainSummary:
     def limit_name(self) -> str:
         """The resource that runs out first, such as ``memory limit`` or ``disk space of worker-3``, or ""."""
         if self.limit is None:
-            return ""
+            return self.unknown_input and f"unknown {self.unknown_input}"
         _, subject, resource = self.limit
         name = "CPU" if resource == "cores" else resource
         if subject != self.workload.name:
@@ -121,10 +123,11 @@ class ChainSummary:
 
     def _format_limit(self) -> str:
         if self.limit is None:
-            return f"nothing known in {FORECAST_YEARS} years"
+            return self.limit_name or f"nothing known in {FORECAST_YEARS} years"
         if self.limit.date == self.day:
             return f"✖ today: {self.limit_name}"
-        return f"{self.limit.date}: {self.limit_name}"
+        bound = " or earlier" if self.unknown_input else ""
+        return f"{self.limit.date}{bound}: {self.limit_name}"
 
 
 def _format_amount(amount: float | None, is_complete: bool) -> str:
@@ -182,6 +185,7 @@ def summarize_chains(
         services = _solve_availability(running, chains)
     limits = find_first_limits(design, day, growth)
     allocation = allocate_bill(running, PriceSampler(DEFAULT_SAMPLE_COUNT, 0, topology=running))
+    unknown = find_unknown_storage(running)
     summaries = []
     for chain in chains:
         members = list_members(running, chain)
@@ -204,6 +208,7 @@ def summarize_chains(
                 tuple(members),
                 sum(member.replicas for member in covered),
                 running.platform.get_group(chain).min_ready,
+                next((unknown[member.name] for member in members if member.name in unknown), ""),
             )
         )
     return tuple(summaries)

@@ -21,6 +21,7 @@ from meshlab.planning.capacity.dated_demand import without_planned
 from meshlab.planning.capacity.exhaustion import list_exhaustions
 from meshlab.planning.capacity.headroom import Headroom, PoolHeadroom
 from meshlab.planning.capacity.projection import SINGLE_NODE, count_horizon_days, find_headroom
+from meshlab.planning.capacity.unknown_storage import find_unknown_storage
 from meshlab.planning.cost import monthly_cost
 from meshlab.planning.explore.measures import list_summed_services
 from meshlab.review import Finding, review
@@ -44,6 +45,7 @@ class DesignResults:
         exhaustions = list_exhaustions(design, day, count_horizon_days(horizon, day), 1.0)
         self.end_dates = {item.name: item.date for item in exhaustions if item.date}
         self.fits = {f"{fit.resource} of {fit.machine}": fit for fit in fits(self.topology, day)}
+        self.unknown_storage = find_unknown_storage(design)
         tolerated = tolerance(self.topology)
         self.tolerances = {group.name: tolerated[group.name] or 0 for group in self.topology.raft_groups}
         self.services = availability(self.topology, top=1)
@@ -212,8 +214,9 @@ def _describe_capacity(results: DesignResults) -> str:
     if first_date == results.day or not all(fit.fits for fit in results.fits.values()):
         return "short today"
     if first_date:
-        return f"until {first_date}"
-    return "partly unknown" if any(fit.unknown for fit in results.fits.values()) else "holds"
+        return f"until {first_date}{' or earlier' if results.unknown_storage else ''}"
+    is_unknown = results.unknown_storage or any(fit.unknown for fit in results.fits.values())
+    return "partly unknown" if is_unknown else "holds"
 
 
 def _check_capacity(before: DesignResults | None, after: DesignResults) -> Iterator[str]:

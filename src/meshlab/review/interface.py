@@ -58,6 +58,21 @@ class Finding:
     lacks_input: bool = dataclass_field(default=False, kw_only=True)
     accepted: str = dataclass_field(default="", kw_only=True)
 
+    @property
+    def is_passed(self) -> bool:
+        """Whether it only reports a check that passed. The message of such a finding starts with ``checked:``."""
+        return self.severity == "info" and not self.lacks_input and self.message.startswith("checked:")
+
+    @property
+    def rank(self) -> tuple[int, bool, bool, bool]:
+        """The sort key: errors, warnings, accepted risks, unknown inputs, advice, and then passed checks."""
+        return (
+            SEVERITY_ORDER.index(self.severity),
+            self.is_passed,
+            not self.accepted,
+            not self.lacks_input and self.severity == "info",
+        )
+
     def downgrade_if_assumed(self, *grounds: FieldReference) -> Self:
         """Return the finding, downgraded to ``info`` with a note if any of these fields is assumed."""
         assumed_fields = dict.fromkeys(

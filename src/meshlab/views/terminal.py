@@ -9,6 +9,7 @@ import sys
 from textwrap import wrap
 from typing import IO
 
+from meshlab.model.environment.manual import resolve_references
 from meshlab.model.messages.sanitize import sanitize_text
 
 PIPED_WIDTH = 140
@@ -53,7 +54,7 @@ def get_terminal_width(stream: IO[str] | None = None) -> int:
 def format_for_terminal(text: str, stream: IO[str] | None = None) -> str:
     """Sanitise text, then wrap and colour it if the stream supports that."""
     output = stream or sys.stdout
-    text = sanitize_text(text)
+    text = sanitize_text(resolve_references(text))
     if output.isatty() or _read_columns_env():
         text = "\n".join(_wrap_line(line, get_terminal_width(output)) for line in text.split("\n"))
     return _colourise(text) if _supports_colour(output) else text

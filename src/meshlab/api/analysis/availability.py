@@ -30,6 +30,7 @@ from meshlab.model.network.internet import list_uplink_assumptions
 from meshlab.model.network.reachability import cannot_join_cluster
 from meshlab.model.omissions import list_omissions
 from meshlab.planning.assumptions import describe_assumed_fields
+from meshlab.review.blockers import describe_blockers
 from meshlab.review.interface import join_names
 from meshlab.views.shortlist import most_affected
 
@@ -83,8 +84,11 @@ class Availability(Result):
         never_available = (name for name, result in self.services.items() if result.unavailability == 1)
         return max((*leading, *never_available), key=self._get_unavailabilities().__getitem__, default=None)
 
+    def _describe_caveat(self) -> str:
+        return describe_blockers(self._topology, self.services)
+
     @property
-    def title(self) -> str:
+    def _answer(self) -> str:
         if (name := self.find_worst()) is None:
             return "Availability is unknown: the spec has no failure rates for these services"
         worst = self.services[name]

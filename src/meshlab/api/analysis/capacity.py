@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.api import arguments
 from meshlab.api.design import Design, get_topology_fields
 from meshlab.api.orders import build_order_frame
-from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
+from meshlab.api.result import Result, build_frame, finish_plot, format_name_list, format_seconds
 from meshlab.model import Topology
 from meshlab.model.assumptions.scope import compute_scope
 from meshlab.model.scheduling.excepted_pods import PINNED
@@ -33,7 +33,7 @@ from meshlab.planning.capacity.forecast import iter_sampled_forecasts
 from meshlab.planning.capacity.projection import SINGLE_NODE, count_horizon_days
 from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.report.dates import Runout
-from meshlab.planning.report.formatting import DAYS, MOST_YEARS, years
+from meshlab.planning.report.formatting import DAYS, MOST_YEARS
 from meshlab.planning.usage.limits import ETCD_QUOTA_BYTES
 from meshlab.planning.usage.summary import NEARLY_FULL_FRACTION, usage_notes, usage_rows, usage_warnings
 from meshlab.planning.whatif.growth import scale_days_left, scale_forecast
@@ -63,6 +63,8 @@ class Capacity(Result):
     `coverage` records how much of the cluster the spec describes. `progress` replaces the notebook's progress bars.
     With `schedule` or a `budget`, purchases are planned for a cluster of any size.
     """
+
+    _rows_method = "runouts"
 
     def __init__(
         self,
@@ -186,7 +188,7 @@ class Capacity(Result):
             findings.append((0.0, f"Does not fit: {shortages[0]}"))
         if runout := self._find_first_runout():
             resource = runout.resource
-            when = f"in {years(runout.p50)}"
+            when = f"in {format_seconds(86_400 * runout.p50)}"
             if runout.p50 <= (date.max - self._day).days:
                 when += f", around {self._day + timedelta(runout.p50)}"
             sentence = f"First to run out: {resource.resource} of {resource.subject}, {when}"
@@ -249,16 +251,18 @@ class Capacity(Result):
     @property
     def notes(self) -> Sequence[str]:
         maxima = self.headroom.maxima
+        fix_lines = self._list_fix_lines()
         return (
-            *((*map(str, self._schedule.orders), *self._schedule.notes) if self._schedule else ()),
-            *self._list_fix_lines(),
-            *self._split_findings()[1],
-            *self.coverage.notes,
-            *self.headroom.caveats,
-            *([maxima.summary] if maxima and not self.headroom.autoscaling else []),
             *(f"Does not fit: {text}" for text in self._list_shortages()[1:]),
-            *(f"Unknown: {text}" for text in self._fit_summary.unknown),
+            *self.coverage.notes,
+            *fix_lines[:1],
             *(f"Warning: {text}" for text in self._collect_warnings()),
+            *(f"Unknown: {text}" for text in self._fit_summary.unknown),
+            *self._split_findings()[1],
+            *self.headroom.caveats,
+            *((*map(str, self._schedule.orders), *self._schedule.notes) if self._schedule else ()),
+            *fix_lines[1:],
+            *([maxima.summary] if maxima and not self.headroom.autoscaling else []),
             *self._collect_notes(),
             *(f"Below the recommendation: {text}" for text in self._fit_summary.scarce),
             f"Resources that last over {MOST_YEARS:.0f} years are only in .to_frame().",
@@ -428,10 +432,13 @@ class Capacity(Result):
             rows, {"component": str, "resource": str, "unit": str, **numeric_columns, "growth_basis": str}, 2
         )
 
-    def _display_frame(self) -> pd.DataFrame:
+    def runouts(self) -> pd.DataFrame:
+        """Return the rows of `to_frame` that may run out within 20 years."""
         frame = self.to_frame()
-        running_out = frame[frame["runs_out_p10_days"] < MOST_YEARS * DAYS]
-        return running_out[
+        return frame[frame["runs_out_p10_days"] < MOST_YEARS * DAYS]
+
+    def _display_frame(self) -> pd.DataFrame:
+        return self.runouts()[
             ["runs_out_p10_days", "runs_out_p50_days", "probability_within_horizon", "growth_basis"]
         ]
 

@@ -11,7 +11,15 @@ from meshlab.model import Topology
 from meshlab.model.assumptions.platform_notes import list_shared_services
 from meshlab.model.assumptions.scope import compute_scope
 from meshlab.planning.capacity.dated_demand import list_planned, without_planned
-from meshlab.planning.chains import HEADINGS, list_replica_outages, list_unknown_inputs, summarize_chains
+from meshlab.planning.capacity.unknown_storage import describe_unknown_storage
+from meshlab.planning.chains import (
+    HEADINGS,
+    ChainSummary,
+    list_replica_outages,
+    list_unknown_inputs,
+    summarize_chains,
+)
+from meshlab.review.blockers import describe_blockers
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -30,8 +38,14 @@ class Chains(Result):
         self._day = day
         self._rows = summarize_chains(design, day)
 
+    def _describe_caveat(self) -> str:
+        names = [row.workload.name for row in self._rows]
+        running = without_planned(self._design, self._day)
+        caveats = (describe_blockers(running, names, self._day), describe_unknown_storage(running))
+        return ". ".join(filter(None, caveats))
+
     @property
-    def title(self) -> str:
+    def _answer(self) -> str:
         if not self._rows:
             return "The cluster runs no blockchain node"
         services = [row for row in self._rows if row.is_main]
@@ -55,11 +69,11 @@ class Chains(Result):
     def notes(self) -> Sequence[str]:
         planned = [workload for workload in list_planned(self._design, self._day) if workload.is_blockchain]
         return (
-            *list_shared_services(without_planned(self._design, self._day)),
             *(f"{text}." for text in list_replica_outages(self._design, self._day)),
             *(f"{text}." for text in list_unknown_inputs(self._design, self._rows)),
             *(f"{chain.name} is left out until it starts on {chain.starts}." for chain in planned),
             *compute_scope(self._design).notes,
+            *list_shared_services(without_planned(self._design, self._day)),
             *(_METHOD_NOTES if self._rows else ()),
         )
 
@@ -67,37 +81,43 @@ class Chains(Result):
         """Return one row per chain. An unknown value is missing.
 
         ``load_after_loss`` is 1.0 at full load, and infinite if a chain with requests has no other replica.
-        ``limited_by`` runs out first, on the date ``runs_out``; that is missing if nothing does within 20 years.
+        ``limited_by`` runs out first, on the date ``runs_out``; that is missing if nothing does within 20 years,
+        or if ``limited_by`` names an unknown input.
 
         If workloads share a Service, the column ``service`` names its main workload. That row includes the replicas
         and the cost of the others.
         """
-        rows = (
-            (
-                row.workload.name,
-                row.replicas,
-                row.load_after_loss,
-                row.limit and row.limit.date,
-                row.downtime_min_per_year,
-                row.usd_per_month,
-                row.limit_name,
-            )
-            for row in self._rows
-        )
-        columns = {
-            "workload": str,
-            "replicas": int,
-            "load_after_loss": float,
-            "runs_out": "datetime64[s]",
-            "downtime_min_per_year": float,
-            "usd_per_month": float,
-            "limited_by": str,
-        }
-        frame = build_frame(rows, columns)
-        if not all(row.is_main for row in self._rows):
-            frame["service"] = [row.service for row in self._rows]
-        return frame
+        return tabulate_chains(self._rows)
 
     def _display_frame(self) -> pd.DataFrame:
         rows = ((row.workload.name, *row.format_cells()) for row in self._rows)
         return build_frame(rows, dict.fromkeys(("chain", *HEADINGS), str))
+
+
+def tabulate_chains(chains: Sequence[ChainSummary]) -> pd.DataFrame:
+    """Return the frame that `Chains.to_frame` describes."""
+    rows = (
+        (
+            row.workload.name,
+            row.replicas,
+            row.load_after_loss,
+            row.limit and row.limit.date,
+            row.downtime_min_per_year,
+            row.usd_per_month,
+            row.limit_name,
+        )
+        for row in chains
+    )
+    columns = {
+        "workload": str,
+        "replicas": int,
+        "load_after_loss": float,
+        "runs_out": "datetime64[s]",
+        "downtime_min_per_year": float,
+        "usd_per_month": float,
+        "limited_by": str,
+    }
+    frame = build_frame(rows, columns)
+    if not all(row.is_main for row in chains):
+        frame["service"] = [row.service for row in chains]
+    return frame

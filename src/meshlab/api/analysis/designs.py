@@ -16,11 +16,12 @@ from meshlab.api import arguments
 from meshlab.api.analysis.check import ChangeChecker
 from meshlab.api.arguments import Duration
 from meshlab.api.orders import build_order_frame
-from meshlab.api.result import Result, Table, build_frame, finish_plot, format_name_list
+from meshlab.api.result import Result, Table, build_frame, finish_plot, format_name_list, merge_caveats
 from meshlab.model import InputError, Topology, UnknownComponent
 from meshlab.model.imported_chains import list_chains
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.exhaustion import find_first_limit
+from meshlab.planning.capacity.unknown_storage import describe_unknown_storage
 from meshlab.planning.explore import Exploration, explore, formatting, parse_limits, voter_table
 from meshlab.planning.explore.measures import DAYS_PER_MONTH
 from meshlab.planning.explore.pool_totals import PoolTotals, compute_pool_totals
@@ -30,6 +31,7 @@ from meshlab.planning.progress import Progress
 from meshlab.planning.purchasing.schedule import build_schedule, summarize_purchases
 from meshlab.planning.reference_date import today
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
+from meshlab.review.blockers import describe_blockers
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -128,6 +130,8 @@ def _as_list(value: Any) -> list[Any]:
 class Comparison(Result):
     """Design variants with their downtime, latency, headroom and cost. Returned by `Cluster.explore`."""
 
+    _rows_method = "shortlist"
+
     def __init__(self, exploration: Exploration) -> None:
         self.exploration = exploration
 
@@ -136,8 +140,15 @@ class Comparison(Result):
         """The recommended design's name; None if no design meets the limits."""
         return self.exploration.recommendation.design
 
+    def _describe_caveat(self) -> str:
+        design = self.exploration.today.design.topology
+        services = self.exploration.services
+        return ". ".join(
+            filter(None, (describe_blockers(design, services), describe_unknown_storage(design)))
+        )
+
     @property
-    def title(self) -> str:
+    def _answer(self) -> str:
         if self.exploration.compares_voters:
             return voter_table.summarize(self.exploration)
         return formatting.format_answer(self.exploration)
@@ -186,14 +197,16 @@ class Comparison(Result):
         frame = build_frame(rows, {"design": str, "verdict": str, **dict.fromkeys(numeric_columns, float)})
         return frame.join(voter_table.build_frame(exploration)) if exploration.compares_voters else frame
 
+    def shortlist(self) -> pd.DataFrame:
+        """Return the displayed rows of `to_frame`: the current design, the recommended one and the best others."""
+        table = voter_table if self.exploration.compares_voters else formatting
+        designs = table.select_displayed_designs(self.exploration)
+        return self.to_frame().loc[[variant.design.name for variant in designs]]
+
     def _display_frame(self) -> pd.DataFrame:
         if self.exploration.compares_voters:
             return voter_table.build_display_frame(self.exploration)
-        return (
-            self.to_frame()
-            .loc[[variant.design.name for variant in formatting.select_displayed_designs(self.exploration)]]
-            .iloc[:, :4]  # without the latency columns
-        )
+        return self.shortlist().iloc[:, :4]  # without the latency columns
 
     def to_dict(self) -> dict[str, Any]:
         """Return the document of ``meshlab explore --json``."""
@@ -352,21 +365,19 @@ class Sweep(Table):
         frame = pd.concat([result.to_frame() for result in self.results], keys=keys, names=[name])
         notes = dict.fromkeys(note for result in self.results for note in result.notes)
         super().__init__(f"Effect of the {name} of {component}", frame, notes)
+        self._labels = [f"{name}={key}" for key in keys]
+
+    def _describe_caveat(self) -> str:
+        caveats = (getattr(result, "_caveat", "") for result in self.results)
+        return merge_caveats(dict(zip(self._labels, caveats, strict=True)))
 
     def plot(self, ax: Axes | None = None, *, column: str | None = None) -> Figure | Axes:
-        """Draw one numeric column (by default the first) against the values, on `ax` or on a new figure."""
-        from matplotlib.figure import Figure
+        """Draw one numeric `column` against the values, or else up to three that change most. `ax` takes one."""
+        from meshlab.views.plots.sweep import plot_sweep
 
         frame = self.to_frame().select_dtypes("number")
-        column = column or next(iter(frame.columns), "")
-        if column not in frame:
+        if column and column not in frame:
             raise UnknownComponent(column, frame.columns, "numeric column")
-        figure = Figure(figsize=(8, 4), layout="constrained")
-        axes = ax or figure.add_subplot()
-        labels = [" ".join(map(str, key[1:])) for key in frame.index]
-        for label, line in frame[column].groupby(labels, sort=False):
-            axes.plot(line.index.get_level_values(0), line.to_numpy(), marker="o", label=label)
-        axes.set(xlabel=frame.index.names[0], ylabel=column, title=self.title)
-        if labels:
-            axes.legend(frameon=False, loc="upper left", bbox_to_anchor=(1, 1))
-        return finish_plot(figure, ax)
+        if frame.empty:
+            raise InputError.single("plot()", "the results contain no numbers", "see to_frame()")
+        return finish_plot(plot_sweep(frame[[column]] if column else frame, self._answer, ax), ax)

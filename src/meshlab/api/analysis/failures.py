@@ -19,10 +19,12 @@ from meshlab.model.dependencies.edges import (
     list_dependency_notes,
     without_inferred_needs,
 )
+from meshlab.model.dependencies.operator_access import ACCESS_LOST, describe_lost_access
 from meshlab.model.failover import failover_assumptions, pool_by_service
 from meshlab.model.health.serving import NO_SERVICES
 from meshlab.model.network.internet import list_uplink_assumptions
 from meshlab.model.omissions import list_omissions
+from meshlab.review.blockers import describe_blockers
 from meshlab.simulate.run.steady_state import (
     WorkloadState,
     compute_service_and_workload_states,
@@ -84,6 +86,8 @@ class SteadyState(Result):
         The part of the cluster that was imported.
     worker_outage
         Why no worker can take pods: all are down, or cut off from the control plane. Empty if one can.
+    lost_access
+        What operators can no longer do, by service, if Omni is down.
     unknown
         The services whose state could depend on a part that was not imported. Their entries in `states` hold only
         for the imported part.
@@ -101,6 +105,8 @@ class SteadyState(Result):
         self.worker_outage = describe_worker_outage(topology, self.down)
         self.coverage = compute_scope(topology)
         self.unknown = find_unknown_services(topology, self.states, self._workloads)
+        unavailable = [name for name, state in self.states.items() if not state.serving]
+        self.lost_access = describe_lost_access(topology, [*self.down, *unavailable])
 
     @cached_property
     def uncertain(self) -> tuple[str, ...]:
@@ -112,8 +118,13 @@ class SteadyState(Result):
         certain = _list_affected(*compute_service_and_workload_states(stated, self.down, self.stopped))
         return tuple(name for name in affected if name not in (*certain, *self.unknown))
 
+    def _describe_caveat(self) -> str:
+        return describe_blockers(
+            self._topology, [name for name, state in self.states.items() if state.serving]
+        )
+
     @property
-    def title(self) -> str:
+    def _answer(self) -> str:
         known_states = {name: state for name, state in self.states.items() if name not in self.unknown}
         unavailable_names = [name for name, state in known_states.items() if not state.serving]
         degraded_names = [name for name, state in known_states.items() if state is State.DEGRADED]
@@ -128,6 +139,8 @@ class SteadyState(Result):
         ]
         degraded_names = [name for name in degraded_names if name not in outages["overloaded at the peak"]]
         phrases = [f"{format_name_list(names)} {label}" for label, names in outages.items() if names]
+        if self.lost_access:
+            phrases.append(ACCESS_LOST)
         outcome = "; ".join(filter(None, (self.worker_outage, *phrases)))
         if self.coverage.missing:
             outcome = (
@@ -211,6 +224,8 @@ class SteadyState(Result):
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame()
         frame.loc[list(self.uncertain), "state"] = "may be down"
+        if self.lost_access:
+            frame["effect"] = [self.lost_access.get(name, "") for name in frame.index]
         if not self._topology.applications:
             return frame
         workloads = {workload.name: workload for workload in self._workloads}
@@ -255,8 +270,10 @@ class SteadyState(Result):
         """Draw the diagram with each component's state, on `ax` or on a new figure."""
         from meshlab.views.topology.drawing import mark_down
         from meshlab.views.topology.plot import plot_topology
+        from meshlab.views.topology.replicas import mark_replicas
 
         states = self.states | mark_down(self._topology, self.down)
+        states |= mark_replicas(self._topology, self._workloads, self.stopped)
         return finish_plot(plot_topology(self._topology, timeline_state=states, ax=ax), ax, self.title)
 
     def widget(self) -> FailurePanel:

@@ -21,6 +21,7 @@ from meshlab.planning.latency.notes import UNUSED_FIELDS
 from meshlab.planning.latency.questions import Request, trace_request
 from meshlab.planning.latency.state import SettledState
 from meshlab.planning.latency.trace import RequestOptions
+from meshlab.review.blockers import describe_blockers
 from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
@@ -122,6 +123,22 @@ def _list_general_notes(topology: Topology, options: RequestOptions) -> list[str
     return notes
 
 
+def _describe_request_blockers(topology: Topology, requests: Sequence[Request]) -> str:
+    """Return the review errors of the services that answer the requests. A machine answers a round trip anyway."""
+    machines = {machine.name for machine in topology.machines}
+    services: list[str] = []
+    for request in requests:
+        if isinstance(request, tuple):
+            services += [name for name in request if name not in machines]
+        elif request == "chain-rpc":
+            services += [workload.name for workload in topology.workloads if workload.is_blockchain]
+        elif request in ("vault-read", "vault-write"):
+            services += [workload.name for workload in topology.workloads if workload.role == "vault"]
+        else:
+            services.append(request)
+    return describe_blockers(topology, services)
+
+
 def _qualify_title(topology: Topology, title: str) -> str:
     return f"{title} (for the imported part only)" if compute_scope(topology).missing else title
 
@@ -160,6 +177,7 @@ class Latencies(Result):
         failed_names = resolve_failure_targets(topology, () if fail is None else fail)
         self._options = build_options(load, payload, timeout, samples, seed)
         chosen_request = resolve_request(topology, endpoints, request)
+        self._request = chosen_request
         self._topology = topology
         self._observed = observed
         steady_state = SteadyState(topology, failed_names, observed)
@@ -194,8 +212,12 @@ class Latencies(Result):
         )
         return replace(latency, notes=(note, *latency.notes))
 
+    def _describe_caveat(self) -> str:
+        requests = [latency.request for latency in self.requests]
+        return _describe_request_blockers(self._topology, [self._request] if self._request else requests)
+
     @property
-    def title(self) -> str:
+    def _answer(self) -> str:
         if not self.requests:
             return "The spec has no service whose requests are modelled"
         failing = sorted((r for r in self.requests if r.failing), key=lambda latency: -latency.failing)
@@ -295,6 +317,8 @@ class ScenarioLatency(Result):
         The periods in seconds.
     """
 
+    _rows_method = "phases"
+
     def __init__(
         self,
         topology: Topology,
@@ -315,6 +339,7 @@ class ScenarioLatency(Result):
         initial = replace(initial, down=tuple(dict.fromkeys((*initial.down, *failed_names))))
         self.scenario = initial.apply_to(scenario)
         self._topology = topology
+        self._request = request or "api-write"
         self._options = options
         self._observed_notes = initial.notes
         self._replicates = arguments.check_integer("replicates", replicates, 1, options.samples)
@@ -322,14 +347,17 @@ class ScenarioLatency(Result):
             self.history = trace_scenario(
                 topology,
                 self.scenario,
-                request or "api-write",
+                self._request,
                 options,
                 replicates=self._replicates,
                 progress=progress or bar.update,
             )
 
+    def _describe_caveat(self) -> str:
+        return _describe_request_blockers(self._topology, [self._request])
+
     @property
-    def title(self) -> str:
+    def _answer(self) -> str:
         history = self.history
         p99s = [period.p99_s for period in history.periods if math.isfinite(period.p99_s)]
         failures = "no request fails"
@@ -362,8 +390,12 @@ class ScenarioLatency(Result):
         """
         return _tabulate_periods(self.history.periods)
 
+    def phases(self) -> pd.DataFrame:
+        """Return the columns of `to_frame`, with similar consecutive periods merged."""
+        return _tabulate_periods(self.history.list_phases())
+
     def _display_frame(self) -> pd.DataFrame:
-        return _tabulate_periods(self.history.list_phases()).rename(index=lambda start_s: round(start_s, 2))
+        return self.phases().rename(index=lambda start_s: round(start_s, 2))
 
     def to_dict(self) -> dict[str, Any]:
         """Return the document of ``meshlab latency --scenario NAME --json``, with null for infinity."""
@@ -380,7 +412,7 @@ class ScenarioLatency(Result):
         """Draw the percentiles and the failed share over time, on `ax` or on a new figure."""
         from meshlab.views.plots.latency_history import plot_latency_history
 
-        return finish_plot(plot_latency_history(self.history, self.title, ax), ax, self.title)
+        return finish_plot(plot_latency_history(self.history, self._answer, ax), ax, self.title)
 
 
 def _tabulate_periods(periods: Sequence[LatencyPeriod]) -> pd.DataFrame:

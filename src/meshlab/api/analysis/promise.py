@@ -53,7 +53,7 @@ class MonthlyAvailability(Availability):
         return sorted(self.services, key=rank)
 
     @property
-    def title(self) -> str:
+    def _answer(self) -> str:
         return (
             warn_of_overload(list_overloaded_chains(self._topology, self.services)) + self._describe_worst()
         )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api.result import Result, build_frame
@@ -11,7 +11,6 @@ from meshlab.model import Topology
 from meshlab.model.assumptions.scope import compute_scope
 from meshlab.model.messages.sanitize import format_count
 from meshlab.review import Finding, review
-from meshlab.review.interface import SEVERITY_ORDER
 from meshlab.review.summary import summarise_findings
 from meshlab.review.upgrade import rehearse
 
@@ -28,11 +27,15 @@ class Review(Result):
         The steps of the upgrade and their findings; None if the design itself was reviewed.
     """
 
+    _rows_method = "summary"
+
     def __init__(self, topology: Topology, upgrade: str | None = None) -> None:
         self.upgrade_path = rehearse(topology, str(upgrade)) if upgrade else None
         self.findings: tuple[Finding, ...] = (
-            self.upgrade_path.findings if self.upgrade_path else review(topology)
+            self.upgrade_path.findings if self.upgrade_path else _rank(review(topology))
         )
+        if self.upgrade_path:
+            self._max_notes = None
         self.coverage = compute_scope(topology)
         self._subject = f"Upgrade to {upgrade}" if upgrade else f"Review of {topology.name}"
 
@@ -61,9 +64,7 @@ class Review(Result):
             for finding in self.findings
             if finding.severity != "info" or finding.accepted or finding.lacks_input or self.upgrade_path
         )
-        return summarise_findings(
-            sorted(findings, key=lambda finding: SEVERITY_ORDER.index(finding.severity))
-        )
+        return summarise_findings(_rank(findings))
 
     @property
     def notes(self) -> Sequence[str]:
@@ -105,5 +106,13 @@ class Review(Result):
             return {**self.upgrade_path.as_json(), **self.coverage.json_entry()}
         return {"findings": [finding.as_json() for finding in self.findings], **self.coverage.json_entry()}
 
+    def summary(self) -> pd.DataFrame:
+        """Return `to_frame` with at most three findings of each rule: the most severe first, passed checks last."""
+        return self._tabulate(_rank(summarise_findings(self.findings)))
+
     def _display_frame(self) -> pd.DataFrame:
-        return self._tabulate(summarise_findings(self.findings))[["severity", "message", "fix"]]
+        return self.summary()[["severity", "message", "fix"]]
+
+
+def _rank(findings: Iterable[Finding]) -> tuple[Finding, ...]:
+    return tuple(sorted(findings, key=lambda finding: finding.rank))

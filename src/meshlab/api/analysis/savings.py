@@ -22,6 +22,7 @@ from meshlab.planning.capacity.spare_replicas import (
     has_single_node_claim,
     place_chain_replicas,
 )
+from meshlab.planning.capacity.unknown_storage import describe_unknown_storage
 from meshlab.planning.cost.line import GIB
 from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.progress import Progress
@@ -52,6 +53,8 @@ class Rightsizing(Table):
     withheld
         By workload, the reasons why all or part of its change is not advised.
     """
+
+    _rows_method = "changes"
 
     def __init__(
         self, cluster: Topology, horizon: float, day: date, progress: Progress | None = None
@@ -88,7 +91,8 @@ class Rightsizing(Table):
         if self.patches() and (unchecked := _list_unchecked(self.fixed)):
             yield f"The spec has no {', '.join(unchecked)}. If the cluster has some, import them before you patch."
 
-    def _display_frame(self) -> pd.DataFrame:
+    def changes(self) -> pd.DataFrame:
+        """Return the requests that change, with the length of the history behind them."""
         frame = self.to_frame().loc[[advice.current.name for advice in self._changed]]
         history = frame[["cpu_history_days", "memory_history_days"]].min(axis=1)
         return frame[["cores", "recommended_cores", "memory_gib", "recommended_memory_gib"]].assign(
@@ -200,6 +204,7 @@ class ReplicaHeadroom(Table):
         names = names or [
             workload.name for workload in topology.all_workloads if scales_by_replicas(workload)
         ]
+        self._caveat = describe_unknown_storage(topology, names)
         demand = ClusterDemand(topology, day)
         checker = ChangeChecker(topology, day, arguments.parse_horizon("24mo"))
         counts: dict[str, tuple[int, int] | None] = {}

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any
 from meshlab.api import arguments
 from meshlab.api.analysis.failures import INCOMPLETE_IMPORT_OUTCOME, resolve_failure_targets
 from meshlab.api.arguments import Duration, Names
-from meshlab.api.result import Result, Table, build_frame, finish_plot, format_name_list
+from meshlab.api.result import Result, build_frame, finish_plot, format_name_list, render_frame
+from meshlab.api.result import format_seconds as format_seconds
 from meshlab.model import InputError, Topology, units
 from meshlab.model.assumptions.scope import compute_scope
 from meshlab.model.dependencies.edges import (
@@ -21,9 +22,11 @@ from meshlab.model.dependencies.edges import (
     has_inferred_needs,
     without_inferred_needs,
 )
+from meshlab.model.dependencies.operator_access import ACCESS_LOST, describe_lost_access
 from meshlab.model.messages.sanitize import format_count
 from meshlab.parameters import Parameters
 from meshlab.parameters.overrides import load_parameters
+from meshlab.review.blockers import describe_blockers
 from meshlab.simulate import Fault, Scenario, simulate
 from meshlab.simulate.layers.objectives import measure_common_outage
 from meshlab.simulate.run.maintenance_outlook import (
@@ -98,11 +101,6 @@ def build_scenario(
     return replace(scenario, horizon=end_s, initial=initial_leaders)
 
 
-def format_seconds(seconds: float | None) -> str:
-    """Format a simulated duration. Fractions of a second matter only below ten seconds."""
-    return "-" if seconds is None else units.humanize_duration(seconds if seconds < 10 else round(seconds))
-
-
 def _build_outlook_frame(row_type: type[Any], outlooks: Sequence[Any]) -> pd.DataFrame:
     """Return a frame with one column for each field of a dataclass, indexed by the first."""
     column_types = {"float": float, "float | None": float, "bool": bool}
@@ -167,8 +165,11 @@ class Simulation(Result):
             return ""
         return f"every worker is down or unreachable for up to {units.humanize_duration(outage_s)}"
 
+    def _describe_caveat(self) -> str:
+        return describe_blockers(self._topology)
+
     @property
-    def title(self) -> str:
+    def _answer(self) -> str:
         services = self.prediction.services
         outcome = "; ".join(filter(None, (self.worker_outage, self._describe_downtime())))
         if self.coverage.missing:
@@ -218,6 +219,8 @@ class Simulation(Result):
             phrases.append(f"also down: {format_name_list(certain, 3)}")
         if uncertain := [other for other in others if other in self.uncertain]:
             phrases.append(f"{format_name_list(uncertain, 3)} may be down")
+        if describe_lost_access(self._topology, outages):
+            phrases.append(ACCESS_LOST)
         return "; ".join(phrases)
 
     @property
@@ -293,7 +296,7 @@ class Simulation(Result):
         html = super()._repr_html_()
         if self.prediction.maintenance and self.prediction.maintenance.blocks:
             blocks = self.blocks().drop(columns=["reason", "blocked_p95_s"])
-            html += Table("Where it blocks", blocks)._repr_html_()
+            html += "<p><strong>Where it blocks</strong></p>" + render_frame(blocks, "blocks")
         return html
 
     def intervals(self) -> pd.DataFrame:

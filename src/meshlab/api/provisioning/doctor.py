@@ -6,7 +6,7 @@ from html import escape
 from typing import TYPE_CHECKING
 
 from meshlab.api.provisioning.options import build_request
-from meshlab.api.result import Result, build_frame
+from meshlab.api.result import Result, build_frame, describe_frame
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision import bringup
@@ -15,6 +15,7 @@ from meshlab.provision.plan.builder import Mode
 from meshlab.provision.run.handover import download_state
 from meshlab.provision.state.hung_writer import protect_this_process
 from meshlab.provision.state.workspace import Workspace
+from meshlab.views.links import link_manual
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -68,7 +69,7 @@ class DoctorReport(Result):
         if len(passed_checks):
             table = Sheet(passed_checks[["detail"]])._repr_html_()
             html += f"<details><summary>✔ {len(passed_checks)} passed</summary>{table}</details>"
-        return html
+        return f"{link_manual(html)}<p><small>{describe_frame(self._rows_method)}</small></p>"
 
 
 def run_doctor(topology: Topology, target: Target, mode: Mode | None = None) -> DoctorReport:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.api.arguments import Names, explain_missing_extras
 from meshlab.api.provisioning.options import build_request, flags_to_keywords
 from meshlab.api.provisioning.runs import Run, advance_and_wait
-from meshlab.api.result import Result, build_frame, finish_plot, fits_repr
+from meshlab.api.result import Result, build_frame, describe_frame, finish_plot, fits_repr
 from meshlab.live.clients import Clients, describe_unbound
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import Topology
@@ -158,6 +158,9 @@ class ClusterPlan(Result):
     >>> list(steps.index[steps["irreversible"]])
     ['talos/bootstrap', 'vault/init']
     """
+
+    _rows_method = "phases"
+    _max_notes = None
 
     def __init__(
         self,
@@ -523,13 +526,14 @@ class ClusterPlan(Result):
     def __repr__(self) -> str:
         """The notes are what the user approves, so the table makes room for them."""
         notes = [f"Note: {note}" for note in self.notes]
-        table = self._display_frame().to_string(float_format="{:,.0f}".format, na_rep="-", index_names=False)
-        text = "\n".join([self.title, table, *notes])
+        table = self.phases().to_string(float_format="{:,.0f}".format, na_rep="-", index_names=False)
+        text = "\n".join([self.title, table, *notes, f"({describe_frame(self._rows_method)})"])
         if self.empty or not fits_repr(text):
             return "\n".join([self.title, *notes, "The steps are in .to_frame()."])
         return text
 
-    def _display_frame(self) -> pd.DataFrame:
+    def phases(self) -> pd.DataFrame:
+        """Return the ``steps``, ``changes`` and ``cost_usd_per_month`` of each phase."""
         frame = self.to_frame()
         frame = frame.assign(steps=1, changes=frame.index.isin([step.id for step in list_writes(self.plan)]))
         cost_column = "cost_usd_per_month"

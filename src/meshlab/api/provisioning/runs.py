@@ -66,6 +66,8 @@ class Run(Result):
     'done'
     """
 
+    _rows_method = "phases"
+
     def __init__(self, handle: RunHandle, progress: bool = True) -> None:
         self._handle = handle
         self.progress = progress
@@ -326,7 +328,8 @@ class Run(Result):
             )
         return notes
 
-    def _display_frame(self) -> pd.DataFrame:
+    def phases(self) -> pd.DataFrame:
+        """Return the number of ``steps`` of each phase, and how many are ``finished``."""
         frame = self.to_frame()
         counts = frame.assign(steps=1, finished=frame["state"].isin([*COMPLETED_STATES, "passed"]))
         return counts.groupby("phase", sort=False)[["steps", "finished"]].sum()

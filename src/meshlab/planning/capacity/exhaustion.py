@@ -34,6 +34,7 @@ from meshlab.planning.capacity.forecast import compute_days_left, pick_quantiles
 from meshlab.planning.capacity.headroom import GROWTH, Exhaustion, Headroom, PoolHeadroom
 from meshlab.planning.capacity.present_shortages import iter_present_shortages
 from meshlab.planning.capacity.projection import count_horizon_days, find_headroom
+from meshlab.planning.capacity.unknown_storage import describe_unknown_storage, find_unknown_storage
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.progress import Progress
 from meshlab.planning.sampling import CONFIDENCE, DEFAULT_SAMPLE_COUNT, GrowthSampler
@@ -54,7 +55,44 @@ def find_first_limit(demand: ClusterDemand, horizon: float, progress: Progress |
         omissions=(*_iter_request_omissions(demand), *_iter_omissions(demand.design, exhaustions)),
         pools=tuple(sorted(pools, key=lambda pool: pool.date or date.max)),
     )
-    return headroom.with_first_limit(_find_earlier_limit(headroom, demand)) if exhaustions else headroom
+    limit = _find_earlier_limit(headroom, demand) if exhaustions else headroom
+    if unknown := _describe_unknown_inputs(demand, last_day):
+        headroom, limit = (_mark_unknown(result, unknown, demand) for result in (headroom, limit))
+    return headroom.with_first_limit(limit) if exhaustions else headroom
+
+
+def _describe_unknown_inputs(demand: ClusterDemand, last_day: int) -> str:
+    """Return the unknown inputs with which a chain may run out on any day."""
+    end = demand.day + timedelta(last_day)
+    sentences = [describe_unknown_storage(without_planned(demand.design, end))]
+    steps = [step for step in demand.design.demand if step.at <= end.isoformat() and step.scale > 1]
+    unplanned = dict.fromkeys(
+        load.workload.name
+        for load in demand.chain_loads
+        if not load.is_known
+        and any(not step.workloads or load.workload.name in step.workloads for step in steps)
+    )
+    if unplanned:
+        sentences.append(
+            f"The request load of {first_few(list(unplanned))} is unknown, so more demand adds no replica"
+        )
+    return ". ".join(filter(None, sentences))
+
+
+def _mark_unknown(headroom: Headroom, unknown: str, demand: ClusterDemand) -> Headroom:
+    """Replace an answer that nothing runs out with the `unknown` inputs, or else add them to the summary."""
+    design = demand.design
+    machines = {name for chain in find_unknown_storage(design) for name in design.workload(chain).machines}
+    pools = tuple(
+        replace(pool, status="unknown", summary=unknown)
+        if pool.status in _HOLDING and machines.intersection(pool.machines)
+        else pool
+        for pool in headroom.pools
+    )
+    if headroom.status not in _HOLDING:
+        return replace(headroom, pools=pools, summary=f"{headroom.summary}. {unknown}")
+    summary = headroom.summary.replace(headroom.answer, unknown)
+    return replace(headroom, pools=pools, status="unknown", answer=unknown, summary=summary)
 
 
 def _find_earlier_limit(headroom: Headroom, demand: ClusterDemand) -> Headroom:

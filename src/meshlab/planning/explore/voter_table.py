@@ -57,8 +57,8 @@ def list_notes(exploration: Exploration) -> list[str]:
     return [*notes, *formatting.format_rejections(exploration)]
 
 
-def format_rows(exploration: Exploration) -> list[list[str]]:
-    """Return the cells under `HEADINGS`: the current and the recommended design, then the least downtime first."""
+def select_displayed_designs(exploration: Exploration) -> list[EvaluatedDesign]:
+    """Return the current and the recommended design, then the least downtime first."""
     recommended = exploration.recommendation.design
     designs = sorted(
         exploration.designs,
@@ -69,7 +69,13 @@ def format_rows(exploration: Exploration) -> list[list[str]]:
             c.downtime_minutes,
         ),
     )
-    return [_format_row(candidate, recommended) for candidate in designs[:_MAX_ROWS]]
+    return designs[:_MAX_ROWS]
+
+
+def format_rows(exploration: Exploration) -> list[list[str]]:
+    """Return the cells under `HEADINGS`."""
+    recommended = exploration.recommendation.design
+    return [_format_row(candidate, recommended) for candidate in select_displayed_designs(exploration)]
 
 
 def _format_row(candidate: EvaluatedDesign, recommended: str | None) -> list[str]:

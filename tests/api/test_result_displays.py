@@ -1,0 +1,161 @@
+"""Every displayed table is a frame, and a headline states what invalidates its answer."""
+
+import importlib
+import pkgutil
+import re
+from datetime import date
+
+import pandas as pd
+import pytest
+
+import meshlab
+import meshlab.api
+from meshlab.api.result import Result, Table
+from meshlab.model.dependencies.operator_access import ACCESS_LOST
+from meshlab.planning.capacity.unknown_storage import describe_unknown_storage, find_unknown_storage
+from meshlab.review.blockers import list_blockers
+
+DAY = "2026-12-01"
+REFERENCE = meshlab.reference()
+STARTER = meshlab.starter()
+OUTDATED = REFERENCE.update("ethereum", image="ethereum/client-go:v1.13.0")
+ETHEREUM = meshlab.load("hardened").remove("solana").remove("tron")
+HOODI = ETHEREUM.update("ethereum", chain_network="hoodi")
+SIZE = {"workload": "ethereum", "quantity": "size", "value": 300, "unit": "GB"}
+GROWTH = {"workload": "ethereum", "quantity": "growth", "value": 1, "unit": "GB/day"}
+ABOUT_SERVICE = {
+    "availability": lambda c: c.availability("ethereum"),
+    "objective": lambda c: c.availability("ethereum", objective=0.999),
+    "chains": lambda c: c.chains(),
+    "check": lambda c: c.check(against=c),
+    "compare": lambda c: meshlab.compare({"a": c, "b": STARTER}, objective=0.999),
+    "explore": lambda c: c.explore(masters=3, samples=200),
+    "fail": lambda c: c.fail("master-1"),
+    "latency": lambda c: c.latency(samples=200),
+    "simulate": lambda c: c.simulate(fail="master-1", duration="1m", replicates=1),
+    "sweep": lambda c: c.sweep("master-1", lambda d: d.fail(), fails=["1/y", "2/y"]),
+}
+ABOUT_OTHER_THINGS = {
+    "advise": lambda c: c.advise("master-1"),
+    "another service": lambda c: c.availability("tron"),
+    "capacity": lambda c: c.capacity(samples=200),
+    "compare without chains": lambda c: meshlab.compare({"a": STARTER, "b": STARTER}),
+    "cost": lambda c: c.cost(samples=200),
+    "headroom": lambda c: STARTER.headroom("api"),
+    "plan": lambda c: meshlab.load("hardened").plan(),
+    "review": lambda c: c.review(),
+    "round trip": lambda c: c.latency("worker-2", "master-1", samples=200),
+    "scenario latency": lambda c: c.latency(scenario="lose-master", samples=200, replicates=1),
+    "size_workers": lambda c: c.size_workers(),
+}
+QUESTIONS = ABOUT_SERVICE | ABOUT_OTHER_THINGS
+
+
+@pytest.fixture(scope="module", params=QUESTIONS)
+def answer(request):
+    return request.param, QUESTIONS[request.param](OUTDATED)
+
+
+def list_subclasses(base):
+    return [found for child in base.__subclasses__() for found in (child, *list_subclasses(child))]
+
+
+def test_every_result_class_has_a_public_method_for_its_table():
+    for module in pkgutil.walk_packages(meshlab.api.__path__, "meshlab.api."):
+        importlib.import_module(module.name)
+    for cls in list_subclasses(Result):
+        assert not cls._rows_method.startswith("_") and callable(getattr(cls, cls._rows_method)), cls
+
+
+def test_the_display_names_a_frame_with_the_same_rows(answer):
+    question, result = answer
+    html = result._repr_html_()
+    [method] = re.findall(r"<small>.*? \.(\w+)\(\)</small>", html)
+    frame, shown = getattr(result, method)(), result._display_frame()
+    assert len(frame) == html.count("<tr") - 1
+    assert not frame.select_dtypes(["number", "bool"]).empty
+    if question not in ("compare", "scenario latency"):  # these shorten their labels
+        assert sorted(frame.index) == sorted(shown.index)
+
+
+def test_a_review_error_heads_only_the_answers_that_it_invalidates(answer):
+    question, result = answer
+    assert ("chain-client-too-old" in result.title) == (question in ABOUT_SERVICE)
+
+
+def test_a_fork_blocks_from_its_day_and_reaches_dependent_services():
+    cluster = HOODI.add_workload("indexer", needs=["ethereum"])
+    assert not list_blockers(cluster, day=date(2026, 12, 14))
+    [blocker] = list_blockers(cluster, ["indexer"], date(2026, 12, 15))
+    assert blocker.rule in cluster.chains(on="2026-12-15").title
+
+
+def test_an_error_that_stops_no_service_is_no_blocker():
+    assert REFERENCE.review().findings[0].severity == "error" and not list_blockers(REFERENCE)
+
+
+def test_an_unknown_size_never_holds():
+    sizing, capacity = HOODI.size_workers(on=DAY), HOODI.capacity(on=DAY, samples=200)
+    check, comparison = HOODI.check(on=DAY), meshlab.compare({"hoodi": HOODI})
+    assert (
+        sizing.status == capacity.headroom.status == comparison.to_frame()["n_plus_one"].item() == "unknown"
+    )
+    assert check.to_frame().loc["capacity", "after"] != "holds"
+    for result in (sizing, capacity, check, comparison, HOODI.chains(on=DAY)):
+        assert describe_unknown_storage(HOODI) in result.title
+
+
+def test_the_advised_rows_make_the_size_known():
+    assert find_unknown_storage(HOODI.with_inputs(growth=[SIZE])) == {"ethereum": "data growth"}
+    assert HOODI.with_inputs(growth=[SIZE, GROWTH]).size_workers(on=DAY).status in ("holds", "no-growth-data")
+
+
+def test_more_demand_for_an_unknown_load_never_holds():
+    cluster = meshlab.load(ETHEREUM.to_dict() | {"demand": [{"at": "2026-12-10", "scale": 2}]})
+    statuses = [cluster.size_workers(horizon, on=DAY).status for horizon in ("5d", "1mo")]
+    assert statuses == ["holds", "unknown"]
+
+
+def test_the_forecast_follows_the_stated_growth():
+    capacity = HOODI.with_inputs(growth=[SIZE, GROWTH]).capacity(
+        horizon="100d", growth=2, on=DAY, samples=200
+    )
+    forecast = capacity.forecast()
+    assert list(forecast) == ["date", "component", "resource", "p10", "p50", "p90", "limit"]
+    disk = forecast.query("component == 'worker-2' and resource == 'disk space'")
+    assert (disk["date"] - pd.Timestamp(DAY)).dt.days.tolist() == [0, 30, 60, 90, 100]
+    assert (disk["p50"] / 1e9).tolist() == pytest.approx([300, 360, 420, 480, 500])
+
+
+def test_notes_after_the_third_are_folded():
+    table = Table("title", pd.DataFrame({"a": [1]}), ["remark"] * 5)
+    assert repr(table).count("remark") == 3
+    assert [part.count("remark") for part in table._repr_html_().split("<details>")] == [3, 2]
+
+
+def test_durations_are_shown_with_their_unit():
+    frame = pd.DataFrame({"down_s": [1284.2], "left_days": [1461], "max_per_s": [1284.2]})
+    assert re.split(r"\s+", repr(Table("title", frame)).splitlines()[2]) == [
+        "0",
+        "21",
+        "min",
+        "24",
+        "s",
+        "4.0",
+        "y",
+        "1,284",
+    ]
+
+
+def test_a_review_ends_with_its_passed_checks():
+    findings = REFERENCE.review().findings
+    passed = [finding.is_passed for finding in findings]
+    assert any(passed) and passed == sorted(passed)
+    assert list(dict.fromkeys(finding.severity for finding in findings)) == ["error", "warning", "info"]
+
+
+def test_an_omni_outage_stops_kubectl():
+    state = REFERENCE.fail("omni")
+    assert set(state.lost_access) == {"management", "kubernetes-api"} and ACCESS_LOST in state.title
+    assert list(state.to_frame()) == ["state", "serving", "tolerates"]
+    assert not REFERENCE.fail("master-1").lost_access
