@@ -428,12 +428,14 @@ class Design(Topology):
             ``"network"``: machines as nodes, with an edge where two reach each other directly. Edges have
             ``latency_ms`` (median, one way, including WireGuard; also ``weight``), ``bandwidth`` (bit/s, NaN if
             unknown), ``loss`` (0 to 1), ``link`` and ``tunnel``. KubeSpan does not relay, so it never uses a
-            path of several edges.
+            path of several edges. Pairs share their link, so their bandwidths do not add up to a flow.
 
             ``"physical"``: machines, zones and sites, with each link once. Use it for cuts and flows. Edges also have
-            their bandwidth as ``capacity``; both are absent if it is unknown.
+            their bandwidth as ``capacity``; both are absent if it is unknown. A site's ``internet`` attribute names the
+            node beyond its uplinks.
 
             ``"dependencies"``: directed, from a workload or service to what it needs. Each edge has its ``source``.
+            A failure does not spread over an edge that is ``optional``.
 
             ``"components"``: all components and their typed relations.
 
@@ -456,22 +458,39 @@ class Design(Topology):
             raise UnknownComponent(str(view), VIEWS, "view")
         return VIEWS[view](self._validated_topology)
 
-    def plot(self, ax: Axes | None = None) -> Figure | Axes:
+    def plot(self, ax: Axes | None = None, *, color: Mapping[str, Any] | pd.Series | None = None) -> Figure | Axes:
         """Draw the diagram.
 
         Parameters
         ----------
         ax
             Axes to draw on and return. By default a new figure is returned.
+        color
+            A value for each component to colour. Numbers get a colour bar, and other values a legend of
+            categories. The name of a Series is the legend's title.
+
+        Raises
+        ------
+        UnknownComponent
+            A key of `color` is not in the cluster.
+        InputError
+            `color` does not have one value per component.
 
         Examples
         --------
         >>> import meshlab
         >>> figure = meshlab.reference().plot()
+        >>> figure = meshlab.reference().plot(color={"worker-1": 0.9, "worker-2": 0.4})
         """
         from meshlab.views.topology.plot import plot_topology
 
-        return finish_plot(plot_topology(self._validated_topology, ax=ax), ax, self._summarize()[0])
+        topology = self._validated_topology
+        colouring = None
+        if color is not None:
+            from meshlab.api.colours import parse_colouring
+
+            colouring = parse_colouring(topology, color)
+        return finish_plot(plot_topology(topology, ax=ax, colouring=colouring), ax, self._summarize()[0])
 
     def _summarize(self) -> list[str]:
         lines = [
