@@ -1,11 +1,12 @@
-"""The chain objects that 0.4.0 exported keep their names, their data and the fields that Kubernetes cannot update.
+"""The chain objects that a release exported keep their names, their data and their immutable fields.
 
-To record a release: PYTHONPATH=TREE/src python tests/compat/test_released_chains.py > chains.json
+To record a release: PYTHONPATH=TREE/src python tests/compat/test_released_chains.py COMMIT > chains.json
 """
 
 from __future__ import annotations
 
 import json
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,8 @@ from meshlab.live.target import Target
 from meshlab.model.spec import load
 from meshlab.provision.export.files import export_files
 
-RELEASE = Path(__file__).parent / "data" / "b5073686"
+DATA = Path(__file__).parent / "data"
+RELEASES = sorted(path.parent.name for path in DATA.glob("*/chains.json"))
 DESIGNS = ("hardened", "reference")
 KEPT_FIELDS = {
     "StatefulSet": ("selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"),
@@ -27,9 +29,9 @@ KEPT_FIELDS = {
 }
 
 
-def summarize_export(design: str) -> dict[str, Any]:
+def summarize_export(release: str, design: str) -> dict[str, Any]:
     """Return the kept fields of each exported object, except Vault's."""
-    files = export_files(load(RELEASE / f"{design}.yaml"), Target.live(), "direct")
+    files = export_files(load(DATA / release / f"{design}.yaml"), Target.live(), "direct")
     summary: dict[str, Any] = {}
     for path, text in files.items():
         if not path.endswith(".yaml"):
@@ -44,10 +46,11 @@ def summarize_export(design: str) -> dict[str, Any]:
     return {key: fields for key, fields in summary.items() if "vault" not in key}
 
 
+@pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.parametrize("design", DESIGNS)
-def test_a_released_design_keeps_its_chain_objects(design: str) -> None:
-    released = json.loads((RELEASE / "chains.json").read_text())[design]
-    current = summarize_export(design)
+def test_a_released_design_keeps_its_chain_objects(release: str, design: str) -> None:
+    released = json.loads((DATA / release / "chains.json").read_text())[design]
+    current = summarize_export(release, design)
     # The API server keeps an omitted cluster IP; tests/cluster/test_chain_changes.py checks that.
     current |= {key: released[key] | current[key] for key in current if key.startswith("Service")}
     assert {key: current.get(key) for key in released} == released
@@ -55,4 +58,4 @@ def test_a_released_design_keeps_its_chain_objects(design: str) -> None:
 
 
 if __name__ == "__main__":
-    print(json.dumps({design: summarize_export(design) for design in DESIGNS}, indent=1))
+    print(json.dumps({design: summarize_export(sys.argv[1], design) for design in DESIGNS}, indent=1))

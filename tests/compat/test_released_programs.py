@@ -107,9 +107,15 @@ def edit_and_fail() -> dict[str, str]:
     return dict(cluster.fail("master-1", "master-2").to_frame()["state"])
 
 
+def lose_chain_replicas() -> dict[str, str]:
+    cluster = meshlab.load(DATA / "22683f96" / "hardened.yaml")
+    return dict(cluster.fail(*cluster["solana"].machines, cluster["tron"].machines[0]).to_frame()["state"])
+
+
 PROGRAMS = {
     "d1f5e536": (look_up_the_pool, deploy_the_starter, edit_and_fail),
     "b5073686": (read_what_runs_out, read_the_first_limit, edit_and_fail),
+    "22683f96": (look_up_the_pool, read_the_first_limit, lose_chain_replicas),
 }
 
 

@@ -57,10 +57,11 @@ THIRD = "eb32e012"
 FOURTH = "31ea663e"
 FIFTH = "d1f5e536"
 SIXTH = "b5073686"
+SEVENTH = "22683f96"
 
 every_release = pytest.mark.parametrize("release", sorted(path.parent.name for path in DATA.glob("*/*.xz")))
 first_release = pytest.mark.parametrize("release", [FIRST])
-later_releases = pytest.mark.parametrize("release", [SECOND, THIRD, FOURTH, FIFTH, SIXTH])
+later_releases = pytest.mark.parametrize("release", [SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH])
 
 
 @pytest.fixture
@@ -155,6 +156,7 @@ def test_interrupted_run_is_resumed_despite_new_wording(
         (THIRD, "aws/vpc", "aws/vpc-dns"),
         (FOURTH, "strongbox/talosconfig", "talos/master-1-waits"),
         (SIXTH, "aws/vpc", "aws/vpc-dns"),
+        (SEVENTH, "aws/vpc", "aws/vpc-dns"),
     ],
 )
 def test_paused_run_keeps_its_plan_and_stop_points(
@@ -197,7 +199,7 @@ def test_killed_run_finishes_and_then_gets_the_current_vault_pods(state: Path, t
 @pytest.mark.long
 @pytest.mark.nightly
 @pytest.mark.embedded
-@pytest.mark.parametrize("release", [FIFTH, SIXTH])
+@pytest.mark.parametrize("release", [FIFTH, SIXTH, SEVENTH])
 def test_killed_run_moves_to_a_bucket_and_another_operator_finishes_it(state, tmp_path, monkeypatch):
     cluster = meshlab.load(state / "interrupted/cluster.yaml")
     (run_folder,) = state.glob("interrupted/clusters/hybrid/runs/*")
@@ -325,7 +327,7 @@ def test_backup_and_snapshot_restore(state: Path, workspace: Workspace) -> None:
     assert list(EncryptedSnapshotStore(workspace, original).read("sample")) == [b"first", b"second"]
 
 
-@pytest.mark.parametrize("release", [SIXTH])
+@pytest.mark.parametrize("release", [SIXTH, SEVENTH])
 def test_shared_state_decrypts_to_the_local_one(state, workspace, tmp_path, monkeypatch) -> None:
     monkeypatch.setenv(PASSPHRASE_VARIABLE, PASSPHRASE)
     body = (state / "shared.state").read_bytes()
