@@ -185,3 +185,8 @@ def test_the_pod_logs_to_standard_output_without_root(deploy):
         appender.get("class") for appender in ElementTree.fromstring(replica.files[name]).iter("appender")
     ]
     assert "ch.qos.logback.core.ConsoleAppender" in appenders and "File" not in str(appenders)
+
+
+def test_oversized_configuration_is_refused(deploy):
+    with pytest.raises(UnsupportedChainSettings, match="2 MiB"):
+        deploy("a.b = 1\n" * 300_000)

@@ -50,10 +50,15 @@ def parse_hocon(text: str, file: str) -> dict[str, Any]:
 
 
 def merge_settings(earlier: Any, later: Any) -> Any:
-    """Return the value of a key that is stated twice. Objects are merged; otherwise the later value holds."""
+    """Return the value of a key that is stated twice. Objects are merged; otherwise the later value holds.
+
+    Both arguments are consumed. Copying `earlier` for each dotted key would take quadratic time.
+    """
     if not (isinstance(earlier, dict) and isinstance(later, dict)):
         return later
-    return earlier | {key: merge_settings(earlier.get(key), value) for key, value in later.items()}
+    for key, value in later.items():
+        earlier[key] = merge_settings(earlier.get(key), value)
+    return earlier
 
 
 def get_setting(settings: Any, path: str) -> Any:
@@ -73,6 +78,10 @@ def _split_tokens(text: str) -> deque[_Token]:
             tokens.append(_Token("quoted", json.loads(match[0]), line))
         elif not match["comment"]:
             tokens.append(_Token(match["sign"] or str(match.lastgroup), match[0], line))
+        if (
+            match["sign"] == '"'
+        ):  # The parser fails at an unclosed quote. Each later one would rescan the line.
+            break
         line += match[0].count("\n")
     tokens.append(_Token(_END, "", line))
     return tokens
@@ -111,11 +120,12 @@ class _Parser:
     def _parse_key(self) -> list[str]:
         if self._tokens[0][:2] == ("word", "include"):
             self._fail("meshlab does not follow `include`", "list the included file under `files` instead")
-        path = [""]
+        parts: list[list[str]] = [[]]
         for token in self._take_text("a key"):
             first, *others = token.text.split(".") if token.kind == "word" else [token.text]
-            path[-1] += first
-            path += others
+            parts[-1].append(first)
+            parts += ([other] for other in others)
+        path = ["".join(pieces) for pieces in parts]
         if not all(path):
             self._fail("a key has an empty part", "remove the extra `.`")
         return path

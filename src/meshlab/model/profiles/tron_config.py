@@ -10,7 +10,7 @@ import hashlib
 import json
 import re
 from collections.abc import Mapping
-from functools import reduce
+from functools import lru_cache, reduce
 from typing import Any, NamedTuple
 
 from meshlab.model.parsing.hocon import get_setting, merge_settings, parse_hocon
@@ -23,6 +23,7 @@ PEER_PORT = 18888
 METRICS_PORT = 9527
 DATABASE_FOLDER = "database"
 _SUFFIX = ".conf"
+_MAX_BYTES = 2 * 2**20
 _ID_KEY = "node.p2p.version"
 _PEER_KEYS = ("node.active", "seed.node.ip.list")
 _SERVICE_REASON = "the Service and the probes use this API"
@@ -102,20 +103,14 @@ PUBLIC_NETWORKS = {
 
 def build_config(settings: NodeSettings) -> tuple[str, str]:
     """Return the text of the file, and the ID of a private network. Raise `ValueError` for unusable settings."""
-    files = {
-        name: parse_hocon(content.decode(errors="replace"), name)
-        for name, content in settings.files.items()
-        if name.endswith(_SUFFIX)
-    }
+    files = {name: content for name, content in settings.files.items() if name.endswith(_SUFFIX)}
     fixed = _FIXED_SETTINGS | (_METRICS_SETTINGS if settings.serves_metrics else {})
-    for name, stated in files.items():
-        _check_file(name, stated, settings.network, fixed)
+    network_id = _check_files(tuple(files.items()), settings.network, tuple(fixed.items()))
     if settings.network == PRIVATE_NETWORK:
-        network_id = _identify_private_network(reduce(merge_settings, files.values(), {}))
         # Since 4.8.2, mainnet's peers are the default of every file.
         lines, defaults = [], dict(_WITHOUT_MAINNET_PEERS)
     else:
-        network, network_id = PUBLIC_NETWORKS[settings.network], ""
+        network = PUBLIC_NETWORKS[settings.network]
         lines = ['include required(classpath("config.conf"))']
         defaults = {_ID_KEY: network.p2p_version, **network.settings}
     defaults["vm.supportConstant"] = (
@@ -130,6 +125,23 @@ def build_config(settings: NodeSettings) -> tuple[str, str]:
     lines += (f"include required({json.dumps(name)})" for name in files)
     lines += (f"{key} = {json.dumps(value)}" for key, (value, _) in fixed.items())
     return "\n".join(lines) + "\n", network_id
+
+
+@lru_cache(maxsize=8)  # A plan configures each replica many times.
+def _check_files(
+    files: tuple[tuple[str, bytes], ...], network: str, fixed: tuple[tuple[str, tuple[object, str]], ...]
+) -> str:
+    """Check the user's files, and return the ID of the private network that they define, if any."""
+    if sum(len(content) for _, content in files) > _MAX_BYTES:
+        raise ValueError(
+            f"the {_SUFFIX} files exceed the limit of {_MAX_BYTES // 2**20} MiB: keep only the settings that you change"
+        )
+    parsed = {name: parse_hocon(content.decode(errors="replace"), name) for name, content in files}
+    for name, stated in parsed.items():
+        _check_file(name, stated, network, dict(fixed))
+    if network != PRIVATE_NETWORK:
+        return ""
+    return _identify_private_network(reduce(merge_settings, parsed.values(), {}))
 
 
 def _check_file(
