@@ -15,6 +15,8 @@ from meshlab.live.target import Target
 from meshlab.model import InputError, LiveError
 from meshlab.model.chains.replicas import list_replicas
 from meshlab.model.chains.settings import UnsupportedChainSettings
+from meshlab.model.firewall.rules import list_sources
+from meshlab.model.firewall.talos import read_allowed_traffic
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.records import kubernetes_record
 from meshlab.model.spec import dump, parse
@@ -22,7 +24,6 @@ from meshlab.provision.export.files import export_files
 from meshlab.provision.manifests.chains import build_labels, build_stateful_set
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems import monitoring
-from meshlab.provision.systems.ingress import list_sources
 from meshlab.provision.systems.talos import firewall
 from meshlab.provision.transition.draft import Transition
 from meshlab.provision.transition.preview import preview_transition
@@ -66,7 +67,7 @@ def test_a_bare_metal_control_plane_serves_etcd_metrics_only_to_the_cluster(has_
     }
     topology = parse(yaml_text.dump(spec | ({"overlay": {"name": "mesh"}} if has_overlay else {})))
     documents = firewall.build_firewall_documents(PlanBuilder(topology, Target.live()), topology.machines[0])
-    sources = list_sources(firewall.read_allowed_traffic(documents), "tcp", 2381)
+    sources = list_sources(read_allowed_traffic(documents), "tcp", 2381)
     assert set(sources) == {topology.networks.pods, *([] if has_overlay else ["10.1.0.5/32"])}
 
 

@@ -20,3 +20,5 @@ node-ports-closed:
       around-workers: null
 node-ports-public:
   warning: {firewalls: {around-workers: {rules: [{protocol: tcp, ports: 10250, sources: [0.0.0.0/0]}]}}}
+firewall-unknown:
+  warning: {machines: {worker-1: {patches: [missing.yaml]}}}

@@ -9,19 +9,32 @@ from dataclasses import replace
 from meshlab.live.talos.patch import parse_documents
 from meshlab.model import Firewall, FirewallRule, Machine, Topology
 from meshlab.model.chains.service import list_apis
+from meshlab.model.firewall.rules import (
+    TALOS_API_PORTS,
+    find_firewalls,
+    list_chain_nodes,
+    list_host_api_ports,
+    list_intended_rules,
+    list_operator_rules,
+    list_peer_rules,
+    list_source_limits,
+    list_sources,
+    list_stated_rules,
+    uses_host_network,
+)
+from meshlab.model.firewall.talos import read_allowed_traffic
 from meshlab.model.messages.sanitize import join_truncated
+from meshlab.model.network.ranges import is_internet, subtract_networks
 from meshlab.model.network.reachability import API_PORT, find_closed_port, find_pairs, lacks_route
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems import ingress
-from meshlab.provision.systems.talos import firewall
 from meshlab.provision.systems.talos.patches.references import PatchDigest, iter_nodes, read_patch_texts
-from meshlab.review.ingress import find_firewalls
 from meshlab.review.node_ports import find_blocked_pairs, iter_node_services
 
-_TALOS_API_PORT = ingress.TALOS_API_PORTS[0]
+_TALOS_API_PORT = TALOS_API_PORTS[0]
 _MIN_IPV4_MTU = 576
 _MIN_IPV6_MTU = 1280
 
@@ -36,8 +49,8 @@ def require_connectivity(builder: PlanBuilder, *, compare_live: bool) -> None:
     allowed = {name: rules for name, rules in firewalls.items() if rules is not None}
     for name, rules in allowed.items():
         machine = topology.machine(name)
-        needs = ingress.list_peer_rules(ingress.list_chain_nodes(topology, machine))
-        needs += ingress.list_source_limits(topology, machine)
+        needs = list_peer_rules(list_chain_nodes(topology, machine))
+        needs += list_source_limits(topology, machine)
         _require_open(machine, needs, rules, "which a chain node needs")
         if builder.mode == "direct":
             _require_access(builder, machine, rules, compare_live)
@@ -61,7 +74,7 @@ def _read_firewalls(steps: Iterable[Step]) -> dict[str, list[FirewallRule] | Non
     for node in iter_nodes(steps):
         if all(isinstance(reference["digest"], PatchDigest) for reference in node.get("patches", ())):
             patches = [document for text in read_patch_texts(node) for document in parse_documents(text)]
-            allowed[node["hostname"]] = firewall.read_allowed_traffic([*node.get("firewall", ()), *patches])
+            allowed[node["hostname"]] = read_allowed_traffic([*node.get("firewall", ()), *patches])
     return allowed
 
 
@@ -85,20 +98,18 @@ def _require_access(
     consequence = "which would lock meshlab out"
     if reach.by == "endpoint" and machine.role == "worker":
         proxies = () if topology.overlay else tuple(builder.control_plane)
-        needs = [FirewallRule("tcp", ingress.TALOS_API_PORTS, proxies, "Talos API")]
+        needs = [FirewallRule("tcp", TALOS_API_PORTS, proxies, "Talos API")]
         return _require_open(machine, needs, rules, consequence)
-    stated = [
-        rule for rule in ingress.list_stated_rules(topology, machine) if rule.ports == ingress.TALOS_API_PORTS
-    ]
-    _require_open(machine, ingress.list_operator_rules(topology, machine) or stated, rules, consequence)
+    stated = [rule for rule in list_stated_rules(topology, machine) if rule.ports == TALOS_API_PORTS]
+    _require_open(machine, list_operator_rules(topology, machine) or stated, rules, consequence)
     own_address = ""
     if compare_live and target.real and reach.by == "private":
         own_address = _find_own_address(topology, machine, target.dial(machine.address))
     cluster = [topology.networks.pods, *(node.address for node in topology.machines)]
     for port in (_TALOS_API_PORT, API_PORT) if machine.role == "control-plane" else (_TALOS_API_PORT,):
-        sources = ingress.subtract_networks(ingress.list_sources(rules, "tcp", port), cluster)
+        sources = subtract_networks(list_sources(rules, "tcp", port), cluster)
         is_closed = not ingress.select_usable_sources(sources, machine)
-        if is_closed or (own_address and ingress.subtract_networks([own_address], sources)):
+        if is_closed or (own_address and subtract_networks([own_address], sources)):
             raise CannotPlan(
                 f"the firewall of {machine.name} blocks TCP {port} from {own_address or 'outside the cluster'},"
                 f" {consequence}: {ingress.format_operators_hint(topology, machine)}"
@@ -116,7 +127,7 @@ def _find_own_address(topology: Topology, machine: Machine, destination: str) ->
     except OSError:
         return ""
     networks = [site.network for site in topology.sites if site.name == machine.site and site.network]
-    return "" if ingress.subtract_networks([address], networks) else address
+    return "" if subtract_networks([address], networks) else address
 
 
 def _require_node_traffic(topology: Topology, allowed: Mapping[str, Sequence[FirewallRule]]) -> None:
@@ -163,25 +174,25 @@ def describe_firewalls(plan: Plan, topology: Topology) -> list[str]:
 def _describe_blocked(
     plan: Plan, topology: Topology, machine: Machine, rules: Sequence[FirewallRule]
 ) -> Iterator[str]:
-    if blocked := ingress.find_blocked(firewall.list_intended_rules(topology, machine), rules):
+    if blocked := ingress.find_blocked(list_intended_rules(topology, machine), rules):
         yield f"the firewall patches block all or part of {_describe_rules(blocked)}"
-    sources = ingress.list_sources(rules, "tcp", _TALOS_API_PORT)
+    sources = list_sources(rules, "tcp", _TALOS_API_PORT)
     outside = [source for source in sources if source != topology.networks.pods]
-    if plan.mode == "direct" and outside and ingress.ANYWHERE not in outside:
+    if plan.mode == "direct" and outside and not is_internet(*outside):
         yield f"the Talos API will accept only {join_truncated(outside, 3)}; run meshlab from there"
 
 
 def _describe_unenforced(
     topology: Topology, machine: Machine, rules: Sequence[FirewallRule] | None
 ) -> Iterator[str]:
-    ports = ingress.list_host_api_ports(topology, machine)
-    is_exposed = any(workload.expose for workload in ingress.list_chain_nodes(topology, machine))
+    ports = list_host_api_ports(topology, machine)
+    is_exposed = any(workload.expose for workload in list_chain_nodes(topology, machine))
     if not is_exposed and any(
-        rules is None or ingress.ANYWHERE in ingress.list_sources(rules, "tcp", port) for port in ports
+        rules is None or is_internet(*list_sources(rules, "tcp", port)) for port in ports
     ):
         yield f"the chain's APIs (TCP {', '.join(map(str, ports))}) are open to anyone who can reach the machine"
     for stated in find_firewalls(topology, machine):
-        if rules is None or ingress.find_blocked(rules, firewall.list_intended_rules(topology, machine)):
+        if rules is None or ingress.find_blocked(rules, list_intended_rules(topology, machine)):
             yield f"the patches allow traffic that {stated.name} does not list"
         if stated.egress:
             yield f"this plan does not apply the `egress` of {stated.name}: Talos filters only inbound traffic"
@@ -199,7 +210,7 @@ def describe_exposure(topology: Topology, *, sets_firewalls: bool) -> Iterator[s
     """Yield what limits the access to each chain's APIs, where that is not under the plan's control."""
     cni = topology.versions.cni
     for workload in (item for item in topology.workloads if item.is_blockchain and item.machines):
-        if ingress.uses_host_network(workload) and not sets_firewalls:
+        if uses_host_network(workload) and not sets_firewalls:
             ports = ", ".join(str(api.port) for api in list_apis(workload.role))
             yield (
                 f"{workload.name} listens on its machines' own addresses, and this plan changes no firewall: TCP"
@@ -226,7 +237,7 @@ def describe_port_forwarding(topology: Topology) -> Iterator[str]:
             for machine in topology.machines
             if machine.nat and any(machine.name in workload.machines for workload in workloads)
         ]
-        if machines and (ports := ingress.format_ports(ingress.list_peer_rules(workloads))):
+        if machines and (ports := ingress.format_ports(list_peer_rules(workloads))):
             effect = "exits at startup" if chain.deployment.inbound_ports else "gets no inbound peers"
             share_a_site = len({machine.site for machine in machines}) < len(machines)
             yield (

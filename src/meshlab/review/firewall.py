@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
 
-from meshlab.model.components import Firewall, Machine
-from meshlab.model.dependencies.firewalls import VXLAN_PORTS, is_internet, opens_port
+from meshlab.model.components import Firewall, Machine, Workload
+from meshlab.model.dependencies.firewalls import VXLAN_PORTS, opens_port
+from meshlab.model.firewall.effective import EffectiveFirewalls
+from meshlab.model.firewall.rules import find_firewalls, format_port_range, list_api_ports
+from meshlab.model.network.ranges import is_internet, select_internet
 from meshlab.model.network.reachability import find_closed_port, find_pairs, has_private_route, lacks_route
 from meshlab.model.topology import Topology
 from meshlab.review.ingress import (
     TALOS_AWS_GUIDE,
-    find_firewalls,
-    find_public_rules,
+    Opening,
+    find_openings,
+    find_patched_openings,
+    find_stated_openings,
     find_unprotected_control_plane,
-    format_port_range,
 )
 from meshlab.review.interface import Finding, join_names, review_rule
 from meshlab.review.node_ports import find_blocked_pairs, iter_node_services
@@ -32,15 +37,13 @@ def check_api_public(topology: Topology) -> Iterator[Finding]:
         "Scanners find a public API server within minutes, and one authentication bug or leaked kubeconfig "
         "compromises it. Workers can connect through KubeSpan, and operators through Omni or a VPN."
     )
-    public_rules = find_public_rules(topology, 6443)
-    for firewall, rule in public_rules:
-        yield Finding(
+    openings = find_openings(topology, [("tcp", 6443)], topology.control_plane)
+    for opening in openings:
+        yield opening.report(
             "api-public",
             "error",
-            (firewall.name, *firewall.machines),
-            f"{firewall.name} opens the Kubernetes API (TCP 6443) to the internet",
+            "opens the Kubernetes API (TCP 6443)",
             reason,
-            f"firewalls {firewall.name}: tcp {format_port_range(rule)} from {join_names(rule.sources)}",
             "Allow TCP 6443 only from the security group itself and your administrators' CIDR.",
         )
     unprotected = find_unprotected_control_plane(topology)
@@ -55,7 +58,7 @@ def check_api_public(topology: Topology) -> Iterator[Finding]:
             f"Add the rules to `firewalls`. {TALOS_AWS_GUIDE} opens 6443 to the internet; do not copy that rule.",
             lacks_input=True,
         )
-    elif topology.control_plane and not public_rules:
+    elif topology.control_plane and not openings and not _find_unknown(topology, topology.control_plane):
         rules = [
             f"{firewall.name}: tcp {format_port_range(rule)} from {join_names(rule.sources)}"
             for firewall in topology.get_components(Firewall)
@@ -83,19 +86,12 @@ def check_api_public(topology: Topology) -> Iterator[Finding]:
 )
 def check_etcd_ports_public(topology: Topology) -> Iterator[Finding]:
     """Flag etcd ports open to the internet."""
-    public_rules = {
-        firewall.name: (firewall, rule)
-        for port in (2379, 2380)
-        for firewall, rule in find_public_rules(topology, port)
-    }
-    for firewall, rule in public_rules.values():
-        yield Finding(
+    for opening in find_openings(topology, [("tcp", 2379), ("tcp", 2380)], topology.control_plane):
+        yield opening.report(
             "etcd-ports-public",
             "error",
-            (firewall.name, *firewall.machines),
-            f"{firewall.name} opens the etcd ports to the internet",
+            "opens the etcd ports",
             "etcd stores all cluster secrets; only API servers and other etcd members need access.",
-            f"firewalls {firewall.name}: tcp {format_port_range(rule)} from {join_names(rule.sources)}",
             "Allow the etcd ports (TCP 2379-2380) only from members of the same security group.",
         )
 
@@ -183,24 +179,15 @@ def check_node_ports_closed(topology: Topology) -> Iterator[Finding]:
 )
 def check_node_ports_public(topology: Topology) -> Iterator[Finding]:
     """Flag kubelet, trustd and VXLAN ports open to the internet."""
-    exposed_by_firewall: dict[str, dict[str, str]] = {}
-    for name, protocol, port in INTERNAL_SERVICES:
-        for firewall, rule in find_public_rules(topology, port, protocol):
-            exposed_by_firewall.setdefault(firewall.name, {})[name] = (
-                f"{protocol} {format_port_range(rule)} from {join_names(rule.sources)}"
-            )
-    for firewall in (
-        firewall for firewall in topology.get_components(Firewall) if firewall.name in exposed_by_firewall
-    ):
-        exposed_services = exposed_by_firewall[firewall.name]
-        yield Finding(
+    names = {(protocol, port): name for name, protocol, port in INTERNAL_SERVICES}
+    for opening in find_openings(topology, list(names), topology.machines):
+        exposed_services = list(dict.fromkeys(names[port] for port in opening.ports))
+        yield opening.report(
             "node-ports-public",
             "error" if "pod VXLAN" in exposed_services else "warning",
-            (firewall.name, *firewall.machines),
-            f"{firewall.name} exposes {join_names(list(exposed_services))} to the internet",
+            f"exposes {join_names(exposed_services)}",
             "The kubelet can run commands in any pod on its node, trustd signs certificates for anyone with the "
             "machine token, and VXLAN is unauthenticated, so outsiders can forge pod traffic.",
-            f"firewalls {firewall.name}: " + "; ".join(dict.fromkeys(exposed_services.values())),
             "Allow these ports only from cluster nodes; with KubeSpan, close them entirely.",
         )
 
@@ -210,33 +197,104 @@ def check_node_ports_public(topology: Topology) -> Iterator[Finding]:
 )
 def check_talos_api_public(topology: Topology) -> Iterator[Finding]:
     """Flag a Talos API open to the internet. It can wipe a node and is protected only by mTLS."""
-    for firewall, rule in find_public_rules(topology, 50000):
-        yield Finding(
+    for opening in find_openings(topology, [("tcp", 50000)], topology.machines):
+        yield opening.report(
             "talos-api-public",
             "warning",
-            (firewall.name, *firewall.machines),
-            f"{firewall.name} opens the Talos API (TCP 50000) to the internet",
+            "opens the Talos API (TCP 50000)",
             "The Talos API can reboot, reset and wipe nodes, and is unauthenticated in maintenance mode.",
-            f"firewalls {firewall.name}: tcp {format_port_range(rule)} from {join_names(rule.sources)}",
             "Allow TCP 50000 only from your administrators' CIDR, or close the port if all access goes through Omni.",
         )
 
 
 @review_rule("chain-api-public", sources=["https://geth.ethereum.org/docs/fundamentals/security"])
 def check_chain_api_public(topology: Topology) -> Iterator[Finding]:
-    """Flag a chain whose APIs are exposed to the whole internet."""
-    for workload in topology.workloads:
-        if workload.expose and (ranges := [cidr for cidr in workload.expose.sources if is_internet(cidr)]):
+    """Flag a chain whose APIs are open to the internet through `expose`, `firewalls` or a patch."""
+    reason = (
+        "They have no authentication, TLS or rate limit. A few expensive queries can make a replica fall "
+        "behind its chain, and then leave the Service."
+    )
+    firewalls = EffectiveFirewalls(topology)
+    for workload in (item for item in topology.workloads if item.is_blockchain):
+        if workload.expose and (ranges := select_internet(workload.expose.sources)):
             yield Finding(
                 "chain-api-public",
                 "warning",
                 (workload.name,),
                 f"the APIs of {workload.name} are exposed to the internet",
-                "They have no authentication, TLS or rate limit. A few expensive queries can make a replica fall "
-                "behind its chain, and then leave the Service.",
-                f"workloads {workload.name}: `expose` from {join_names(ranges)}",
+                reason,
+                f"workloads {workload.name}: `expose` from {join_names(sorted(ranges))}",
                 "Set `expose.sources` to the ranges of your applications, or of a proxy that authenticates them.",
             )
+            continue
+        for opening in _find_chain_openings(topology, firewalls, workload):
+            ports = "TCP " + join_names([str(port) for _, port in sorted(set(opening.ports))])
+            yield replace(opening, components=(workload.name, *opening.components)).report(
+                "chain-api-public",
+                "warning",
+                f"opens the APIs of {workload.name} ({ports})",
+                reason,
+                f"Allow {ports} only from the cluster and `expose.sources`. A plan generates those rules, "
+                "and the rules for the chain's peers.",
+            )
+
+
+def _find_chain_openings(
+    topology: Topology, firewalls: EffectiveFirewalls, workload: Workload
+) -> list[Opening]:
+    """Find the machines on which a chain's APIs are public, and then the settings that cause it."""
+    ports = [("tcp", port) for port in list_api_ports(topology, workload)]
+    public = {
+        machine.name: machine
+        for machine in map(topology.machine, workload.machines)
+        if any(firewalls.is_public(machine, port) for port in ports)
+    }
+    machines = list(public.values())
+    openings = list(find_patched_openings(firewalls, machines, ports))
+    for opening in find_stated_openings([firewalls.list_entries(machine) for machine in machines], ports):
+        names = [m.name for m in machines if topology[opening.subject] in firewalls.list_entries(m)]
+        openings.append(replace(opening, components=(opening.subject, *names)))
+    explained = {name for opening in openings for name in opening.components}
+    if others := tuple(name for name in public if name not in explained):
+        openings.append(
+            Opening(
+                f"the resulting firewall of {join_names(others)}",
+                others,
+                tuple(ports),
+                "there is no security group, or the sources in `firewalls` and `expose` add up to the internet",
+                "List the machines in `firewalls`. EC2 instances share one security group, so narrow `expose.sources` "
+                "of their other workloads too.",
+            )
+        )
+    return openings
+
+
+@review_rule(
+    "firewall-unknown", sources=["https://docs.siderolabs.com/talos/v1.13/networking/ingress-firewall"]
+)
+def check_firewall_unknown(topology: Topology) -> Iterator[Finding]:
+    """Flag patches that cannot be read, and may therefore open any port."""
+    for problem, names in _find_unknown(topology, topology.machines).items():
+        yield Finding(
+            "firewall-unknown",
+            "warning",
+            tuple(names),
+            f"the firewall of {join_names(names)} is not fully checked, because a patch cannot be read",
+            "A patch can add firewall rules, or replace all of them.",
+            problem,
+            "Provide, correct or remove the patch. `meshlab plan` shows the details.",
+            lacks_input=True,
+        )
+
+
+def _find_unknown(topology: Topology, machines: Iterable[Machine]) -> dict[str, list[str]]:
+    """Return why patches cannot be read, each with the machines that it affects."""
+    firewalls = EffectiveFirewalls(topology)
+    names: dict[str, list[str]] = {}
+    for machine in machines:
+        for problem in firewalls.get_patches(machine).problems:
+            names.setdefault(problem, []).append(machine.name)
+    return names
 
 
 @review_rule("wireguard-port-closed", sources=["https://docs.siderolabs.com/talos/v1.13/networking/kubespan"])
@@ -317,8 +375,8 @@ def _describe_blocked_tunnels(topology: Topology, pairs: list[tuple[Machine, Mac
 def _describe_open_tunnels(topology: Topology, machines: list[Machine], port: int, reason: str) -> Finding:
     names = [machine.name for machine in machines]
     firewalls = _list_port_sources(topology, set(names), port)
-    assumes_address = not any(
-        is_internet(source) for sources in firewalls.values() for source in sources
+    assumes_address = not is_internet(
+        *(source for sources in firewalls.values() for source in sources)
     ) and any(
         peer.nat and not has_private_route(topology, peer, machine)
         for peer in topology.machines

@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
 from meshlab.model.components import Firewall, FirewallRule, Machine
-from meshlab.model.dependencies.firewalls import is_internet, opens_port
+from meshlab.model.dependencies.firewalls import opens_port
+from meshlab.model.firewall.effective import EffectiveFirewalls, Port
+from meshlab.model.firewall.rules import find_firewalls, format_port_range, list_sources
+from meshlab.model.network.ranges import select_internet
 from meshlab.model.topology import Topology
+from meshlab.review.interface import Finding, Severity, join_names
 
 TALOS_AWS_GUIDE = "The Talos guide for AWS"
-
-
-def find_firewalls(topology: Topology, machine: Machine) -> list[Firewall]:
-    """Return the firewalls that apply to a machine."""
-    return [firewall for firewall in topology.get_components(Firewall) if machine.name in firewall.machines]
+_DEFAULT_ACTION_HINT = (
+    "The patch removes the generated rules: delete it, or add a NetworkRuleConfig. If another device filters the"
+    " ports, list this rule in `accepted-risks`."
+)
 
 
 def find_unprotected_control_plane(topology: Topology) -> tuple[str, ...]:
@@ -19,19 +25,89 @@ def find_unprotected_control_plane(topology: Topology) -> tuple[str, ...]:
     return tuple(m.name for m in topology.control_plane if not find_firewalls(topology, m))
 
 
-def find_public_rules(
-    topology: Topology, port: int, protocol: str = "tcp"
-) -> list[tuple[Firewall, FirewallRule]]:
-    """Return the rules that open a port to the internet, each with its firewall."""
-    return [
-        (firewall, rule)
-        for firewall in topology.get_components(Firewall)
-        for rule in firewall.rules
-        if opens_port(rule, protocol, port) and any(is_internet(source) for source in rule.sources)
-    ]
+@dataclass(frozen=True)
+class Opening:
+    """A setting that opens ports to the internet.
+
+    Attributes
+    ----------
+    subject
+        The setting, as the subject of a sentence.
+    ports
+        Those of the requested protocols and ports that it opens.
+    hint
+        How to change it, unless it is an entry of `firewalls`.
+    """
+
+    subject: str
+    components: tuple[str, ...]
+    ports: tuple[Port, ...]
+    evidence: str
+    hint: str = ""
+    may_be_filtered: bool = False
+
+    def report(self, rule: str, severity: Severity, effect: str, why: str, fix: str) -> Finding:
+        """Return the finding. If another device may filter the port, it is a warning, which a spec can accept."""
+        return Finding(
+            rule,
+            "warning" if self.may_be_filtered else severity,
+            self.components,
+            f"{self.subject} {effect} to the internet",
+            why,
+            self.evidence,
+            f"{fix} {self.hint}".strip(),
+        )
 
 
-def format_port_range(rule: FirewallRule) -> str:
-    """Format a rule's ports, such as ``2379-2380``."""
-    first, last = rule.ports
-    return str(first) if first == last else f"{first}-{last}"
+def find_openings(topology: Topology, ports: Sequence[Port], listeners: Sequence[Machine]) -> list[Opening]:
+    """Return the entries of `firewalls` that open any of the ports, and the patches that do so on the `listeners`."""
+    firewalls = EffectiveFirewalls(topology)
+    groups = [[firewall] for firewall in topology.get_components(Firewall)]
+    groups += [firewalls.list_entries(machine) for machine in listeners]
+    return [*find_stated_openings(groups, ports), *find_patched_openings(firewalls, listeners, ports)]
+
+
+def find_stated_openings(groups: Sequence[Sequence[Firewall]], ports: Sequence[Port]) -> Iterator[Opening]:
+    """Yield the entries of `firewalls` that open any of the ports. The sources within each group add up."""
+    found: dict[Firewall, list[tuple[Port, FirewallRule]]] = {}
+    for group in dict.fromkeys(map(tuple, groups)):
+        for port in ports:
+            rules = [
+                (firewall, rule) for firewall in group for rule in firewall.rules if opens_port(rule, *port)
+            ]
+            public = select_internet(source for _, rule in rules for source in rule.sources)
+            for firewall, rule in rules:
+                if public.intersection(rule.sources):
+                    found.setdefault(firewall, []).append((port, rule))
+    for firewall, matches in found.items():
+        texts = (
+            f"{rule.protocol} {format_port_range(rule)} from {join_names(rule.sources)}"
+            for _, rule in matches
+        )
+        yield Opening(
+            firewall.name,
+            (firewall.name, *firewall.machines),
+            tuple(port for port, _ in matches),
+            f"firewalls {firewall.name}: " + "; ".join(dict.fromkeys(texts)),
+        )
+
+
+def find_patched_openings(
+    firewalls: EffectiveFirewalls, machines: Sequence[Machine], ports: Sequence[Port]
+) -> Iterator[Opening]:
+    """Yield the patches that open any of the ports. Machines with the same patches and result share an opening."""
+    found: dict[tuple[tuple[str, ...], tuple[Port, ...], bool], list[str]] = {}
+    for machine in machines:
+        if opened := tuple(port for port in ports if firewalls.is_opened_by_patches(machine, port)):
+            patches = firewalls.get_patches(machine)
+            by_default = not any(list_sources(patches.rules, *port) for port in opened)
+            found.setdefault((patches.labels, opened, by_default), []).append(machine.name)
+    for (labels, opened, by_default), names in found.items():
+        yield Opening(
+            f"a patch of {join_names(names)}",
+            tuple(names),
+            opened,
+            f"{join_names(labels)}: " + ", ".join(f"{protocol} {port}" for protocol, port in opened),
+            _DEFAULT_ACTION_HINT if by_default else "Change the NetworkRuleConfig in the patch.",
+            may_be_filtered=by_default,
+        )

@@ -8,9 +8,9 @@ from typing import Literal
 
 from meshlab.model.components import Machine
 from meshlab.model.dependencies.firewalls import VXLAN_PORTS
+from meshlab.model.firewall.rules import find_firewalls
 from meshlab.model.network.reachability import admits, can_connect_directly
 from meshlab.model.topology import Topology
-from meshlab.review.ingress import find_firewalls
 
 
 @dataclass(frozen=True)

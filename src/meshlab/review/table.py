@@ -111,6 +111,7 @@ RULES: tuple[Rule, ...] = (
     firewall.check_node_ports_public,
     firewall.check_talos_api_public,
     firewall.check_chain_api_public,
+    firewall.check_firewall_unknown,
     firewall.check_wireguard_port_closed,
     versions.check_chain_client_too_old,
     versions.check_chain_forks_unknown,

@@ -7,7 +7,7 @@ import meshlab
 from meshlab.api.scaffold import init_project
 from meshlab.importers import import_design
 from meshlab.model.spec import dump, load
-from meshlab.provision.systems.talos.patches.reading import read_patch
+from meshlab.model.spec.patch_reading import read_patch
 
 SECRET = "swordfish"
 EXTENSION = {"apiVersion": "v1alpha1", "kind": "ExtensionServiceConfig", "name": "nut-client"}

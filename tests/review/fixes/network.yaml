@@ -26,6 +26,7 @@ api-public:
 talos-api-public:
   - {firewalls: {around-masters: {rules: [*wireguard, {protocol: tcp, ports: 50000, sources: [10.50.0.0/24]}]}}}
 chain-api-public: [{workloads: {tron: {expose: {type: NodePort, sources: [10.50.0.0/24]}}}}]
+firewall-unknown: [{machines: {worker-1: {patches: []}}}]
 etcd-ports-public:
   - {firewalls: {around-masters: {rules: [*wireguard, {protocol: tcp, ports: 2379-2380, sources: [around-masters]}]}}}
 wireguard-port-closed:

@@ -101,7 +101,7 @@ class DesignCheck(Result):
         before, after = self._before, self._after
         has_patches = any(resolve_talos_options(after.topology, m).patches for m in after.topology.machines)
         if has_patches and (self._transition.reconfigured or self._transition.reboots):
-            yield "Of the settings in patches, only pod limits, reservations, labels and taints are analyzed."
+            yield "In patches, only firewalls, pod limits, reservations, labels and taints are analyzed."
         yield from (f"{notice[0].upper()}{notice[1:]}." for notice in self._transition.unapplied)
         if refusal := self._transition.old_refusal:
             scope = " Its restarts may be incomplete." if before else ""

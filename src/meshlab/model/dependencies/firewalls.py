@@ -18,11 +18,6 @@ def opens_port(rule: FirewallRule | EgressRule, protocol: str, port: int) -> boo
     return rule.protocol == protocol and rule.ports[0] <= port <= rule.ports[1]
 
 
-def is_internet(source: str) -> bool:
-    """Return whether a source CIDR is the whole internet. A /1 also counts."""
-    return source.endswith(("/0", "/1"))
-
-
 class Firewalls:
     """The rules of one topology. A machine accepts what any of its firewalls allows, or everything if it has none."""
 
@@ -94,7 +89,7 @@ def _find_members(topology: Topology, peer: str) -> set[str]:
         return {
             machine.name
             for machine in topology.machines
-            if is_internet(peer)
+            if network.prefixlen <= 1
             or not (machine.address and is_specified(machine, "address"))
             or any(
                 ipaddress.ip_address(address) in network

@@ -1,6 +1,6 @@
 """The Talos options that a spec sets for the cluster, a group or a machine: patches, installer image and extensions.
 
-A patch is an `InlinePatch`, or the name of a file relative to the spec. Files are read only when a plan needs them.
+A patch is an `InlinePatch`, or the name of a file relative to the spec. Files are read only by a plan or a review.
 """
 
 from __future__ import annotations

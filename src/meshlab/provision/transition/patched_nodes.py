@@ -8,8 +8,8 @@ from meshlab.importers.configs.document import Document
 from meshlab.importers.configs.talos.documents import TalosSettings
 from meshlab.importers.configs.talos.nodes import build_scheduling_fields
 from meshlab.model import InputError, Topology
+from meshlab.model.spec.patch_reading import read_patch
 from meshlab.model.spec.talos_options import resolve_talos_options
-from meshlab.provision.systems.talos.patches.reading import read_patch
 
 
 def with_patched_nodes(topology: Topology) -> Topology:

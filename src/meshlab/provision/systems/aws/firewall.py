@@ -8,11 +8,18 @@ from dataclasses import replace
 from typing import Any
 
 from meshlab.model import EgressRule, Firewall, FirewallRule, Topology
+from meshlab.model.firewall.rules import (
+    list_chain_nodes,
+    list_exposure_rules,
+    list_operator_rules,
+    list_peer_rules,
+    list_sources,
+)
+from meshlab.model.network.ranges import AddressSet, is_internet
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.systems import ingress
 from meshlab.review.interface import is_specified
 
-_ANYWHERE = ("0.0.0.0/0", "::/0")
 PRIVATE_API_PORTS = {6443: "the Kubernetes API", 50000: "the Talos API"}
 ALLOW_ALL_EGRESS = {"protocol": "-1", "first": -1, "last": -1, "peers": ["0.0.0.0/0"], "why": ""}
 """The default outbound rule of a new security group. In EC2, -1 means all protocols or ports."""
@@ -32,7 +39,9 @@ def build_ingress_rules(builder: PlanBuilder) -> list[dict[str, Any]]:
     firewall = _require_firewall(builder)
     rules = [_convert_rule(builder.topology, firewall, rule, rule.sources) for rule in firewall.rules]
     for port, purpose in PRIVATE_API_PORTS.items():
-        if any(_allows_port(rule, "tcp", port) and set(rule["peers"]) & set(_ANYWHERE) for rule in rules):
+        if is_internet(
+            *(peer for rule in rules if _allows_port(rule, "tcp", port) for peer in rule["peers"])
+        ):
             raise CannotPlan(
                 f"{firewall.name} opens {purpose} (tcp {port}) to the internet; allow only your operators' CIDRs"
             )
@@ -50,13 +59,23 @@ def _list_missing_rules(builder: PlanBuilder, stated: Sequence[dict[str, Any]]) 
         for rule in stated
     ]
     for machine in builder.cloud_machines:
-        chains = ingress.list_chain_nodes(topology, machine)
-        chain_rules = (*ingress.list_peer_rules(chains), *ingress.list_exposure_rules(topology, chains))
-        for need in (*ingress.list_operator_rules(topology, machine), *chain_rules):
-            rules += ingress.find_blocked((replace(need, sources=(cidr,)) for cidr in need.sources), rules)
+        chains = list_chain_nodes(topology, machine)
+        chain_rules = (*list_peer_rules(chains), *list_exposure_rules(topology, chains))
+        for need in (*list_operator_rules(topology, machine), *chain_rules):
+            rules += _split_missing(need, rules)
     for machine in () if builder.report_only else builder.cloud_machines:
         ingress.require_source_limits(topology, machine, rules)
     return rules[len(stated) :]
+
+
+def _split_missing(need: FirewallRule, rules: Sequence[FirewallRule]) -> list[FirewallRule]:
+    """Return a rule for each source that `rules` block. A need with a range of ports has only one source."""
+    if len(need.sources) == 1:
+        return ingress.find_blocked([need], rules)
+    admitted = AddressSet(list_sources(rules, need.protocol, need.ports[0]))
+    return [
+        replace(need, sources=(cidr,)) for cidr in dict.fromkeys(need.sources) if admitted.list_missing(cidr)
+    ]
 
 
 def build_egress_rules(builder: PlanBuilder) -> list[dict[str, Any]]:
@@ -90,9 +109,9 @@ def _iter_required_egress(builder: PlanBuilder) -> Iterator[tuple[str, int, str]
     chains = {
         chain.name: chain
         for machine in builder.cloud_machines
-        for chain in ingress.list_chain_nodes(topology, machine)
+        for chain in list_chain_nodes(topology, machine)
     }
-    for rule in ingress.list_peer_rules(chains.values()):
+    for rule in list_peer_rules(chains.values()):
         yield from ((rule.protocol, port, rule.reason) for port in dict.fromkeys(rule.ports))
 
 

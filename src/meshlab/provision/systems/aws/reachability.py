@@ -7,6 +7,9 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from meshlab.model import Machine, Topology
+from meshlab.model.firewall.rules import (
+    TALOS_API_PORTS,
+)
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.systems import ingress
@@ -55,7 +58,7 @@ def describe_lockout(plan: Plan, topology: Topology) -> str:
         return ""
     aws_sites = {site.name for site in topology.sites if site.place == "aws-region"}
     for machine in (machine for machine in topology.machines if machine.site in aws_sites):
-        ports = list(PRIVATE_API_PORTS) if machine.role == "control-plane" else [ingress.TALOS_API_PORTS[0]]
+        ports = list(PRIVATE_API_PORTS) if machine.role == "control-plane" else [TALOS_API_PORTS[0]]
         if closed := [str(port) for port in ports if not _list_peers(group.settings["rules"], port, machine)]:
             return (
                 f"the security group blocks TCP {' and '.join(closed)} from outside the group, which would lock"

@@ -13,8 +13,8 @@ from meshlab.live.talos.patch import Document, KeyPath, get_typed_value, is_dele
 from meshlab.model import InputError, Machine
 from meshlab.model.errors import Problem
 from meshlab.model.parsing import strip_positions
+from meshlab.model.spec.patch_reading import Patch
 from meshlab.provision.systems.talos.patches.managed import ManagedSetting
-from meshlab.provision.systems.talos.patches.reading import Patch
 
 _IDENTITY_KEYS = {"apiVersion", "kind", "name", "version"}
 _LINK_KINDS = ("LinkConfig", "BondConfig", "BridgeConfig", "VLANConfig")

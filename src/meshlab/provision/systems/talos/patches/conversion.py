@@ -35,7 +35,7 @@ from meshlab.live.talos.patch import (
     merge_values,
 )
 from meshlab.model.parsing import strip_positions
-from meshlab.provision.systems.talos.patches.reading import Patch
+from meshlab.model.spec.patch_reading import Patch
 
 _KINDS = OMNI_KINDS - {"CRIBaseRuntimeSpecConfig", "ImageCacheConfig", "KubeTalosAPIAccessConfig"}
 """The kinds whose settings Omni generates in one of the layouts. For the other three, either form works."""

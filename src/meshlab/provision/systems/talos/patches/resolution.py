@@ -14,12 +14,12 @@ from meshlab.live.talos.patch import Document, get_typed_value, is_deletion
 from meshlab.live.talos.volume_formats import VOLUME_ID_PREFIXES
 from meshlab.model import Machine
 from meshlab.model.parsing import strip_positions
+from meshlab.model.spec.patch_reading import Patch, read_patch
 from meshlab.model.spec.talos_options import list_scopes
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.talos.node_metadata import select_taints
 from meshlab.provision.systems.talos.patches.conflicts import check_static_addresses, reconcile
 from meshlab.provision.systems.talos.patches.managed import list_managed_settings
-from meshlab.provision.systems.talos.patches.reading import Patch, read_patch
 from meshlab.provision.systems.talos.patches.references import PatchDigest
 
 

@@ -16,7 +16,7 @@ from meshlab.live.talos.patch import Document, KeyPath, PatchError, apply_patch_
 from meshlab.live.talos.pki import create_ca
 from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.live.talos.settings import ClusterSettings, NodeSettings
-from meshlab.provision.systems.talos.patches.reading import Patch
+from meshlab.model.spec.patch_reading import Patch
 
 _PATH_PATTERN = re.compile(r"\b(?:machine|cluster|[A-Z]\w+Config)((?:\.[\w-]+|\[\d+\])*)")
 

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from meshlab.live.talos.patch import Document, KeyPath, parse_documents
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import YAML_LIMITS, read_text, strip_positions
 from meshlab.model.spec.inline_patch import InlinePatch
+from meshlab.model.spec.patch_merge import Document, KeyPath, parse_documents
 from meshlab.model.spec.validation.source_map import YamlSourceMap
 
 VARIABLE_PATTERN = re.compile(r"\$\{env:(\w+)\}")
@@ -52,8 +52,10 @@ class Patch:
         return InputError.single(self.file, message, hint, self.locate(index, path))
 
 
-def read_patch(entry: str, origin: str, owner: str, number: int) -> Patch:
+def read_patch(entry: str, origin: str, owner: str, number: int, kinds: Sequence[str] = ()) -> Patch:
     """Read the entry at position `number` in the `patches` of `owner`, in the spec file `origin`.
+
+    With `kinds`, other documents are left out, so their variables and files need not exist.
 
     Raises
     ------
@@ -76,6 +78,8 @@ def read_patch(entry: str, origin: str, owner: str, number: int) -> Patch:
             problem = "RFC 6902 patches are not supported" if isinstance(original, list) else "not a patch"
             hint = "write a strategic merge patch: a mapping with `machine`, `cluster` or `kind`"
             raise InputError.single(file, problem, hint, line)
+    if kinds:
+        originals = [original for original in originals if original.get("kind") in kinds]
     patch = Patch(file, label, (), tuple(originals), offset)
     documents = (_expand(patch, index, folder) for index in range(len(originals)))
     return Patch(file, label, tuple(documents), tuple(originals), offset)
