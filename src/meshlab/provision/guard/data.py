@@ -14,6 +14,12 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from meshlab.model import MeshlabError, Topology
+from meshlab.provision.guard.stored_data import (
+    RAW_DEVICE,
+    DataCopy,
+    StoredData,
+    read_stored_data,
+)
 from meshlab.provision.manifests.storage import get_local_path
 from meshlab.provision.plan.data_loss import (
     LAST_COPY,
@@ -28,12 +34,6 @@ from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.chains.head_watch import wait_for_following
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.destruction import Destroys, get_destruction
-from meshlab.provision.systems.kubernetes.stored_data import (
-    RAW_DEVICE,
-    DataCopy,
-    StoredData,
-    read_stored_data,
-)
 from meshlab.provision.systems.outcome import Reaction, StepFailed
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S
 from meshlab.provision.systems.talos.maintenance.stored_files import (

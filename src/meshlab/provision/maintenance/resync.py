@@ -21,7 +21,7 @@ from meshlab.provision.systems.chains.deployed import get_deployed, list_planned
 from meshlab.provision.systems.chains.membership import PlannedService, plan_services
 from meshlab.provision.systems.chains.rollout import ReplicaChange, add_files_step
 from meshlab.provision.systems.chains.running import DeployedReplica
-from meshlab.provision.systems.chains.services import add_exposure_steps, add_service_steps
+from meshlab.provision.systems.chains.services import add_exposure_steps, add_pod_labels, add_service_steps
 from meshlab.provision.systems.chains.steps import require_deployable
 from meshlab.provision.systems.kubernetes.objects import diff_manifest
 from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
@@ -149,12 +149,13 @@ def _update_selectors(
 ) -> list[str]:
     """Apply the Services whose selector changes, so that the replica returns to the right one and to no other."""
     deployed = get_deployed(builder)
-    steps = []
+    labels = add_pod_labels(builder, services, *prerequisites)
+    steps = list(labels)
     for planned in services:
         service = planned.service
         if all(deployed.get_selector(name) == planned.selector for name in service.names):
             continue
-        steps += add_service_steps(builder, planned, *prerequisites)
+        steps += add_service_steps(builder, planned, *prerequisites, *labels)
         if not (external := deployed.get_service(service.name + EXTERNAL_SUFFIX)):
             continue
         # A resync sets no firewall, so it must not change who can connect.

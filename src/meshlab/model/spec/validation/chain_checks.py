@@ -54,8 +54,8 @@ def _iter_derived_names(service: ChainService, workload: Workload) -> Iterator[t
         return
     for replica in name_replicas(workload).values():
         yield "StatefulSet", replica
-        for volume in workload.claims:
-            yield "PersistentVolumeClaim", f"{volume.name}-{get_pod_name(replica)}"
+        for volume in dict.fromkeys(claim.name for claim in workload.claims):  # `review` reports a repeat.
+            yield "PersistentVolumeClaim", f"{volume}-{get_pod_name(replica)}"
     yield "label value", workload.name
     name = service.name if workload is service.main else workload.name
     if name in service.names:

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
+from itertools import count
 
 from meshlab.model.chains.data import ChainData, find_files_folder
 from meshlab.model.chains.replicas import as_designed
@@ -57,7 +58,9 @@ def plan_services(builder: PlanBuilder) -> list[PlannedService]:
         replaced = (item for item in departing if _find_successor(deployed, item, services) is service)
         members = PlannedService(service, tuple(replicas), {}, tuple(staying), tuple(replaced))
         has_rivals = any(other.role == service.role and other is not service for other in services)
-        taken = [other.labels.get(SERVICE_LABEL, "") for other in planned]
+        taken = [
+            other.labels.get(SERVICE_LABEL, "") for other in planned if other.service.role == service.role
+        ]
         planned.append(
             replace(members, labels=_choose_labels(deployed, members, taken, has_rivals=has_rivals))
         )
@@ -134,7 +137,7 @@ def _choose_labels(
 
     labels = {}
     if has_service_label or not (role_suffices or workload_suffices):
-        labels[SERVICE_LABEL] = _choose_service_label(deployed, service, taken)
+        labels[SERVICE_LABEL] = _choose_service_label(deployed, planned, taken)
     elif workload_suffices and (not role_suffices or WORKLOAD_LABEL in deployed.get_selector(service.name)):
         labels[WORKLOAD_LABEL] = workload
     # The next plan drops this label again, because a resync can change the network.
@@ -143,8 +146,17 @@ def _choose_labels(
     return labels
 
 
-def _choose_service_label(deployed: DeployedChains, service: ChainService, taken: Collection[str]) -> str:
-    """Keep the value in use: a pod would leave its Service between its new label and the new selector."""
-    in_use = (deployed.get_selector(name).get(SERVICE_LABEL) for name in service.names)
-    numbered = (f"{service.role}-{number}" for number in range(len(taken) + 1))
-    return next(value for value in (*in_use, service.name, *numbered) if value and value not in taken)
+def _choose_service_label(deployed: DeployedChains, planned: PlannedService, taken: Collection[str]) -> str:
+    """Return a value such as ``mainnet-full-1``.
+
+    It names the data, so that no selector matches other data while the labels change. A value that the pods have is
+    kept, because a pod is out of its Service between its new label and the new selector.
+    """
+    data = planned.service.data
+    prefix = f"{data.network_label}-{data.mode}-"
+    for replica in planned.existing:
+        value = replica.labels.get(SERVICE_LABEL, "")
+        if value.startswith(prefix) and value not in taken:
+            return value
+    used = {*taken, *(item.labels.get(SERVICE_LABEL) for item in deployed.replicas if item.role == data.role)}
+    return next(value for number in count(1) if (value := f"{prefix}{number}") not in used)

@@ -33,7 +33,6 @@ from meshlab.provision.systems.kubernetes.steps import (
 def add_service_steps(builder: PlanBuilder, planned: PlannedService, *needs: str) -> list[str]:
     """Add the steps for a Service in the cluster and its policy, and return those that its pods must wait for."""
     service = planned.service
-    needs = (*needs, *_add_pod_labels(builder, planned, *needs))
     steps = [_add_internal_service(builder, planned, name, *needs) for name in service.names]
     policy = policies.build_service_policy(planned, _list_cluster_sources(builder))
     reason = "Allows inbound API and peer traffic and blocks all other ports."
@@ -45,8 +44,8 @@ def _get_step_name(service: ChainService, name: str) -> str:
     return service.main.name if name == service.name and service.main.name not in service.aliases else name
 
 
-def _add_pod_labels(builder: PlanBuilder, planned: PlannedService, *needs: str) -> list[str]:
-    """Label the running pods that the Service's new selector would otherwise drop until they restart."""
+def add_pod_labels(builder: PlanBuilder, services: Sequence[PlannedService], *needs: str) -> list[str]:
+    """Label the running pods that a new selector would otherwise drop until they restart."""
     return [
         builder.add(
             f"chains/label-{replica.name}",
@@ -57,6 +56,7 @@ def _add_pod_labels(builder: PlanBuilder, planned: PlannedService, *needs: str) 
             *needs,
             settings={"replica": replica.name, "labels": dict(planned.labels)},
         )
+        for planned in services
         for replica in planned.existing
         if not planned.labels.items() <= replica.labels.items()
     ]
@@ -67,7 +67,7 @@ def _add_internal_service(builder: PlanBuilder, planned: PlannedService, name: s
     service = planned.service
     settings: dict[str, Any] = {"manifest": endpoints.build_internal_service(planned, name)}
     members = get_deployed(builder).list_members(name)
-    caution = describe_member_changes(builder, planned, name)
+    caution = _describe_member_changes(builder, planned, name)
     ready_count = sum(replica.is_ready for replica in planned.existing)
     if ready_count < min(service.needed, sum(replica.is_ready for replica in members)):
         recovery = estimate_recovery(builder.topology, service.main)
@@ -89,7 +89,7 @@ def _add_internal_service(builder: PlanBuilder, planned: PlannedService, name: s
     )
 
 
-def describe_member_changes(builder: PlanBuilder, planned: PlannedService, name: str) -> str:
+def _describe_member_changes(builder: PlanBuilder, planned: PlannedService, name: str) -> str:
     """Say which running replicas an existing Service loses and gains; empty if none."""
     before = {replica.name for replica in get_deployed(builder).list_members(name)}
     after = {replica.name for replica in planned.existing}

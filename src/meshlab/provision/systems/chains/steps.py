@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from meshlab.model import Workload
 from meshlab.model.chains import files as chain_files
 from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
+from meshlab.model.chains.service import EXTERNAL_SUFFIX
 from meshlab.model.chains.settings import UnsupportedChainSettings
 from meshlab.model.hardware.volume_layout import DATA_VOLUME
 from meshlab.model.messages.sanitize import join_names
@@ -23,6 +24,7 @@ from meshlab.provision.systems.chains.membership import PlannedService, plan_ser
 from meshlab.provision.systems.chains.rollout import ReplicaChange, add_rollout_steps
 from meshlab.provision.systems.chains.services import (
     add_exposure_steps,
+    add_pod_labels,
     add_service_removals,
     add_service_steps,
     require_distinct_node_ports,
@@ -61,15 +63,7 @@ def add_chain_steps(builder: PlanBuilder) -> None:
             builder, "chains-namespace", chains.build_namespace(), reason, API_READY_STEP
         )
         confirmation = _add_confirmation(builder, workloads)
-        # No pod starts before all Services of its role have their selectors. It could join the wrong one.
-        steps_by_role: dict[str, list[str]] = {}
-        for planned in services:
-            needs = [namespace_step, *removed_services]
-            steps = add_service_steps(builder, planned, *needs)
-            exposures = add_exposure_steps(builder, planned, *steps, *needs)
-            steps_by_role.setdefault(planned.service.role, []).extend(
-                [*steps, *(exposures if planned.labels else ())]
-            )
+        steps_by_role = _add_endpoints(builder, services, namespace_step, *removed_services)
         require_distinct_node_ports(builder)
         for planned in services:
             # The eviction API refuses a pod that two budgets select.
@@ -79,6 +73,23 @@ def add_chain_steps(builder: PlanBuilder) -> None:
             shared_steps = [*steps_by_role[planned.service.role], *budget, *confirmation]
             _add_replica_steps(builder, planned, services, namespace_step, confirmation, shared_steps)
     removal.add_retirements(builder, services, API_READY_STEP)
+
+
+def _add_endpoints(
+    builder: PlanBuilder, services: Sequence[PlannedService], *needs: str
+) -> dict[str, list[str]]:
+    """Add the steps for the Services, and return by role those before which a new pod could join the wrong one."""
+    needs = (*needs, *add_pod_labels(builder, services, *needs))
+    steps_by_role: dict[str, list[str]] = {}
+    for planned in services:
+        steps = add_service_steps(builder, planned, *needs)
+        exposures = add_exposure_steps(builder, planned, *steps, *needs)
+        # An exposure waits for the machines' firewalls. The pods wait for it only if its selector changes.
+        names = (name + EXTERNAL_SUFFIX for name in planned.service.exposed_names)
+        if any(get_deployed(builder).get_selector(name) not in ({}, planned.selector) for name in names):
+            steps += exposures
+        steps_by_role.setdefault(planned.service.role, []).extend(steps)
+    return steps_by_role
 
 
 def _require_free_machines(builder: PlanBuilder, workloads: Sequence[Workload]) -> None:
