@@ -1,18 +1,15 @@
-"""Build, execute and check the notebooks.
+"""Build, execute and check the committed notebooks: those that `meshlab init --from hardened` writes.
 
     python scripts/notebooks.py build          # build from notebooks/source/*.py, keeping unchanged cells' outputs
-    python scripts/notebooks.py run [NAME ...] # execute, strip transient output and save
-    python scripts/notebooks.py run --record   # also replace the outputs of nondeterministic cells
+    python scripts/notebooks.py run [NAME ...] # execute the deterministic cells, and save their outputs
+    python scripts/notebooks.py run --record   # execute all cells in order, on a new emulated cluster
     python scripts/notebooks.py check          # exit with 1 if a notebook differs from its source
-    python scripts/notebooks.py check --run    # also execute and compare the outputs
+    python scripts/notebooks.py check --run    # also execute the deterministic cells and compare their outputs
 
-The py:percent files are the source of truth. Cells tagged `varies` are nondeterministic. One recorded output is
-stored for readers and is never compared. Widget views and state are dropped, but a panel's plain HTML is saved as it
-is after the last cell.
+Cells tagged `varies` are nondeterministic, or depend on such a cell. One recorded output is stored for readers and
+is never compared. Widget views and state are dropped, but a panel's plain HTML is saved as it is after the last cell.
 
-Notebooks 02 and 05 modify the emulated cluster, which `run` approves with MESHLAB_APPROVE=embedded. Readers must see
-a first run, so record both in that order, after `meshlab emulate down`. Use an idle computer: the drill measures
-timeouts.
+Record on an idle computer: the drill measures timeouts.
 """
 
 from __future__ import annotations
@@ -21,15 +18,21 @@ import argparse
 import base64
 import os
 import re
+import subprocess
 import sys
 import tempfile
 from collections.abc import Iterable, Iterator
+from contextlib import ExitStack
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 NOTEBOOKS = ROOT / "notebooks"
 SOURCE = NOTEBOOKS / "source"
+SPEC = NOTEBOOKS / "cluster.yaml"
+"""The spec of the example project, with which the committed notebooks also run in a checkout."""
+MESHLAB = (sys.executable, "-m", "meshlab")
 VARIES = "varies"
 WIDGET_VIEW = "application/vnd.jupyter.widget-view+json"
 CELL_TIMEOUT_S = 600
@@ -46,25 +49,21 @@ def list_names() -> list[str]:
     return sorted(path.stem for path in SOURCE.glob("*.py"))
 
 
-def from_source(name: str) -> Notebook:
-    """Build a notebook from its source file, with stable cell ids and no outputs."""
-    import jupytext
+@cache
+def _read_example_project() -> dict[str, str]:
+    from meshlab.api.scaffold import init_project
 
-    notebook = jupytext.read(SOURCE / f"{name}.py", fmt="py:percent")
-    for number, cell in enumerate(notebook.cells):
-        cell.id = f"cell-{number:02d}"
-        tags = cell.metadata.get("tags", [])
-        cell.metadata = {"tags": tags} if tags else {}
-        if cell.cell_type == "code":
-            cell.outputs = []
-            cell.execution_count = None
-    notebook.metadata = {
-        "kernelspec": {"display_name": "Python 3 (ipykernel)", "language": "python", "name": "python3"},
-        "language_info": {"name": "python"},
-    }
-    notebook.nbformat = 4
-    notebook.nbformat_minor = 5
-    return notebook
+    with tempfile.TemporaryDirectory() as scratch:
+        init_project(scratch, "hardened")
+        files = [Path(scratch, SPEC.name), *Path(scratch).glob("notebooks/*")]
+        return {file.stem: file.read_text(encoding="utf-8") for file in files}
+
+
+def from_source(name: str) -> Notebook:
+    """Return a notebook as `meshlab init --from hardened` writes it."""
+    import nbformat
+
+    return nbformat.reads(_read_example_project()[name], as_version=4)
 
 
 def read_committed(name: str) -> Notebook | None:
@@ -76,9 +75,14 @@ def read_committed(name: str) -> Notebook | None:
 
 
 def write(name: str, notebook: Notebook) -> None:
-    """Validate and save a notebook."""
+    """Number the cells of a notebook, validate it and save it."""
     import nbformat
 
+    code_cells = (cell for cell in notebook.cells if cell.cell_type == "code")
+    for count, cell in enumerate(code_cells, 1):
+        for item in (cell, *cell.outputs):
+            if "execution_count" in item:
+                item.execution_count = count
     nbformat.validate(notebook)
     nbformat.write(notebook, NOTEBOOKS / f"{name}.ipynb")
 
@@ -177,8 +181,9 @@ def _diff_outputs(old_outputs: list[Any], new_outputs: list[Any]) -> Iterator[st
             yield f"shows {sorted(new_data)}, stored {sorted(old_data)}"
             continue
         for mime_type in old_data:
-            old_text, old_pictures = split_images(_to_text(old_data[mime_type]))
-            new_text, new_pictures = split_images(_to_text(new_data[mime_type]))
+            prefix = "data:image/png;base64," if mime_type == "image/png" else ""
+            old_text, old_pictures = split_images(prefix + _to_text(old_data[mime_type]))
+            new_text, new_pictures = split_images(prefix + _to_text(new_data[mime_type]))
             if old_text.strip() != new_text.strip():
                 yield f"{mime_type} came out another way{_describe_first_difference(old_text, new_text)}"
             if len(old_pictures) != len(new_pictures):
@@ -214,14 +219,6 @@ def has_same_renderer(*pictures: str) -> bool:
     return len({version and version.group(1) for version in versions}) == 1
 
 
-def refresh_panels(notebook: Notebook, latest_outputs: Iterable[Any]) -> None:
-    """Replace the plain HTML of the panels in nondeterministic cells with a later display of the same panels."""
-    latest = {output.data[WIDGET_VIEW]["model_id"]: output.data for output in _select_panels(latest_outputs)}
-    for cell in filter(is_nondeterministic, notebook.cells):
-        for output in _select_panels(cell.outputs):
-            output.data = latest.get(output.data[WIDGET_VIEW]["model_id"], output.data)
-
-
 def tidy_recorded_outputs(notebook: Notebook, working_dir: Path) -> None:
     """Make paths relative and fold the long lists of steps, in the outputs of nondeterministic cells."""
     for cell in filter(is_nondeterministic, notebook.cells):
@@ -230,30 +227,50 @@ def tidy_recorded_outputs(notebook: Notebook, working_dir: Path) -> None:
             data["text/html"] = STEP_TABLE.sub(FOLDED_STEP_TABLE, data["text/html"])
 
 
-def _select_panels(outputs: Iterable[Any]) -> list[Any]:
-    return [output for output in outputs if WIDGET_VIEW in output.get("data", {})]
+def run_deterministic_cells(names: Iterable[str], folder: Path) -> dict[str, Notebook]:
+    """Execute the notebooks in a project's `folder`, and return them stripped.
 
-
-def run(name: str, folder: Path | None = None, *, record: bool = False) -> Notebook:
-    """Execute a notebook's source in a separate folder and return it, stripped.
-
-    With `record`, panels show the outcome of the run that they started, instead of their initial state.
+    They share one kernel, to import meshlab once. Its variables are deleted between them.
     """
     import nbformat
 
-    if folder is None:
-        with tempfile.TemporaryDirectory() as scratch:
-            return run(name, Path(scratch), record=record)
-    working_dir = folder / "notebooks"
-    working_dir.mkdir(parents=True, exist_ok=True)
-    notebook = from_source(name)
-    if record:
-        notebook.cells.append(nbformat.v4.new_code_cell(SHOW_PANELS))
-    execute(notebook, working_dir)
-    if record:
-        refresh_panels(notebook, notebook.cells.pop().outputs)
-        tidy_recorded_outputs(notebook, working_dir)
+    notebooks = {name: nbformat.read(folder / f"{name}.ipynb", as_version=4) for name in names}
+    combined = nbformat.v4.new_notebook()
+    for notebook in notebooks.values():
+        combined.cells += [cell for cell in notebook.cells if not is_nondeterministic(cell)]
+        combined.cells.append(nbformat.v4.new_code_cell("%reset -f"))
+    execute(combined, folder)
+    for notebook in notebooks.values():
+        notebook.metadata = combined.metadata | {"kernelspec": notebook.metadata.kernelspec}
+        strip_transient_output(notebook)
+    return notebooks
+
+
+def record(name: str, folder: Path) -> Notebook:
+    """Execute all cells of a notebook in a project's `folder`. Panels show the outcome of their runs."""
+    import nbformat
+
+    notebook = nbformat.read(folder / f"{name}.ipynb", as_version=4)
+    notebook.cells.append(nbformat.v4.new_code_cell(SHOW_PANELS))
+    execute(notebook, folder)
+    notebook.cells.pop()  # Displaying a panel again has updated its earlier picture.
+    tidy_recorded_outputs(notebook, folder)
     return strip_transient_output(notebook)
+
+
+def run_in_new_project(names: list[str], *, all_cells: bool = False) -> Iterator[tuple[str, Notebook]]:
+    """Create a project with the README's command, and yield each notebook once it has run there."""
+    with tempfile.TemporaryDirectory() as scratch, ExitStack() as cleanup:
+        command = [*MESHLAB, "init", "my-cluster", "--from", "hardened"]
+        subprocess.run(command, cwd=scratch, check=True, stdout=subprocess.DEVNULL)
+        folder = Path(scratch, "my-cluster", "notebooks")
+        if not all_cells:
+            yield from run_deterministic_cells(names, folder).items()
+            return
+        os.environ.update(MESHLAB_STATE=str(Path(scratch, "state")), MESHLAB_APPROVE="embedded")
+        cleanup.callback(subprocess.run, [*MESHLAB, "emulate", "down"], check=False)
+        for name in names:
+            yield name, record(name, folder)
 
 
 def build(name: str) -> None:
@@ -266,7 +283,6 @@ def build(name: str) -> None:
     for cell in notebook.cells:
         if cell.cell_type == "code" and cell.source in old_cells:
             cell.outputs = old_cells[cell.source].outputs
-            cell.execution_count = old_cells[cell.source].execution_count
     write(name, notebook)
 
 
@@ -281,32 +297,37 @@ def main(arguments: list[str] | None = None) -> int:
     options = parser.parse_intermixed_args(arguments)
     # Blockchain database sizes depend on the date, so pin it to 1 December 2026.
     os.environ["SOURCE_DATE_EPOCH"] = "1796083200"
-    os.environ.setdefault("MESHLAB_APPROVE", "embedded")
-    outdated_count = 0
-    for name in options.names or list_names():
-        problems: list[str] = []
-        if options.what == "build":
+    names = options.names or list_names()
+    if options.what == "check":
+        return 0 if check(names, run=options.run) else 1
+    SPEC.write_text(_read_example_project()[SPEC.stem], encoding="utf-8")
+    if options.what == "build":
+        for name in names:
             build(name)
-        elif options.what == "run":
-            write(
-                name,
-                run(name, record=True)
-                if options.record
-                else restore_recorded_outputs(run(name), read_committed(name)),
-            )
+        return 0
+    for name, notebook in run_in_new_project(names, all_cells=options.record):
+        write(name, notebook if options.record else restore_recorded_outputs(notebook, read_committed(name)))
+        print(f"{name}: saved", flush=True)
+    return 0
+
+
+def check(names: list[str], *, run: bool) -> bool:
+    """Print how the committed notebooks differ from their sources, and return whether none does."""
+    executed = dict(run_in_new_project(names)) if run else {}
+    all_match = True
+    for name in names:
+        stored = read_committed(name)
+        if stored is None:
+            problems = ["there is no notebook yet: run `build`"]
+        elif run:
+            problems = diff_notebooks(stored, executed[name])
         else:
-            stored = read_committed(name)
-            current = run(name) if options.run else None
-            problems = ["there is no notebook yet: run `build`"] if stored is None else []
-            if stored is not None:
-                problems = (
-                    diff_notebooks(stored, current) if current else diff_sources(stored, from_source(name))
-                )
-            for text in problems:
-                print(f"{name}: {text}", file=sys.stderr)
-            outdated_count += bool(problems)
+            problems = diff_sources(stored, from_source(name))
+        for text in problems:
+            print(f"{name}: {text}", file=sys.stderr)
         print(f"{name}: {'differs' if problems else 'ok'}")
-    return 1 if outdated_count else 0
+        all_match &= not problems
+    return all_match
 
 
 def diff_sources(stored: Notebook, source: Notebook) -> list[str]:

@@ -25,7 +25,7 @@ GIT_URL = ROOT.as_uri().replace("file://", "git+file://localhost", 1)
 SPEC = "cluster.yaml"
 INIT = ["meshlab", "init", "."]
 EMULATOR_DOWN = ["meshlab", "emulate", "down"]
-NOTEBOOKS = sorted(file.name for file in (ROOT / "notebooks").glob("[0-9]*.ipynb"))
+NOTEBOOKS = sorted(file.name for file in (ROOT / "notebooks").glob("*.ipynb"))
 PYTHON = "python"
 LIVE = "boto3, pysequoia, meshlab.live.talos.client, meshlab.live.omni.client, meshlab.live.vault"
 # A bring-up does not deploy the starter's applications.

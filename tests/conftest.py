@@ -98,6 +98,7 @@ BACKGROUND = (
     "model/",
     "notebooks/test_notebooks.py",
     "notebooks/test_planning_answers.py",
+    "notebooks/test_projects.py",
     "parameters/",
     "planning/",
     "project/distribution/",

@@ -446,10 +446,9 @@ def test_current_use_reaches_a_connected_cluster_and_a_new_project(
     server.replies["/apis/metrics.k8s.io/v1beta1/nodes"] = {"items": [sample]}
     client = server.clients["kubernetes"]
     init_from_cluster(tmp_path, lambda: discover(*bind_running_cluster(client, None), None, WAIT_TIMEOUT_S))
-    from_files = meshlab.load(tmp_path / "cluster.yaml").with_inputs(usage=tmp_path / "usage.json")
+    from_files = meshlab.load(tmp_path / "cluster.yaml")
     from_snapshot = meshlab.load_snapshot(tmp_path / "snapshot.zip").cluster()
 
     for cluster in (meshlab.connect(client), from_files, from_snapshot):
         levels = {(entry.subject, entry.resource): entry.trend.level for entry in cluster.inputs.measurements}
         assert levels == {(name, "cores"): pytest.approx(1.5), (name, "memory"): 3 * 2**30}
-    assert "../usage.json" in next(tmp_path.glob("notebooks/01*")).read_text()

@@ -18,6 +18,7 @@ from meshlab.live import yaml_text
 from meshlab.provision.manifests import chains
 from support import needs
 from support.clock import until
+from support.notebook_edits import bind_notebook, replace_code, require_installation
 from support.real_cluster.cluster import BUSYBOX
 from support.real_cluster.private_chain import (
     CHAIN_ID,
@@ -238,15 +239,13 @@ def upgrade_with_the_notebook(operator, tmp_path, monkeypatch):
 
     if not lab.find_chromium():
         needs.skip("Chromium")
-    [notebook] = (operator.project / "notebooks").glob("05-*.ipynb")
-    text = notebook.read_text()
-    for default, parameter in {
-        "KUBECONFIG = None": f"KUBECONFIG = '{operator.cluster.kubeconfig}'",
-        "IMAGE = None": f"IMAGE = '{NEW}'; import meshlab; assert '{tmp_path}' in meshlab.__file__",
-    }.items():
-        assert default in text
-        text = text.replace(default, parameter)
-    notebook.write_text(text)
+    # The project was created before its spec had a chain.
+    notebook = operator.project / "notebooks/06-change-it.ipynb"
+    notebook.unlink()
+    subprocess.run(["meshlab", "init"], cwd=operator.project, check=True)
+    bind_notebook(notebook, kubeconfig=operator.cluster.kubeconfig)
+    replace_code(notebook, {OLD: NEW})
+    require_installation(notebook, tmp_path)
     server = lab.JupyterLabServer(
         notebook.parent, tmp_path / "jupyter", python=str(tmp_path / "venv/bin/python")
     )

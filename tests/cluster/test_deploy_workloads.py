@@ -19,6 +19,7 @@ from meshlab.provision.systems import workloads
 from meshlab.provision.systems.kubernetes import probe_pods
 from support import needs
 from support.doc_snippets import read_example
+from support.notebook_edits import bind_notebook, require_installation
 from support.real_cluster.images import Image
 from support.real_workloads import apply, removing_workloads, write_spec, write_vault_spec
 from support.two_operators import NOTEBOOK, ROOT, install_wheel
@@ -53,11 +54,8 @@ def test_installed_notebook_deploys_vault_across_a_kernel_restart(real_cluster, 
     subprocess.run(["meshlab", "init"], cwd=project, check=True)
     spec = write_vault_spec(real_cluster, project / "cluster.yaml", "bao")
     notebook = project / "notebooks" / NOTEBOOK
-    parameter = (
-        f"KUBECONFIG = '{real_cluster.kubeconfig}'; import meshlab; assert '{tmp_path}' in meshlab.__file__"
-    )
-    assert "KUBECONFIG = None" in notebook.read_text()
-    notebook.write_text(notebook.read_text().replace("KUBECONFIG = None", parameter))
+    bind_notebook(notebook, kubeconfig=real_cluster.kubeconfig)
+    require_installation(notebook, tmp_path)
 
     server = lab.JupyterLabServer(notebook.parent, tmp_path / "jupyter", python=str(python))
     try:

@@ -59,13 +59,29 @@ def test_init_creates_a_valid_starter_project(meshlab: Run) -> None:
 def test_notebooks_load_the_project_spec_and_have_no_outputs(meshlab: Run) -> None:
     meshlab("init")
     notebooks = sorted(Path("notebooks").iterdir())
-    assert len(notebooks) == 5
+    assert len(notebooks) == 8
     for file in notebooks:
         cells = json.loads(file.read_text(encoding="utf-8"))["cells"]
         assert not any(cell.get("outputs") or cell.get("execution_count") for cell in cells)
-        lines = [line for cell in cells for line in cell["source"] if line.startswith("SPEC = ")]
-        expected = [] if file.stem == "04-model-validation" else ['"../cluster.yaml"']  # 04 loads no cluster
-        assert [line.split()[2] for line in lines] == expected, file
+        assert ("cluster = meshlab.load()\n" in cells[1]["source"]) == file.name[0].isdigit(), file
+        assert "hardened" not in json.dumps(cells)
+
+
+def test_the_example_gets_request_rates_that_are_marked_as_examples(meshlab: Run) -> None:
+    meshlab("init", "--from", "hardened")
+    assert load_cluster().chains().to_frame()["load_after_loss"].tolist() == [0.6, 0.75, 0.4]
+    rates = [line for line in Path("cluster.yaml").read_text().splitlines() if "requests-per-second" in line]
+    assert len(rates) == 6 and all("example" in line for line in rates)
+    assert meshlab("init", "--from", "hardened", "--json").document["created"] == []
+
+
+def test_a_copied_spec_brings_the_files_that_it_names(meshlab: Run) -> None:
+    meshlab("init", "old")
+    Path("old/sample-usage.csv").rename("old/usage.csv")
+    spec = Path("old/cluster.yaml")
+    spec.write_text(spec.read_text().replace("sample-usage.csv", "usage.csv"))
+    assert "usage.csv" in meshlab("init", "new", "--from", str(spec), "--json").document["created"]
+    assert load_cluster("new/cluster.yaml").inputs.measurements
 
 
 def test_condensed_import_keeps_values_and_assumptions(meshlab: Run) -> None:
@@ -152,8 +168,7 @@ def test_lab_offers_to_create_a_project(
 
 def test_the_starter_answers_with_a_date_a_plot_and_a_priced_fix(meshlab: Run) -> None:
     assert "sample-usage.csv" in meshlab("init", "--json").document["created"]
-    assert 'USAGE = \\"../sample-usage.csv' in Path("notebooks/01-capacity-planning.ipynb").read_text("utf-8")
-    cluster = load_cluster("cluster.yaml").with_inputs(usage="sample-usage.csv")
+    cluster = load_cluster()
     assert cluster == starter() and cluster.inputs == starter().inputs
     assert cluster.inputs.notes == (SAMPLE_USAGE_NOTE,)  # and none about unused series
     sizing = cluster.size_workers()

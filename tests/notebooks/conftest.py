@@ -10,6 +10,7 @@ from types import ModuleType
 import pytest
 from notebook_lab import JupyterLabServer, find_chromium
 
+from meshlab.api.scaffold import init_project
 from support import needs
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -35,15 +36,10 @@ def browser() -> str:
 
 @pytest.fixture(scope="module")
 def lab(browser: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[JupyterLabServer]:
-    """A JupyterLab server on a temporary copy of the notebooks, so that the checkout stays clean."""
+    """A JupyterLab server on a project of the reference cluster, whose machines the browser tests name."""
     scratch = tmp_path_factory.mktemp("lab")
     root = scratch / "project" / "notebooks"
-    root.mkdir(parents=True)
-    for path in (ROOT / "notebooks").glob("*.ipynb"):
-        text = path.read_text(encoding="utf-8")
-        if path.name.startswith("01-"):  # the browser tests name machines of the reference cluster
-            text = text.replace("SPEC = None", "SPEC = 'reference'")
-        (root / path.name).write_text(text, encoding="utf-8")
+    init_project(root.parent, "reference")
     server = JupyterLabServer(root, scratch)
     yield server
     server.stop()

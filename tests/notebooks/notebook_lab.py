@@ -273,7 +273,9 @@ def find_axe_violations(tab: Any, selector: str) -> list[str]:
     tab.evaluate(script)
     results: list[str] = tab.evaluate(
         """async (selector) => {
-            const parts = [...document.querySelectorAll(selector)];
+            // pandas, not meshlab, renders a plain DataFrame. It leaves the corner of the header empty.
+            const parts = [...document.querySelectorAll(selector)]
+                .filter(part => !part.querySelector("table.dataframe[border='1']"));
             const result = await axe.run({include: parts}, {resultTypes: ["violations"]});
             return result.violations.filter(v => ["serious", "critical"].includes(v.impact) || v.id === "heading-order"
                     || v.id === "empty-table-header")

@@ -1,4 +1,4 @@
-"""Browser tests of the capacity planning and model validation notebooks in JupyterLab."""
+"""Browser tests of the failure and model validation notebooks in JupyterLab."""
 
 from __future__ import annotations
 
@@ -34,14 +34,15 @@ from notebook_lab import (
 
 from support import needs
 from support.clock import WAIT_TIMEOUT_S
+from support.notebook_edits import replace_code
 
 pytestmark = [
     pytest.mark.long,
     pytest.mark.browser,
     pytest.mark.filterwarnings("default::ResourceWarning"),
 ]
-PLANNING = "01-capacity-planning.ipynb"
-VALIDATION = "04-model-validation.ipynb"
+FAILURES = "03-simulate-failures.ipynb"
+VALIDATION = "appendix-model-validation.ipynb"
 NOTEBOOK_TIMEOUT_S = 2 * WAIT_TIMEOUT_S
 """Enough to run a whole notebook on a busy machine."""
 
@@ -53,18 +54,24 @@ def running_browser(lab: JupyterLabServer) -> Iterator[Any]:
 
 
 @pytest.fixture(scope="module")
-def planning_page(lab: JupyterLabServer, running_browser: Any) -> Iterator[Any]:
-    """Notebook 01, run once and shared. The test that kills its kernel must come last."""
-    with open_notebook(lab, PLANNING, running_browser, height=1300) as tab:
+def failures_page(lab: JupyterLabServer, running_browser: Any) -> Iterator[Any]:
+    """Notebook 03, run once and shared. The test that kills its kernel must come last."""
+    # A link like that of notebook 04, without the time that its report takes.
+    (out := lab.root.parent / "out").mkdir()
+    (out / "decision.html").write_text("<p>The decision</p>")
+    imports = "import meshlab; from pathlib import Path; from meshlab.views.links import Links"
+    link = "display(Links([(Path('../out/decision.html'), 'the plan')]))"
+    replace_code(lab.root / FAILURES, {"import meshlab": f"{imports}; {link}"})
+    with open_notebook(lab, FAILURES, running_browser, height=1300) as tab:
         run_all(tab, NOTEBOOK_TIMEOUT_S)
         assert get_tracebacks(tab) == []
         yield tab
 
 
 def test_sliders_update_results_and_plan_exports(
-    lab: JupyterLabServer, planning_page: Any, tmp_path: Path
+    lab: JupyterLabServer, failures_page: Any, tmp_path: Path
 ) -> None:
-    tab = planning_page
+    tab = failures_page
     panel = tab.locator(".meshlab-editor-panel")
     panel.get_by_role("button", name="What if growth or load changes?").click()
     panel.locator(".meshlab-answer").wait_for()
@@ -94,7 +101,7 @@ def test_sliders_update_results_and_plan_exports(
     panel.get_by_role("link", name="../out/capacity-plan.html").wait_for(timeout=2_000 * WAIT_TIMEOUT_S)
     written = lab.root.parent / "out" / "capacity-plan.html"
     text = re.sub("<[^>]*>", "", written.read_text(encoding="utf-8"))
-    assert "reference.yaml, changed: growth x 2, 1 more worker, planning horizon 24 months" in text
+    assert "cluster.yaml, changed: growth x 2, 1 more worker, planning horizon 24 months" in text
     assert (written.parent / "capacity-plan.md").exists()
     _check_provenance_links(tab.context.browser, written, tmp_path / "plan.png")
 
@@ -106,7 +113,7 @@ def test_sliders_update_results_and_plan_exports(
     current = "() => window.jupyterapp.shell.currentWidget?.context?.path"
     tab.wait_for_function(f"{current} === 'out/decision.html'")
     tab.evaluate("() => window.jupyterapp.commands.execute('application:close')")
-    tab.wait_for_function(f"{current} === 'notebooks/{PLANNING}'")
+    tab.wait_for_function(f"{current} === 'notebooks/{FAILURES}'")
 
 
 def _parse_first_exhaustion(answer: str) -> tuple[str, float]:
@@ -132,13 +139,13 @@ def _check_provenance_links(browser: Any, written: Path, picture: Path) -> None:
 
 
 @pytest.mark.nightly
-def test_planning_notebook_is_accessible(planning_page: Any, tmp_path: Path) -> None:
-    assert audit_accessibility(planning_page, tmp_path) == []
+def test_failure_notebook_is_accessible(failures_page: Any, tmp_path: Path) -> None:
+    assert audit_accessibility(failures_page, tmp_path) == []
 
 
 @pytest.mark.nightly
-def test_selected_scenario_is_simulated(planning_page: Any, tmp_path: Path) -> None:
-    tab = planning_page
+def test_selected_scenario_is_simulated(failures_page: Any, tmp_path: Path) -> None:
+    tab = failures_page
     panel = tab.locator(".meshlab-scenario-panel")
     assert find_unlabelled_controls(tab, ".meshlab-scenario-panel") == []
     panel.get_by_label("scenario").select_option("lose-two-masters")
@@ -174,9 +181,9 @@ def _choose_twice_and_reload(tab: Any) -> None:
 
 
 def test_toggles_work_and_dead_kernel_is_reported(
-    lab: JupyterLabServer, planning_page: Any, tmp_path: Path
+    lab: JupyterLabServer, failures_page: Any, tmp_path: Path
 ) -> None:
-    tab = planning_page
+    tab = failures_page
     assert find_axe_violations(tab, OUTPUT) == []
     panel = tab.locator(".meshlab-editor-panel")
     verdicts = panel.locator("table.meshlab-verdicts")
@@ -222,14 +229,14 @@ def test_toggles_work_and_dead_kernel_is_reported(
 
 def test_opening_notebook_does_not_modify_it(lab: JupyterLabServer, running_browser: Any) -> None:
     """The saved Python version must match, because JupyterLab otherwise updates it and marks the file dirty."""
-    saved = json.loads((lab.root / VALIDATION).read_text())
+    saved = json.loads((Path(__file__).parents[2] / "notebooks" / VALIDATION).read_text())
     saved["metadata"]["language_info"]["version"] = platform.python_version()
     (lab.root / VALIDATION).write_text(json.dumps(saved))
     with open_notebook(lab, VALIDATION, running_browser) as tab:
         assert not tab.evaluate("() => window.jupyterapp.shell.currentWidget.context.model.dirty")
-        tab.locator(".jp-RenderedMarkdown a", has_text="capacity planning").click()
+        tab.locator(".jp-RenderedMarkdown a", has_text="simulating failures").click()
         tab.wait_for_function(
-            f"() => window.jupyterapp.shell.currentWidget?.context?.path === 'notebooks/{PLANNING}'"
+            f"() => window.jupyterapp.shell.currentWidget?.context?.path === 'notebooks/{FAILURES}'"
         )
 
 

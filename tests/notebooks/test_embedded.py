@@ -1,7 +1,7 @@
 """End-to-end notebook tests on a shared emulated cluster, both in a browser and headless.
 
-The cluster is provisioned once: through the browser if available, otherwise by executing notebook 02. It is the
-reference cluster, which starts faster than the notebooks' own example.
+The cluster is provisioned once: through the browser if available, otherwise by executing notebook 05. The notebooks
+are those of `meshlab init --from hardened`, unchanged.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ from notebook_lab import (
 from plan_panel import PlanPanel
 
 import meshlab
+from meshlab.api.scaffold import init_project
 from meshlab.emulate import lifecycle
 from meshlab.live.target import Target
 from meshlab.provision.state.lease import is_lock_held
@@ -49,9 +50,9 @@ pytestmark = [
     pytest.mark.embedded,
     pytest.mark.filterwarnings("default::ResourceWarning"),
 ]
-BRING_UP = "02-guided-bring-up"
-DAY_TWO = "05-day-two"
-DRILL = {"OPERATION": "none", "MACHINE": "master-1"}
+BRING_UP = "05-bring-it-up"
+CHANGE = "06-change-it"
+POST_MORTEM = "07-write-the-post-mortem"
 # A /readyz request that times out counts as "not ready", so its step is pending rather than unverified.
 PROBE_TIMED_OUT = re.compile(
     r"could not be verified|“Wait for (the|all) Kubernetes API( servers)?” needs to run"
@@ -87,16 +88,13 @@ class BringUpObservations:
 
 
 @pytest.fixture(scope="module")
-def notebook_dir(script: ModuleType, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """A copy of the notebooks, with an isolated state directory for the emulated cluster."""
+def notebook_dir(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """The notebooks of a new project, with an isolated state directory for the emulated cluster."""
     if are_addresses_in_use():
         needs.skip("free addresses")
     scratch = tmp_path_factory.mktemp("world")
     folder = scratch / "project" / "notebooks"
-    folder.mkdir(parents=True)
-    nbformat.write(build_notebook(script, BRING_UP), folder / f"{BRING_UP}.ipynb")
-    nbformat.write(build_notebook(script, DAY_TWO), folder / f"{DAY_TWO}.ipynb")
-    nbformat.write(build_notebook(script, DAY_TWO, **DRILL), folder / "drill.ipynb")
+    init_project(folder.parent, "hardened")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("MESHLAB_STATE", str(scratch / "state"))
         patch.delenv("MESHLAB_APPROVE", raising=False)
@@ -129,40 +127,35 @@ def cluster(
 
 
 def are_addresses_in_use() -> bool:
-    """Return whether another emulated cluster is using the reference cluster's addresses."""
+    """Return whether another emulated cluster is using the example's addresses."""
     with socket.socket() as probe:
         probe.settimeout(1.0)
-        return probe.connect_ex(("127.20.1.11", 50000)) == 0 or probe.connect_ex(("127.40.0.11", 50000)) == 0
+        return probe.connect_ex(("127.22.1.11", 50000)) == 0 or probe.connect_ex(("127.42.0.11", 50000)) == 0
 
 
-def build_notebook(script: ModuleType, name: str, **parameters: object) -> Any:
-    """Return a notebook on the reference cluster, with other values for some of its parameters."""
-    notebook = script.from_source(name)
-    (cell,) = (cell for cell in notebook.cells if "parameters" in cell.metadata.get("tags", []))
-    for parameter, value in {"SPEC": "reference", **parameters}.items():
-        cell.source, count = re.subn(rf"(?m)^{parameter} = .*", f"{parameter} = {value!r}", cell.source)
-        assert count == 1, parameter
-    return notebook
+def execute(script: ModuleType, name: str, folder: Path, skip: str | None = None) -> Any:
+    """Run a notebook with pre-approval, saving widget state so that it can be scanned for secrets.
 
-
-def execute(script: ModuleType, name: str, folder: Path, **parameters: object) -> Any:
-    """Run a notebook with pre-approval, saving widget state so that it can be scanned for secrets."""
+    Cells that contain `skip` are left out.
+    """
+    notebook = nbformat.read(folder / f"{name}.ipynb", as_version=4)
+    notebook.cells = [cell for cell in notebook.cells if skip is None or skip not in cell.source]
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("MESHLAB_APPROVE", "embedded")
-        return script.execute(build_notebook(script, name, **parameters), folder, state=True)
+        return script.execute(notebook, folder, state=True)
 
 
 def list_mutating_calls() -> list[str]:
     """Return the mutating calls to the AWS emulator, once no run is active."""
     # A runner releases its lease in AWS after it has reported the outcome.
-    workspace = Workspace.ensure(Target.embedded(), "hybrid")
+    workspace = Workspace.ensure(Target.embedded(), "hardened")
     wait_until(lambda: not is_lock_held(workspace), WAIT_TIMEOUT_S, "the runner's exit")
     lines = (lifecycle.state_dir() / "aws-requests.jsonl").read_text().splitlines()
     return [call["operation"] for call in map(json.loads, lines) if call["mutating"] and not call["dry_run"]]
 
 
 def bring_up_in_browser(server: JupyterLabServer, observations: BringUpObservations) -> None:
-    """Approve notebook 02's plan, step through it, kill the kernel during a pause, then finish the run."""
+    """Approve notebook 05's plan, step through it, kill the kernel during a pause, then finish the run."""
     with open_notebook(server, f"{BRING_UP}.ipynb", width=1440, file_browser=True) as tab:
         run_all(tab)
         panel = tab.locator(".meshlab-bringup-panel")
@@ -306,16 +299,21 @@ def test_bring_up_shows_no_secret(cluster: BringUpObservations) -> None:
     assert find_leaked_secrets(cluster.shown) == []
 
 
-def test_day_two_runs_an_operation(cluster: BringUpObservations, script: ModuleType) -> None:
-    # A snapshot is the quickest of its operations.
-    executed = execute(script, DAY_TWO, cluster.folder, OPERATION="snapshot", DRILL=False)
-    assert ',"done",' in (cluster.folder.parent / "out" / "snapshot.csv").read_text("utf-8")
+def test_a_client_is_upgraded(cluster: BringUpObservations, script: ModuleType) -> None:
+    spec = cluster.folder.parent / "cluster.yaml"
+    before = spec.read_bytes()
+    # The recording takes 75 seconds, so only a nightly test waits for it.
+    executed = execute(script, CHANGE, cluster.folder, skip="drill.incident()")
+    assert re.search(
+        r"\b[1-9]\d* changes in \d+ steps.*\b([1-9]\d*) of \1 checks passed", json.dumps(executed.cells)
+    )
+    assert spec.read_bytes() == before
     assert find_leaked_secrets(executed) == []
 
 
 @pytest.mark.nightly
 @pytest.mark.browser
-@pytest.mark.parametrize("name", [BRING_UP, DAY_TWO])
+@pytest.mark.parametrize("name", [BRING_UP, CHANGE])
 def test_plan_notebooks_are_accessible(
     browser_run: BringUpObservations, server: JupyterLabServer, tmp_path: Path, name: str
 ) -> None:
@@ -328,11 +326,12 @@ def test_plan_notebooks_are_accessible(
 
 @pytest.mark.nightly
 def test_post_mortem_identifies_killed_machine(cluster: BringUpObservations, script: ModuleType) -> None:
-    executed = execute(script, DAY_TWO, cluster.folder, **DRILL)
+    executed = execute(script, CHANGE, cluster.folder)
     assert find_leaked_secrets(executed) == []
-    recorded = meshlab.load_incident(cluster.folder.parent / "out" / "incident-notebook")
-    assert recorded.causes().iloc[0].components == "master-1"
-    assert (cluster.folder.parent / "out" / "incident-notebook" / "report.html").stat().st_size > 50_000
+    assert find_leaked_secrets(execute(script, POST_MORTEM, cluster.folder)) == []
+    recorded = meshlab.load_incident(cluster=cluster.folder.parent / "cluster.yaml")
+    assert recorded.causes().iloc[0].components == "worker-6"
+    assert (cluster.folder.parent / "out" / "post-mortem.html").stat().st_size > 50_000
 
 
 @pytest.mark.nightly
@@ -341,8 +340,8 @@ def test_incident_slider_updates_states(
     browser_run: BringUpObservations, server: JupyterLabServer, tmp_path: Path
 ) -> None:
     """Reuse the incident recorded by the preceding post-mortem test."""
-    assert (browser_run.folder.parent / "out" / "incident-notebook" / "incident.json").exists()
-    with open_notebook(server, "drill.ipynb") as tab:
+    assert (browser_run.folder.parent / "out" / "drill" / "incident.json").exists()
+    with open_notebook(server, f"{POST_MORTEM}.ipynb") as tab:
         run_all(tab)
         panel = tab.locator(".meshlab-incident-panel")
         panel.scroll_into_view_if_needed()
@@ -355,12 +354,11 @@ def test_incident_slider_updates_states(
         slider = panel.get_by_role("slider", name="time")
         # At 0 s the first probe may not have been answered. The fault starts at 10 s.
         slider.fill("7.5")
-        moment.filter(has_text=re.compile(r"master-1\s*● up")).wait_for()
+        moment.filter(has_text=re.compile(r"worker-6\s*● up")).wait_for()
         slider.fill("15")
         moved = lambda: "● up" not in parse_observed_state(moment.text_content())  # noqa: E731
         wait_until(moved, WAIT_TIMEOUT_S, "the table of another moment", moment.text_content)
         take_screenshot(tab, ".meshlab-incident-panel", browser_run.screenshot_dir / "incident.png")
-        take_screenshot(tab, ".meshlab-break-panel", browser_run.screenshot_dir / "break.png")
         assert measure_smallest_text_px(tab, ".meshlab-incident-panel") >= 9.0
         assert audit_accessibility(tab, tmp_path) == []
 
@@ -382,17 +380,17 @@ def measure_smallest_text_px(tab: Any, selector: str) -> float:
 
 
 def parse_observed_state(text: str) -> str:
-    """Return the observed state of master-1 from the table's text."""
-    match = re.search(r"master-1([●◐▷△◇✚■✖▼–] \S+?)(?=[●◐▷△◇✚■✖▼–])", text)
+    """Return the observed state of worker-6 from the table's text."""
+    match = re.search(r"worker-6([●◐▷△◇✚■✖▼–] \S+?)(?=[●◐▷△◇✚■✖▼–])", text)
     return match.group(1) if match else "● up"
 
 
 def find_leaked_secrets(notebook: Any) -> list[str]:
     """Return the names of stored secrets that appear in the notebook, even partially."""
-    workspace = Workspace.ensure(Target.embedded(), "hybrid")
+    workspace = Workspace.ensure(Target.embedded(), "hardened")
     store = SecretStore(workspace.secret_store, workspace.secret_store_key)
     text = json.dumps(notebook)
-    assert store.names() and "hybrid" in text
+    assert store.names() and "hardened" in text
     leaked = []
     for name in sorted(set(store.names()) - {"ownership"}):  # resource ids are not secret
         pieces = re.findall(

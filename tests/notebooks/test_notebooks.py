@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import itertools
 import json
 import re
@@ -9,23 +10,28 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-import nbformat
+import jupytext
 import pytest
+from notebook_code import read_code, run_code
 
+from meshlab.api.notebook_templates import parse_template
 from meshlab.api.scaffold import init_project
 
 pytestmark = pytest.mark.long
 
 
 NAMES = (
-    "01-capacity-planning",
-    "02-guided-bring-up",
-    "03-incident-post-mortem",
-    "04-model-validation",
-    "05-day-two",
+    "01-describe-your-cluster",
+    "02-explore-the-graph",
+    "03-simulate-failures",
+    "04-plan-capacity",
+    "05-bring-it-up",
+    "06-change-it",
+    "07-write-the-post-mortem",
+    "appendix-model-validation",
 )
-PLANNING, BRING_UP, POST_MORTEM, VALIDATION, DAY_TWO = NAMES
-STORY = (PLANNING, BRING_UP, DAY_TWO, POST_MORTEM)
+DESCRIPTION, GRAPH, FAILURES, PLANNING, BRING_UP, CHANGE, POST_MORTEM, VALIDATION = NAMES
+STORY = NAMES[:-1]
 
 
 def test_expected_notebooks_exist(script: ModuleType) -> None:
@@ -82,10 +88,12 @@ def test_images_have_alt_text(script: ModuleType, name: str) -> None:
         r"<img [^>]*>", json.dumps(collect_outputs(script.read_committed(name))).replace('\\"', '"')
     )
     assert all(re.search(r'alt="[^"]{10,}"', picture) for picture in pictures)
-    assert "image/png" not in [
-        kind for output in collect_outputs(script.read_committed(name)) for kind in output.get("data", {})
-    ]
-    assert len(pictures) >= {PLANNING: 2, VALIDATION: 5}.get(name, 0)
+    # Only a figure that the reader draws with pandas lacks the text.
+    cells = [cell for cell in script.read_committed(name).cells if not cell.source.startswith("axes = ")]
+    assert not any(
+        "image/png" in output.get("data", {}) for cell in cells for output in cell.get("outputs", ())
+    )
+    assert len(pictures) >= {DESCRIPTION: 2, GRAPH: 2, FAILURES: 2, VALIDATION: 5}.get(name, 0)
 
 
 def collect_outputs(notebook: Any) -> list[Any]:
@@ -111,32 +119,31 @@ def test_headings_skip_no_level(script: ModuleType, name: str) -> None:
 def read_saved_html(script: ModuleType, name: str, code: str = "") -> str:
     """Return the saved HTML of the cells that contain `code`, without its images."""
     cells = (cell for cell in script.read_committed(name).cells if code in cell.source)
-    html = "".join(output.data["text/html"] for cell in cells for output in cell.get("outputs", ()))
+    html = "".join(output.data.get("text/html", "") for cell in cells for output in cell.get("outputs", ()))
     return str(script.split_images(html)[0])
 
 
-@pytest.mark.parametrize("name", STORY)
+@pytest.mark.parametrize("name", [name for name in STORY if name != GRAPH])
 def test_saved_outputs_are_about_the_three_chains(script: ModuleType, name: str) -> None:
     html = read_saved_html(script, name)
     assert [word for word in ("solana", "ethereum", "tron") if word not in html] == []
 
 
-@pytest.mark.parametrize(("name", "call"), [(BRING_UP, "live.plan(mode"), (DAY_TWO, "desired.plan(")])
-def test_saved_plan_is_of_a_first_run_that_finished(script: ModuleType, name: str, call: str) -> None:
-    assert re.search(r"\b[1-9]\d* changes in \d+ steps", read_saved_html(script, name, call))
+@pytest.mark.parametrize("name", [BRING_UP, CHANGE])
+def test_saved_plan_is_of_a_first_run_that_finished(script: ModuleType, name: str) -> None:
+    assert re.search(r"\b[1-9]\d* changes in \d+ steps", read_saved_html(script, name, "live.plan()"))
     assert "pending" not in read_saved_html(script, name, "plan.widget()")
     assert re.search(r"\b([1-9]\d*) of \1 checks passed", read_saved_html(script, name, "run.checks()"))
 
 
-def test_saved_drill_finds_the_lost_replica(script: ModuleType) -> None:
-    assert "worker-2 loses power: incident recorded" in read_saved_html(script, DAY_TWO, ".drill(")
-    assert re.search(
-        r"Most likely cause: [^<]*worker-2", read_saved_html(script, DAY_TWO, "drill.incident()")
-    )
+def test_saved_post_mortem_finds_the_machine_that_the_drill_lost(script: ModuleType) -> None:
+    assert "worker-6 loses power: incident recorded" in read_saved_html(script, CHANGE, ".drill(")
+    diagnosis = read_saved_html(script, POST_MORTEM, "load_incident(")
+    assert "out/drill" in diagnosis and re.search(r"Most likely cause: [^<]*worker-6", diagnosis)
 
 
 def test_each_part_of_the_story_links_to_the_next(script: ModuleType) -> None:
-    for name, following in itertools.pairwise(STORY):
+    for name, following in itertools.pairwise(NAMES):
         assert f"({following}.ipynb)" in script.from_source(name).cells[-1].source, name
 
 
@@ -160,22 +167,34 @@ def test_cells_are_short(script: ModuleType, name: str) -> None:
     assert max(len(cell.source.splitlines()) for cell in cells) < 15
 
 
-def test_capacity_planning_is_reproducible(script: ModuleType, tmp_path: Path) -> None:
-    committed = script.read_committed(PLANNING)
-    assert script.diff_notebooks(committed, script.run(PLANNING, tmp_path)) == []
+@pytest.fixture(scope="module")
+def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return init_project(tmp_path_factory.mktemp("project"), "hardened").directory
 
 
-def test_model_validation_is_reproducible(script: ModuleType, tmp_path: Path) -> None:
-    """The notebook runs a real etcd and reports pass/fail checks that do not depend on the host."""
-    committed = script.read_committed(VALIDATION)
-    current = script.run(VALIDATION, tmp_path)
-    assert script.diff_notebooks(committed, current) == []
-    assert collect_outputs(current)[-1].data["text/html"].count(">True<") == 5
+def test_outputs_are_those_of_a_new_project_whose_spec_stays_unchanged(
+    script: ModuleType, project: Path
+) -> None:
+    executed = script.run_deterministic_cells(NAMES, project / "notebooks")
+    problems = [
+        f"{name}: {problem}"
+        for name in NAMES
+        for problem in script.diff_notebooks(script.read_committed(name), executed[name])
+    ]
+    assert problems == []
+    assert (project / "cluster.yaml").read_text() == script.SPEC.read_text()
 
 
-def test_example_post_mortem_is_reproducible(script: ModuleType, tmp_path: Path) -> None:
-    committed = script.read_committed(POST_MORTEM)
-    assert script.diff_notebooks(committed, script.run(POST_MORTEM, tmp_path)) == []
+def test_the_appendix_measures_a_real_etcd(project: Path) -> None:
+    """Its checks do not depend on the host."""
+    first, *_, last = read_code(project, "appendix")
+    measure = f"import asyncio; result = asyncio.run({last.removeprefix('await ')})"
+    assert run_code(project, [first, measure])["result"]._repr_html_().count(">True<") == 5
+
+
+def test_post_mortem_reads_the_example_before_any_drill(project: Path) -> None:
+    incident = run_code(project, read_code(project, "07"))["incident"]
+    assert "ethereum-0-0" in incident.causes().loc[1, "cause"]
 
 
 def select_offline_cells(script: ModuleType, notebook: Any) -> Any:
@@ -184,42 +203,36 @@ def select_offline_cells(script: ModuleType, notebook: Any) -> Any:
     return notebook
 
 
-@pytest.mark.parametrize("name", [BRING_UP, DAY_TWO])
-def test_offline_cells_are_reproducible(script: ModuleType, tmp_path: Path, name: str) -> None:
-    current = script.execute(select_offline_cells(script, script.from_source(name)), tmp_path)
-    committed = select_offline_cells(script, script.read_committed(name))
-    assert script.diff_notebooks(committed, script.strip_transient_output(current)) == []
+@pytest.mark.parametrize("name", NAMES)
+def test_code_is_straight_and_never_saves_the_spec(script: ModuleType, name: str) -> None:
+    code = ast.parse((script.SOURCE / f"{name}.py").read_text())
+    branches = (ast.If, ast.IfExp, ast.BoolOp, ast.Match, ast.Try, ast.While, ast.FunctionDef)
+    assert [node for node in ast.walk(code) if isinstance(node, branches) or getattr(node, "ifs", ())] == []
+    assert re.findall(r"(?:from|import) meshlab.*", ast.unparse(code)) == ["import meshlab"]
+    assert ".save(" not in ast.unparse(code)
 
 
-def test_starter_project_has_no_chain_so_it_reboots_and_drills_the_control_plane(
-    script: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    project = init_project(tmp_path)
-    monkeypatch.chdir(tmp_path / "notebooks")
-    variables: dict[str, Any] = {}
-    for name in (BRING_UP, DAY_TWO):
-        for cell in select_offline_cells(script, nbformat.read(f"{name}.ipynb", as_version=4)).cells:
-            if cell.cell_type == "code":
-                exec(cell.source, variables)
-        assert variables["cluster"].name == project.topology.name
-    assert (variables["chain"], variables["operation"]) == (None, "reboot")
-    assert variables["victim"] in variables["control_plane"]
+@pytest.mark.parametrize("name", STORY)
+def test_first_cell_opens_the_project_and_shows_a_result(script: ModuleType, name: str) -> None:
+    introduction, first = script.from_source(name).cells[:2]
+    assert len(introduction.source.split()) < 60
+    assert "meshlab.load()" in first.source and ends_with_expression(first.source)
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_notebook_is_parameterised_and_generic(script: ModuleType, name: str) -> None:
-    cells = script.from_source(name).cells
-    code = "\n".join(cell.source for cell in cells if cell.cell_type == "code")
-    assert sum("parameters" in cell.metadata.get("tags", []) for cell in cells) == 1
-    assert re.findall(r"(?:from|import) meshlab.*", code) == ["import meshlab"]
-    assert not re.search(r"master-\d|worker-\d|us-east|dc-1", code)
+def test_links_open_in_a_project(project: Path, name: str) -> None:
+    folder = project / "notebooks"
+    links = re.findall(r"\]\(([^)#]+)", (folder / f"{name}.ipynb").read_text())
+    assert [link for link in links if not (folder / link).is_file()] == []
 
 
-def test_post_mortem_has_at_most_five_parameters_and_no_drill(script: ModuleType) -> None:
-    cells = script.from_source(POST_MORTEM).cells
-    (parameters,) = (cell for cell in cells if "parameters" in cell.metadata.get("tags", []))
-    assert len(parameters.source.splitlines()) <= 5
-    assert not any(".emulate(" in cell.source for cell in cells)
+@pytest.mark.parametrize("name", NAMES)
+def test_template_is_parsed_as_jupytext_does(script: ModuleType, name: str) -> None:
+    text = (script.SOURCE / f"{name}.py").read_text()
+    cells = jupytext.reads(text, fmt="py:percent").cells
+    assert list(parse_template(text)) == [
+        (cell.cell_type, cell.source, cell.metadata.get("tags", [])) for cell in cells
+    ]
 
 
 def test_changed_output_is_reported(script: ModuleType) -> None:

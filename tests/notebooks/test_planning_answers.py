@@ -1,14 +1,15 @@
-"""The answers of notebook 01 on `hardened` agree with arithmetic and with a plain sampler."""
+"""The answers of notebook 04 in the example project agree with arithmetic and with a plain sampler."""
 
 from __future__ import annotations
 
 import math
 from datetime import timedelta
-from types import ModuleType
 from typing import Any
 
 import pytest
+from notebook_code import read_code, run_code
 
+from meshlab.api.scaffold import init_project
 from meshlab.model.chains.recovery import estimate_recovery
 from support.missed_months import get_missed_share, sample_chain
 
@@ -18,23 +19,12 @@ DELIVERY_DAYS = 42
 YEARS = 20_000
 
 
-def run_questions(script: ModuleType, **parameters: object) -> dict[str, Any]:
-    """Run the cells before the editor, and return their variables."""
-    variables: dict[str, Any] = {}
-    for cell in script.from_source("01-capacity-planning").cells:
-        if cell.cell_type != "code":
-            continue
-        if ".widget(" in cell.source:
-            break
-        exec(cell.source, variables)
-        if "parameters" in cell.metadata.get("tags", ()):
-            variables.update(parameters)
-    return variables
-
-
 @pytest.fixture(scope="module")
-def answers(script: ModuleType) -> dict[str, Any]:
-    return run_questions(script)
+def answers(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
+    """The notebook's variables, without the report and the forecast."""
+    project = init_project(tmp_path_factory.mktemp("project"), "hardened").directory
+    cells = [cell for cell in read_code(project, "04") if "report" not in cell and "fullest" not in cell]
+    return run_code(project, cells)
 
 
 def assert_matches_sampler(probability: float, cluster: Any, chain: str, objective: float) -> None:
@@ -78,15 +68,10 @@ def test_four_nines_need_the_second_site_at_the_price_of_its_uplinks(answers: di
     chances = promises["monthly_miss_probability"]
     for label, design in answers["designs"].items():
         assert_matches_sampler(chances[label], design, "solana", 0.9999)
-    assert chances["second site"] < 0.1 * chances["one more replica"]
-    assert "error" not in set(answers["designs"]["second site"].review().to_frame()["severity"])
+    assert chances["in a new site"] < 0.1 * chances["one more replica"]
+    assert "error" not in set(answers["designs"]["in a new site"].review().to_frame()["severity"])
     bill = answers["cluster"].cost().to_frame()["usd_per_month"]
     uplinks_usd = bill[bill.index.str.startswith("uplink")].sum()
     # The median of a sum is near the sum of the medians.
-    assert promises.loc["second site", "extra_usd_per_month"] == pytest.approx(uplinks_usd, rel=0.05)
-
-
-def test_the_questions_run_on_a_cluster_without_chains(script: ModuleType) -> None:
-    answers = run_questions(script, SPEC="starter")
-    assert list(answers["designs"]) == ["today"] and answers["sizing"].fixed is not None
-    assert all("<table" in answers[name]._repr_html_() for name in ("sizing", "promise", "comparison"))
+    extra_usd = promises["extra_usd_per_month"]
+    assert extra_usd["in a new site"] - extra_usd["one more replica"] == pytest.approx(uplinks_usd, rel=0.05)

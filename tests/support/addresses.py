@@ -1,6 +1,6 @@
 """Reserve address ranges per test process, so that parallel tests never share a loopback address.
 
-Only the notebooks' cluster, which a single test file starts, uses the reference spec's addresses.
+Only the notebooks' cluster, which a single test file starts, uses a bundled spec's addresses.
 """
 
 from __future__ import annotations

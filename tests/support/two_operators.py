@@ -15,10 +15,11 @@ from pathlib import Path
 import pytest
 
 from support import needs
+from support.notebook_edits import bind_notebook
 from support.s3_server import make_environment
 
 ROOT = Path(__file__).parents[2]
-NOTEBOOK = "02-guided-bring-up.ipynb"
+NOTEBOOK = "05-bring-it-up.ipynb"
 
 
 def install_wheel(folder):
@@ -70,7 +71,7 @@ class Laptop:
 
     @contextmanager
     def open_panel(self, kubeconfig=None, browser=None):
-        """Run notebook 02 and yield its panel. Afterwards, kill the kernel and the runner."""
+        """Run notebook 05 and yield its panel. Afterwards, kill the kernel and the runner."""
         with pytest.MonkeyPatch.context() as patch:
             patch.syspath_prepend(ROOT / "tests/notebooks")
             import notebook_lab as lab
@@ -79,8 +80,7 @@ class Laptop:
         if not lab.find_chromium():
             needs.skip("Chromium")
         notebook = self.home / "notebooks" / NOTEBOOK
-        text = notebook.read_text().replace("TARGET = None", "TARGET = '../team.json'")
-        notebook.write_text(text.replace("KUBECONFIG = None", f"KUBECONFIG = {kubeconfig!r}"))
+        bind_notebook(notebook, "../team.json", kubeconfig)
         server = lab.JupyterLabServer(
             notebook.parent, self.home / "jupyter", self.environment, str(self.python)
         )

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
@@ -12,12 +11,14 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
+from meshlab.api.example_spec import EXAMPLE_NAME, add_example_inputs
+from meshlab.api.notebook_templates import render_notebooks
 from meshlab.importers import detect_format, import_design
 from meshlab.importers.condensed import assumed_fields, dump_condensed_spec
 from meshlab.importers.format_hints import is_spec
 from meshlab.model.environment.extras import find_remote_url
-from meshlab.model.environment.package_data import bundled_path
-from meshlab.model.errors import InputError, MeshlabError
+from meshlab.model.environment.manual import read_manual
+from meshlab.model.errors import InputError
 from meshlab.model.parsing import JSON_LIMITS, read_text
 from meshlab.model.snapshot.files import is_snapshot_source
 from meshlab.model.spec import data_file, parse, spec_file
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
 SPEC_FILE = "cluster.yaml"
 SNAPSHOT_FILE = "snapshot.zip"
 WORKFLOW_FILE = ".github/workflows/meshlab.yml"
+_USAGE_KEY = "\n# Files with the usage over time, from which growth is forecast.\nusage: [{file}]\n"
 _SCENARIO_NOTE = "# Targets that start with $ are selected by role. Names from cluster.yaml work too.\n"
 
 
@@ -53,15 +55,16 @@ class Project:
 
 
 def init_project(directory: str | Path, *sources: str | Path) -> Project:
-    """Write ``cluster.yaml``, ``scenarios/``, ``notebooks/`` and a GitHub workflow, keeping any file that exists.
+    """Write ``cluster.yaml``, ``scenarios/``, ``notebooks/``, ``docs/`` and a GitHub workflow, keeping existing files.
 
     Parameters
     ----------
     directory
         The project folder; created if necessary.
     sources
-        Design files to import, or one spec (a file or a bundled name) to copy unchanged. Without any, the folder's
-        own ``cluster.yaml`` is used, or else the starter spec. The starter comes with ``sample-usage.csv``.
+        Design files to import, or one spec (a file or a bundled name) to copy. Without any, the folder's
+        own ``cluster.yaml`` is used, or else the starter spec. The starter comes with ``sample-usage.csv``, and
+        ``hardened`` with example request rates.
 
     Raises
     ------
@@ -79,13 +82,12 @@ def init_project(directory: str | Path, *sources: str | Path) -> Project:
     """
     folder = Path(directory).expanduser()
     text, topology = _choose_spec(folder / SPEC_FILE, sources)
-    snapshot_paths = [os.path.relpath(source, folder) for source in sources if is_snapshot_source(source)]
-    files = {SPEC_FILE: text}
-    inputs = {"LOGS": snapshot_paths[0]} if snapshot_paths else {}
-    if text == read_text(data_file("starter.yaml")):
+    files: dict[str, str | bytes] = {SPEC_FILE: text}
+    if any(SAMPLE_USAGE_FILE in entry.files for entry in topology.tables.usage):
         files[SAMPLE_USAGE_FILE] = format_sample_usage(today())
-        inputs["USAGE"] = SAMPLE_USAGE_FILE
-    return _create_project(folder, topology, files, inputs)
+    files |= _read_named_inputs(topology)
+    snapshot_paths = (os.path.relpath(source, folder) for source in sources if is_snapshot_source(source))
+    return _create_project(folder, topology, files, next(snapshot_paths, None))
 
 
 def init_from_cluster(directory: str | Path, discover: Callable[[], DiscoveredCluster]) -> Project:
@@ -105,14 +107,13 @@ def init_from_cluster(directory: str | Path, discover: Callable[[], DiscoveredCl
             raise _file_exists_error(folder / name)
     discovered = discover()
     text = dump_condensed_spec(discovered.topology, f"the running cluster {discovered.topology.name}")
-    files: dict[str, str | bytes] = {SPEC_FILE: text}
-    inputs = {"LOGS": SNAPSHOT_FILE}
+    topology = parse(text, SPEC_FILE)
     with TemporaryDirectory() as temporary_dir:
         save_snapshot(discovered.snapshot, Path(temporary_dir, SNAPSHOT_FILE))
         if save_usage(discovered.usage, temporary_dir):
-            inputs["USAGE"] = USAGE_FILE
-        files |= {name: Path(temporary_dir, name).read_bytes() for name in inputs.values()}
-    return _create_project(folder, parse(text, SPEC_FILE), files, inputs)
+            text += _USAGE_KEY.format(file=USAGE_FILE)
+        saved = {file.name: file.read_bytes() for file in sorted(Path(temporary_dir).iterdir())}
+    return _create_project(folder, topology, {SPEC_FILE: text, **saved})
 
 
 def _file_exists_error(file: Path) -> InputError:
@@ -121,16 +122,17 @@ def _file_exists_error(file: Path) -> InputError:
 
 
 def _create_project(
-    folder: Path, topology: Topology, project_files: Mapping[str, str | bytes], inputs: Mapping[str, str]
+    folder: Path, topology: Topology, project_files: Mapping[str, str | bytes], evidence: str | None = None
 ) -> Project:
-    """Write the project. `inputs` maps notebook parameters to paths relative to the folder."""
+    """Write the project. `evidence` is the snapshot that the spec was imported from, relative to the folder."""
     skipped_scenarios = inapplicable_scenarios(topology)
     files = dict(project_files)
     for name, file in bundled_files().items():
         if name not in skipped_scenarios:
             files[f"scenarios/{file.name}"] = file.read_text(encoding="utf-8") + _SCENARIO_NOTE
-    for file in _list_bundled_notebooks():
-        files[f"notebooks/{file.name}"] = _adapt_notebook(file, {"SPEC": SPEC_FILE, **inputs})
+    for name, text in render_notebooks(topology, evidence).items():
+        files[f"notebooks/{name}"] = text
+    files |= read_manual()
     files[WORKFLOW_FILE] = _render_workflow(folder)
     existing_files = tuple(name for name in files if os.path.lexists(folder / name))
     new_files = tuple(name for name in files if name not in existing_files)
@@ -155,16 +157,18 @@ def _render_workflow(folder: Path) -> str:
 
 def _choose_spec(destination: Path, sources: Sequence[str | Path]) -> tuple[str, Topology]:
     existing_text = read_text(destination) if os.path.lexists(destination) else None
-    if sources:
-        text, topology = _read_sources(sources, destination)
-        if existing_text not in (None, text):
+    if sources or existing_text is None:
+        text, topology = _read_sources(sources or [data_file("starter.yaml")], destination)
+        with_inputs = _add_project_inputs(text)
+        if existing_text == text:
+            return text, topology
+        if existing_text not in (None, with_inputs):
             raise _file_exists_error(destination)
-        return text, topology
-    if existing_text is not None and (notation := detect_format(destination)):
+        return with_inputs, topology if with_inputs == text else parse(with_inputs, str(destination))
+    if notation := detect_format(destination):
         hint = f"import it into a new folder: meshlab init DIR --from {destination}"
         raise InputError.single(destination, f"is {notation}, not a meshlab spec", hint)
-    text = read_text(data_file("starter.yaml")) if existing_text is None else existing_text
-    return text, parse(text, str(destination))
+    return existing_text, parse(existing_text, str(destination))
 
 
 def _read_sources(sources: Sequence[str | Path], destination: Path) -> tuple[str, Topology]:
@@ -183,33 +187,27 @@ def _read_sources(sources: Sequence[str | Path], destination: Path) -> tuple[str
     return text, parse(text, SPEC_FILE)
 
 
-def _list_bundled_notebooks() -> list[Path]:
-    folder = bundled_path("notebooks")
-    notebooks = sorted(folder.glob("[0-9][0-9]-*.ipynb")) if folder else []
-    if not notebooks:
-        raise MeshlabError("this installation of meshlab has no notebooks; reinstall it")
-    return notebooks
+def _add_project_inputs(text: str) -> str:
+    """Return a bundled example with the inputs that the notebooks need, and any other spec unchanged."""
+    if text == read_text(data_file("starter.yaml")):
+        return text + _USAGE_KEY.format(file=SAMPLE_USAGE_FILE)
+    if text == read_text(data_file(f"{EXAMPLE_NAME}.yaml")):
+        return add_example_inputs(text)
+    return text
 
 
-def _adapt_notebook(file: Path, inputs: Mapping[str, str]) -> str:
-    """Return a notebook that loads the project's spec, without the outputs of the reference cluster."""
-    notebook = json.loads(file.read_text(encoding="utf-8"))
-    notebook["metadata"].pop("widgets", None)
-    for cell in notebook["cells"]:
-        if cell["cell_type"] == "code":
-            cell.update(outputs=[], execution_count=None)
-        if "parameters" in cell["metadata"].get("tags", ()):
-            cell["source"] = [_substitute_input(line, inputs) for line in cell["source"]]
-    return json.dumps(notebook, indent=1, ensure_ascii=False) + "\n"
-
-
-def _substitute_input(line: str, inputs: Mapping[str, str]) -> str:
-    """Replace the default in a line such as ``SPEC = None  # comment``."""
-    assignment = re.match(r"(\w+) = None\b", line)
-    if assignment is None or assignment[1] not in inputs:
-        return line
-    path = json.dumps(f"../{inputs[assignment[1]]}", ensure_ascii=False)
-    return f"{assignment[1]} = {path}{line[assignment.end() :]}"
+def _read_named_inputs(topology: Topology) -> dict[str, bytes]:
+    """Return the tables and measurements that a spec names inside its own folder, which a copy of it needs too."""
+    tables = topology.tables
+    names = [name for entry in tables.usage for name in entry.files]
+    for table in (tables.prices, tables.growth, tables.requirements, tables.forks):
+        names += [table] if isinstance(table, str) else [item for item in table if isinstance(item, str)]
+    folder = Path(topology.origin).parent
+    inside = (name for name in names if not Path(name).is_absolute() and ".." not in Path(name).parts)
+    try:
+        return {name: (folder / name).read_bytes() for name in inside if (folder / name).is_file()}
+    except OSError as error:
+        raise InputError.single(error.filename, f"cannot be read: {error.strerror}") from None
 
 
 def _write_all(files: Mapping[Path, str | bytes]) -> None:

@@ -175,6 +175,8 @@ def _suggest_next_commands(project: Project) -> list[str]:
 def _summarize_files(names: Sequence[str]) -> str:
     counts = Counter(name.removeprefix(".github/").partition("/")[0] for name in names)
     return ", ".join(
-        top_level_name if top_level_name in names else format_count(count, top_level_name.removesuffix("s"))
-        for top_level_name, count in counts.items()
+        name
+        if name in names
+        else format_count(count, "manual page" if name == "docs" else name.removesuffix("s"))
+        for name, count in counts.items()
     )

@@ -181,7 +181,7 @@ def command_results(
 
 
 def test_wheel_contains_data_and_notebooks(unpacked_wheel: Path) -> None:
-    files = [*(ROOT / "data").rglob("*.*"), *(ROOT / "notebooks").glob("[0-9]*.ipynb")]
+    files = [*(ROOT / "data").rglob("*.*"), *(ROOT / "notebooks").glob("source/*.py")]
     assert [
         file for file in files if not (unpacked_wheel / "meshlab" / file.relative_to(ROOT)).exists()
     ] == []

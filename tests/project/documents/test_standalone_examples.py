@@ -54,7 +54,7 @@ def test_installation_and_first_project(tmp_path):
     os.chdir(project)
     port = free_port()
     options = ["--no-browser", "--allow-root", f"--port={port}", "--IdentityProvider.token=example"]
-    notebook = f"http://127.0.0.1:{port}/api/contents/notebooks/01-capacity-planning.ipynb?token=example"
+    notebook = f"http://127.0.0.1:{port}/api/contents/notebooks/01-describe-your-cluster.ipynb?token=example"
     with running(programs / lab[0], *lab[1:], *options):
         until(lambda: responds(notebook), "JupyterLab to serve the first notebook", pause_s=0.5)
 

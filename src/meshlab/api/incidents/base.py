@@ -42,6 +42,7 @@ class AnalysedIncident(Corrections, Result):
         self._seed = seed
         self._edits = edits
         self._temporary_dir = scratch
+        self._source_note = ""  # which evidence was read, if the user named none
         self._parent: AnalysedIncident | None = None
         self._simulations: dict[int | None, CauseSimulation | NotSimulated] = {}  # by episode index
 
@@ -87,6 +88,7 @@ class AnalysedIncident(Corrections, Result):
 
     def _copy(self, summary: Mapping[str, Any], edits: Edits) -> Self:
         incident = type(self)(self._stored_incident, summary, self._temporary_dir, self._seed, edits)
+        incident._source_note = self._source_note
         incident._parent = self  # The temporary folder is deleted with the first incident.
         return incident
 

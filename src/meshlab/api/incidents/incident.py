@@ -501,13 +501,18 @@ class Incident(AnalysedIncident):
             report.topology, report.observed, report.predicted, note=report.facts.replay_check.describe()
         )
 
+    def __repr__(self) -> str:
+        return "\n".join(filter(None, [self._source_note, super().__repr__()]))
+
     def _repr_html_(self) -> str:
+        from meshlab.reporting.html import render_message
         from meshlab.views.diagnosis import render_diagnosis
         from meshlab.views.tables import Prose
 
+        source = f"<p>{render_message(self._source_note)}</p>" if self._source_note else ""
         if self.recorded or not self._anything_parsed:
-            return super()._repr_html_()
-        return render_diagnosis(self._summary) + Prose(list(self.notes))._repr_html_()
+            return source + super()._repr_html_()
+        return source + render_diagnosis(self._summary) + Prose(list(self.notes))._repr_html_()
 
     def _display_frame(self) -> pd.DataFrame:
         causes = self.causes()

@@ -21,6 +21,7 @@ from meshlab.api.incidents.inputs import (
     parse_timestamp,
     resolve_source_paths,
 )
+from meshlab.api.incidents.project_evidence import find_project_evidence
 from meshlab.incident.edits.storage import load_edits
 from meshlab.incident.graph.alerts import read_alert
 from meshlab.incident.loading import open_incident
@@ -43,7 +44,7 @@ _ARGUMENT_BY_OPTION = {
 
 @explain_call_errors
 def load_incident(
-    source: PathArgument | Iterable[PathArgument] | Snapshot,
+    source: PathArgument | Iterable[PathArgument] | Snapshot | None = None,
     cluster: Topology | PathArgument | None = None,
     *,
     at: TimeArgument = None,
@@ -69,6 +70,8 @@ def load_incident(
         a folder written by ``meshlab observe``, ``meshlab incident ingest`` or `store`; or a bundled synthetic
         example: ``"slow-disk"``, or ``"lost-replica"``, whose cluster is ``"hardened"``. If only the subfolders tell
         which machine wrote a file, pass their parent folder.
+        By default, the newest evidence in the project of `cluster`: an incident folder up to two levels down,
+        ``logs/`` or ``snapshot.zip``. If there is none, a synthetic example. The display says which.
     cluster
         The cluster that wrote the logs, or the path of its spec. By default it is derived from the evidence.
         An incident folder remembers its cluster.
@@ -108,10 +111,16 @@ def load_incident(
     'cp-1'
     >>> warnings = incident.logs(program="etcd", level="warning")
     """
-    paths = [] if isinstance(source, Snapshot) else resolve_source_paths(source)
     seed = check_integer("seed", seed, 0)
     if cluster is not None and not isinstance(cluster, Topology):
         cluster = load(Path(cluster).expanduser())
+    source_note = ""
+    if source is None:
+        if cluster is None:
+            hint = "pass the path of the logs, or cluster=meshlab.load() for the project's evidence"
+            raise InputError.single("source", "is missing", hint)
+        source, cluster, source_note = find_project_evidence(cluster)
+    paths = [] if isinstance(source, Snapshot) else resolve_source_paths(source)
     options: dict[str, Any] = {
         "topology": cluster,
         "period": None if since is None and until is None else parse_time_range(since, until),
@@ -146,5 +155,6 @@ def load_incident(
             ) from None
         assert stored_incident.folder is not None
         incident = Incident(stored_incident, summary, temporary_dir, seed, load_edits(stored_incident.folder))
+        incident._source_note = source_note
         weakref.finalize(incident, cleanup.pop_all().close)
     return incident

@@ -1,28 +1,9 @@
-# ---
-# jupyter:
-#   jupytext:
-#     text_representation:
-#       extension: .py
-#       format_name: percent
-#   kernelspec:
-#     display_name: Python 3 (ipykernel)
-#     language: python
-#     name: python3
-# ---
-
 # %% [markdown]
 # # How accurate is the simulator?
 #
 # Faults were injected into real etcd, OpenBao, WireGuard and kube-apiserver processes on one machine, and the recovery
 # was timed. The simulator was given the same configuration and faults. Its only measured inputs, such as fsync and
-# round-trip times, were taken beforehand. This notebook is an appendix to the other four, and does not depend on
-# your spec.
-
-# %% tags=["parameters"]
-EXPERIMENT = "vault-3-kill-leadership-delay0"  # shown first in the panel; see accuracy.experiments
-
-# %% [markdown]
-# ## Accuracy targets
+# round-trip times, were taken beforehand. This appendix does not depend on your spec.
 #
 # *KS* is the largest distance between the measured and simulated cumulative distributions: 0 if they are equal, 1 if
 # they do not overlap.
@@ -77,33 +58,7 @@ accuracy.plot(experiment="etcd-3-commit-16-100-1000-delay0", quantity="latency_m
 # The curve is simulated when you choose an experiment.
 
 # %%
-accuracy.widget(EXPERIMENT)
-
-# %% [markdown]
-# ## Check the model with networkx
-#
-# A cluster is a graph, so you can check its structure yourself. Which links limit the traffic between the starter's
-# control plane and its workers?
-
-# %%
-import networkx as nx
-from IPython.display import HTML
-
-cluster = meshlab.starter()
-physical = cluster.to_networkx("physical")
-bandwidth, sides = nx.minimum_cut(physical, cluster.control_plane[0].name, cluster.workers[0].name)
-links = [link for _, _, link in nx.edge_boundary(physical, *sides, data="link")]
-HTML(f"The minimum cut is {bandwidth / 1e9:g} Gbps: {', '.join(links)}")
-
-# %% [markdown]
-# What depends on the database? The graph's answer should match the services that `fail` reports as down.
-
-# %%
-clients = nx.ancestors(cluster.to_networkx("dependencies"), "db")
-HTML(f"These depend on db: {', '.join(sorted(clients))}")
-
-# %%
-cluster.fail("db")
+accuracy.widget("vault-3-kill-leadership-delay0")
 
 # %% [markdown]
 # ## Measure on this machine
@@ -116,4 +71,4 @@ await accuracy.measure()
 # %% [markdown]
 # For a longer series, run `meshlab validate etcd --repeats 200` (also `vault`, `api` and `mesh`).
 #
-# Next: [capacity planning](01-capacity-planning.ipynb).
+# Back to [simulating failures](03-simulate-failures.ipynb).

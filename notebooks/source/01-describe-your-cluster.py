@@ -1,0 +1,86 @@
+# %% [markdown]
+# # What does my cluster consist of?
+#
+# `cluster.yaml` describes the cluster `hardened`. Every notebook and command reads this file. Running all cells
+# never changes it.
+
+# %%
+import meshlab
+
+cluster = meshlab.load()
+cluster
+
+# %% [markdown] tags=["if-chains"]
+# ## What do the chains need?
+#
+# The load after a loss is the peak request rate, as a share of what the other replicas can serve. It follows from
+# `requests-per-second` and `max-requests-per-second` in the spec.
+# [Measure both](../docs/chains.md#request-capacity), and replace any value that is marked as an example.
+
+# %% tags=["if-chains"]
+cluster.chains()
+
+# %% [markdown]
+# ## Does the design have known flaws?
+
+# %%
+cluster.review()
+
+# %% [markdown]
+# ## Edit it in the diagram
+#
+# The editor compares each edit with the saved design. **Save** shows the difference before it writes `cluster.yaml`.
+# After saving, run `meshlab.load()` again in each open notebook.
+
+# %%
+editor = cluster.widget("../out")
+editor
+
+# %% [markdown]
+# ## Edit it in Python
+#
+# Each edit returns a new cluster. The keywords are the keys of the spec; `help(cluster.update)` describes them.
+
+# %%
+draft = cluster.update(cluster.workers[-1], memory="1TiB")
+draft.machines
+
+# %% [markdown]
+# `draft.save()` writes the edit to `cluster.yaml`. Add your
+# [measurements and prices](../docs/capacity-planning.md) in the same way:
+#
+# ```python
+# meshlab.load().with_inputs(usage="../usage.csv", prices="../prices.csv").save()
+# ```
+
+# %% [markdown] tags=["if-example"]
+# ## Your turn: describe your own cluster
+#
+# These cells turn the bundled design into two rented racks in Europe, with Tron and Ethereum's test network, Hoodi.
+# First choose the region and the sites:
+
+# %% tags=["if-example"]
+mine = meshlab.load("hardened").remove("solana", "ethereum", "worker-1", "worker-4", "worker-5")
+mine = mine.update("us-east-1", region="eu-central-1")
+mine = mine.update("dc-1", name="fra", monthly_cost=400)
+mine = mine.add_site("ams", like="fra", network="10.43.0.0/24", monthly_cost=400, uplinks=["1Gbps"])
+
+# %% [markdown] tags=["if-example"]
+# Then place the servers and the chains:
+
+# %% tags=["if-example"]
+mine = mine.update("worker-2", name="eth-fra").add_machine("eth-ams", like="eth-fra", site="ams")
+mine = mine.update("worker-3", name="tron-fra").update("worker-6", name="tron-ams", site="ams")
+mine = mine.add_workload(
+    "hoodi", role="ethereum", chain_network="hoodi", storage="600GB", machines=["eth-fra", "eth-ams"]
+)
+mine
+
+# %% tags=["if-example"]
+mine.cost()
+
+# %% [markdown] tags=["if-example"]
+# Change the cells until they describe your cluster. `mine.save("../cluster.yaml")` then **replaces** your spec.
+
+# %% [markdown]
+# Next: [explore the graph](02-explore-the-graph.ipynb).
