@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Iterable, Sequence
-from inspect import Parameter, cleandoc, signature
-from textwrap import fill
-from typing import TYPE_CHECKING, Any, TypeVar
+from inspect import Parameter, cleandoc, get_annotations, signature
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 if TYPE_CHECKING:
     from pydantic import BaseModel
 
 Function = TypeVar("Function", bound=Callable[..., Any])
+_KIND_TITLES = {
+    "component": "any component",
+    "application": "any workload",
+    "workload": "Vault and the chains",
+    "control plane": "the settings",
+    "": "the cluster itself",
+}
 
 
 class _Omitted:
@@ -53,8 +60,15 @@ def accepts_spec_keys(*models: type[BaseModel], omit: Collection[str] = ()) -> C
 
 
 def _describe_keys(keys: Sequence[str], models: Sequence[type[BaseModel]]) -> str:
-    if len(models) > 1:
-        return (
-            f"{fill(', '.join(keys), 100)}\n    The spec reference lists the keys of each kind of component."
-        )
-    return "\n".join(f"{key}\n    {models[0].model_fields[key].description}" for key in keys)
+    if len(models) == 1:
+        return "\n".join(f"{key}\n    {models[0].model_fields[key].description}" for key in keys)
+    # A key is described once, under the class that declares it.
+    owners = dict.fromkeys(owner for model in models for owner in reversed(model.__mro__))
+    lines = []
+    for owner in owners:
+        if own_keys := [key for key in get_annotations(owner) if key in keys]:
+            kind = re.sub(r"(?<=.)(?=[A-Z])", " ", owner.__name__.removesuffix("Spec")).lower()
+            lines.append(f"Keys of {_KIND_TITLES.get(kind, f'the {kind}')}")
+            fields = cast("type[BaseModel]", owner).model_fields
+            lines += [f"    {key}: {fields[key].description}" for key in own_keys]
+    return "\n".join(lines)

@@ -171,13 +171,32 @@ def test_capacity_widget_keeps_its_inputs_and_saves_extra_workers() -> None:
 def test_save_asks_before_replacing_a_file(tmp_path: Path) -> None:
     spec = make_shop().save(tmp_path / "lab.yaml")
     editor = open_editor(meshlab.load(spec))
-    assert editor.file == tmp_path / "lab-edited.yaml"
-    editor._form.copy_button.click()
-    editor._file_input.value = str(spec)
+    assert editor.file == spec
+    for count in (3, 4):
+        editor._form.copy_button.click()
+        editor._save_button.click()
+        assert f"worker-{count + 1}" in editor._message.value and len(meshlab.load(spec).workers) == count
+        editor._save_button.click()
+        assert len(meshlab.load(spec).workers) == count + 1
+
+
+def test_an_edit_or_an_outside_change_cancels_the_confirmation() -> None:
+    spec = make_shop().save("lab.yaml")
+    editor = open_editor(meshlab.load(spec))
+    for _ in range(2):
+        editor._form.copy_button.click()
+        editor._save_button.click()
+    spec.write_text(spec.read_text() + "# mine\n")
     editor._save_button.click()
-    assert len(meshlab.load(spec).workers) == 3
+    assert 'role="alert"' in editor._message.value and len(meshlab.load(spec).workers) == 3
+
+
+def test_the_difference_hides_patches_and_arguments() -> None:
+    editor = open_editor(meshlab.load(meshlab.reference().save("cluster.yaml")))
+    edited = editor.cluster.update("worker-1", patches=[{"machine": {"env": {"A": "hunter2"}}}])
+    editor.edit(edited.update("ethereum", args={"--ethstats": "hunter2"}))
     editor._save_button.click()
-    assert len(meshlab.load(spec).workers) == 4
+    assert "--ethstats" in editor._message.value and "hunter2" not in editor._message.value
 
 
 @pytest.mark.parametrize("file", ["", ".", "missing/lab.yaml", "x" * 5000, "a\0b"], ids=range(5))

@@ -136,19 +136,29 @@ class Design(Topology):
         return self._with_topology(edits.add_machine(self.topology, name, template, fields))
 
     @accepts_spec_keys(schema.SiteSpec)
-    def add_site(self, name: str, *, like: str | Component | None = None, **fields: Any) -> Self:
-        """Return the cluster with one more site. Link it to the other sites before adding machines to it.
+    def add_site(
+        self,
+        name: str,
+        *,
+        like: str | Component | None = None,
+        latency: arguments.Duration | None = None,
+        **fields: Any,
+    ) -> Self:
+        """Return the cluster with one more site. Machines need its links: see `like`, `latency` and `add_link`.
 
         Parameters
         ----------
         name
             Name of the new site.
         like
-            A site without zones to copy: its failure rates, uplinks and links, but not its machines, network or
+            A site without zones to copy: its rent, failure rates, uplinks and links, but not its machines, network or
             firewall rules. The link between the two is a copy of its first link to another site.
+        latency
+            The median delay to each other site, one way. Without `like`, the links' failure rates are assumed.
         **fields
             Spec keys: ``place`` (``"datacentre"``, ``"aws-region"`` or ``"cloud"``), ``region``, ``network``
-            (CIDR), ``zones`` (names or dicts), ``fails="0.3/y"``, ``repair="2h"``.
+            (CIDR), ``zones`` (names or dicts), ``fails="0.3/y"``, ``repair="2h"``, ``monthly_cost=400`` (rent),
+            ``uplinks=["1Gbps", "1Gbps"]`` (bandwidths or dicts).
 
         Raises
         ------
@@ -162,10 +172,10 @@ class Design(Topology):
         3
         """
         if like:
-            return self._with_topology(edits.copy_site(self.topology, name, arguments.get_name(like), fields))
-        return self._with_topology(
-            edits.add(self.topology, "sites", {"name": name, **fields}, None, f"add_site({name!r})")
-        )
+            return self._with_topology(
+                edits.copy_site(self.topology, name, arguments.get_name(like), fields, latency)
+            )
+        return self._with_topology(edits.add_site(self.topology, name, fields, latency))
 
     @accepts_spec_keys(schema.LinkSpec, omit=("between",))
     def add_link(self, a: str | Component, b: str | Component, **fields: Any) -> Self:
@@ -216,7 +226,8 @@ class Design(Topology):
             A workload to copy.
         **fields
             Spec keys: ``role`` (``"vault"``, ``"solana"``, ``"ethereum"`` or ``"tron"``), ``cores``,
-            ``memory="48GiB"``, ``storage="2TiB"``, ``replicas``, ``node_selector``, ``needs``. Without a role it is an
+            ``memory="48GiB"``, ``storage="2TiB"``, ``chain_network="hoodi"``, ``extra_volumes``, ``image``,
+            ``replicas``, ``node_selector``, ``needs``. Without a role it is an
             application, which every analysis covers but `plan` does not deploy. With ``starts="12mo"`` or a date,
             capacity plans count it from then.
 
@@ -319,6 +330,8 @@ class Design(Topology):
             cores and memory. A workload's ``machines`` also set its replicas and Raft voters. A machine's
             ``role`` also changes its etcd, service, group and load balancer memberships. A ``site`` or ``zone``
             of another provider converts it, for example from an EC2 instance to a server; see `gaps` afterwards.
+            A site's ``region`` renames it and its zones, and its ``network`` moves its addresses. A single value for
+            ``latency``, ``boot`` or, without ``fails``, ``repair`` is the new median; the spread is kept.
 
         Raises
         ------
@@ -458,7 +471,9 @@ class Design(Topology):
             raise UnknownComponent(str(view), VIEWS, "view")
         return VIEWS[view](self._validated_topology)
 
-    def plot(self, ax: Axes | None = None, *, color: Mapping[str, Any] | pd.Series | None = None) -> Figure | Axes:
+    def plot(
+        self, ax: Axes | None = None, *, color: Mapping[str, Any] | pd.Series | None = None
+    ) -> Figure | Axes:
         """Draw the diagram.
 
         Parameters

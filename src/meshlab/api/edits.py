@@ -18,6 +18,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from meshlab.api import site_edits
+from meshlab.api.spec_values import keep_spreads
 from meshlab.api.spec_values import to_yaml_value as to_yaml_value
 from meshlab.model import InputError, Link, Machine, Topology, UnknownComponent, Zone
 from meshlab.model.assumptions.gaps import get_gap_value, record_assumed_values
@@ -50,6 +52,7 @@ _REFERENCE_KEYS = (
     *("optional-needs", "not-ready", "not-started", "internet-via"),
 )
 """Spec keys whose values name other components, and so follow a rename."""
+_MAX_LISTED_KEYS = 10
 _USER_CALL_DEPTH = 5
 """The stack level, from `set_fields`, of the code that calls a method of `Cluster`."""
 _RESERVED_ADDRESS_COUNT = 4
@@ -63,13 +66,25 @@ def validate_spec(spec: Entry, context: str, origin: str = "") -> Topology:
     if parsed.spec is not None:
         problems += run_spec_checks(parsed.spec, parsed.locate, parsed.placeholders, context)
     if problems:
-        raise InputError({replace(problem, line=0, column=0) for problem in problems})
+        raise InputError({_adapt_problem(problem) for problem in problems})
     if parsed.spec is None:
         raise InputError.single(context, "this is not a valid spec")
     topology = build.topology_from_spec(parsed.spec, origin)
     if violations := list(check_chain_services(parsed.spec, topology)):
         raise InputError(Problem(context, 0, 0, item.message, item.hint) for item in violations)
     return record_assumed_values(topology)
+
+
+def _adapt_problem(problem: Problem) -> Problem:
+    """Drop a problem's line. In a call, spell an unknown key as a keyword, and do not list dozens of others."""
+    problem = replace(problem, line=0, column=0)
+    method, parenthesis, _ = problem.file.partition("(")
+    if not (parenthesis and problem.message.startswith("unknown key")):
+        return problem
+    hint = problem.hint.replace("-", "_")
+    if hint.count(",") >= _MAX_LISTED_KEYS:
+        hint = f"help(meshlab.{'' if method == 'new_cluster' else 'Cluster.'}{method}) describes the keys"
+    return replace(problem, message=problem.message.replace("-", "_"), hint=hint)
 
 
 def to_spec(topology: Topology) -> Entry:
@@ -154,10 +169,11 @@ def get_relative_name(file: Path, folder: Path) -> str:
 
 
 def add(topology: Topology, section: str, fields: Entry, template_name: str | None, context: str) -> Topology:
-    """Add a site, link, workload, application or demand step, optionally starting from a copy of another."""
+    """Add a link, workload, application or demand step, optionally starting from a copy of another."""
     spec = to_spec(topology)
     entry = copy.deepcopy(_find_entry(spec, template_name)) if template_name else {}
-    set_fields(entry, to_yaml_value(fields))
+    entry.pop("replica-names", None)  # they are the template's StatefulSets
+    set_fields(entry, to_yaml_value(keep_spreads(fields, topology[template_name] if template_name else None)))
     spec.setdefault(section, []).append(entry)
     if entry.get("role") == "vault" and "group" not in entry:
         entry["group"] = "vault" if "vault" not in topology and entry["name"] != "vault" else "vault-raft"
@@ -166,7 +182,18 @@ def add(topology: Topology, section: str, fields: Entry, template_name: str | No
     return validate_spec(spec, context, topology.origin)
 
 
-def copy_site(topology: Topology, name: str, like: str, fields: Entry) -> Topology:
+def add_site(topology: Topology, name: str, fields: Entry, latency: Any) -> Topology:
+    """Add a site. With a `latency`, it is linked to all others."""
+    spec = to_spec(topology)
+    if latency is not None:
+        spec.setdefault("links", []).extend(to_yaml_value(site_edits.build_links(spec, name, latency)))
+    entry: Entry = {}
+    set_fields(entry, to_yaml_value({"name": name, **fields}))
+    spec["sites"].append(entry)
+    return validate_spec(spec, f"add_site({name!r})", topology.origin)
+
+
+def copy_site(topology: Topology, name: str, like: str, fields: Entry, latency: Any = None) -> Topology:
     """Add a site with the failure rates, uplinks and links of another, but without its machines and addresses."""
     context = f"add_site({name!r})"
     template = topology[like]
@@ -179,8 +206,8 @@ def copy_site(topology: Topology, name: str, like: str, fields: Entry) -> Topolo
     for key in ("network", "vpc-id"):
         entry.pop(key, None)
     for uplink in entry.get("uplinks", ()):
-        uplink["name"] = f"{name}-{uplink['name']}"
-    set_fields(entry, to_yaml_value(fields) | {"name": name})
+        uplink["name"] = f"{name}-{uplink['name'].removeprefix(f'{like}-')}"
+    set_fields(entry, to_yaml_value(keep_spreads(fields, template)) | {"name": name})
     spec["sites"].append(entry)
     links = [link for link in spec.get("links", ()) if like in link["between"]]
     copies = [link | {"between": [name if end == like else end for end in link["between"]]} for link in links]
@@ -189,7 +216,13 @@ def copy_site(topology: Topology, name: str, like: str, fields: Entry) -> Topolo
     for link in copies:
         link.pop("name", None)
         spec["links"].append(link)
-    return validate_spec(spec, context, topology.origin)
+    if latency is not None and len(spec["sites"]) == 2:  # there was no link between sites to copy
+        spec.setdefault("links", []).append(to_yaml_value(site_edits.build_links(spec, name, latency)[1]))
+    extended = validate_spec(spec, context, topology.origin)
+    for new_link in extended.links:
+        if latency is not None and new_link.name not in topology and new_link.a != new_link.b:
+            extended = update(extended, new_link.name, {"latency": latency})
+    return extended
 
 
 def add_profiles(topology: Topology, profiles: str | Path | Iterable[Mapping[str, Any]]) -> Topology:
@@ -213,6 +246,7 @@ def add_machine(topology: Topology, name: str, like: Machine | None, fields: Ent
     spec = to_spec(topology)
     if str(name) in topology:
         raise InputError.single(context, f"the name is taken by a {topology[name].kind}", "choose another")
+    fields = keep_spreads(fields, like)
     entry = copy.deepcopy(_find_entry(spec, like.name)) if like else {"role": "worker"}
     if like and needs_conversion(topology, like, place := _get_destination(topology, like, fields)):
         entry = _find_entry(to_spec(topology.with_component(relocate(topology, like, place))), like.name)
@@ -229,6 +263,7 @@ def add_machine(topology: Topology, name: str, like: Machine | None, fields: Ent
         _assign_address(topology, entry, context)
     spec["machines"].append(entry)
     _join_peers(topology, spec, entry, like)
+    site_edits.join_other_racks(spec, entry)
     _resolve_shared_site_gap(topology, spec, entry)
     return validate_spec(spec, context, topology.origin)
 
@@ -252,7 +287,12 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
     if isinstance(component, Application):  # its class also has the fields of Vault and blockchain nodes
         unused_keys = WorkloadSpec.model_fields.keys() - ApplicationSpec.model_fields.keys()
         fields = {k: v for k, v in fields.items() if k not in unused_keys or v != getattr(component, k)}
-    changes = to_yaml_value(fields, component)
+    changes = to_yaml_value(keep_spreads(fields, component), component)
+    if component.kind == "site":
+        site_edits.change_network(spec, entry, changes.get("network"))
+        for old, new in site_edits.change_region(entry, changes).items():
+            _find_entry(spec, old)["name"] = new
+            _rename_references(spec, old, new)
     if isinstance(component, Link) and {"a", "b"} & changes.keys():
         changes["between"] = [changes.pop("a", component.a), changes.pop("b", component.b)]
     if isinstance(component, Zone | Uplink) and changes.get("site") == component.site:
@@ -375,6 +415,7 @@ def _find_entry(spec: Entry, name: str) -> Entry:
 
 def set_fields(entry: Entry, changes: Entry) -> None:
     """Apply fields, and drop the old values and recorded assumptions that they make wrong."""
+    changes = site_edits.expand_uplinks(entry, changes)
     implied_changes: Entry = {}
     if "fails" in changes:
         implied_changes |= dict.fromkeys(

@@ -16,6 +16,7 @@ from meshlab.api.listings import Records
 from meshlab.api.project.spec_file import find_spec, open_spec
 from meshlab.keywords import accepts_spec_keys
 from meshlab.model import InputError, Machine, Topology, spec
+from meshlab.model.components import Overlay, Site, Zone
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.spec.schemas.cluster import MachineSpec
 from meshlab.planning.inputs import with_spec_usage
@@ -215,8 +216,10 @@ def import_design(
 
 @arguments.explain_call_errors
 @accepts_spec_keys(MachineSpec, omit=("role", "address"))
-def new_cluster(name: str, *, control_plane: int = 3, workers: int = 3, **fields: Any) -> Cluster:
-    """Build a single-site cluster with etcd, the Kubernetes API and default failure rates.
+def new_cluster(
+    name: str, *, control_plane: int = 3, workers: int = 3, region: str = "", **fields: Any
+) -> Cluster:
+    """Build a cluster with etcd, the Kubernetes API and default failure rates.
 
     Machines are named ``control-plane-1`` and ``worker-1`` onwards. Assumed values are listed in ``gaps``.
 
@@ -226,6 +229,8 @@ def new_cluster(name: str, *, control_plane: int = 3, workers: int = 3, **fields
         The cluster's name.
     control_plane, workers
         How many machines of each role: 1 to 9, and 0 to 200.
+    region
+        An AWS region, over three zones of which the control plane is spread. By default it is with the workers.
     **fields
         Spec keys for every machine, such as ``cores=8, memory="32GiB"``.
 
@@ -248,14 +253,31 @@ def new_cluster(name: str, *, control_plane: int = 3, workers: int = 3, **fields
         "worker": arguments.check_integer("workers", workers, 0, 200),
     }
     machines = tuple(
-        PartialComponent(Machine, f"{role}-{number}", fields={"role": role})
+        PartialComponent(
+            Machine, f"{role}-{number}", fields={"role": role, **_choose_place(region, role, number)}
+        )
         for role in counts
         for number in range(1, counts[role] + 1)
     )
-    document = edits.to_spec(complete(PartialSpec(components=machines), name, ""))
+    places = []
+    if region:
+        zones = dict.fromkeys(machine.fields["zone"] for machine in machines if "zone" in machine.fields)
+        places.append(PartialComponent(Site, region, fields={"place": "aws-region", "region": region}))
+        places += [PartialComponent(Zone, zone, fields={"site": region}) for zone in zones]
+        places += [PartialComponent(Site, "dc-1", fields={"place": "datacentre"})] if workers else []
+        places.append(PartialComponent(Overlay, "kubespan"))
+    document = edits.to_spec(complete(PartialSpec(components=(*places, *machines)), name, ""))
     for machine in document["machines"]:
         edits.set_fields(machine, edits.to_yaml_value(fields))
     return load(edits.validate_spec(document, f"new_cluster({name!r})"))
+
+
+def _choose_place(region: str, role: str, number: int) -> dict[str, Any]:
+    if not region:
+        return {}
+    if role == "worker":
+        return {"site": "dc-1"}
+    return {"site": region, "zone": f"{region}{'abc'[(number - 1) % 3]}", "public_address": True}
 
 
 def _expand_home(file: str | Path) -> str | Path:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import os
 from collections.abc import Iterator, KeysView, Mapping, ValuesView
-from dataclasses import is_dataclass
+from dataclasses import is_dataclass, replace
 from datetime import date, timedelta
 from typing import Any
 
@@ -13,7 +13,7 @@ from meshlab.model import Component, Distribution
 from meshlab.model.components import Reliability, Zone
 from meshlab.model.platform.profiles import PlatformProfile
 from meshlab.model.spec.writing.write import dump_fields, dump_profile, dump_reliability, dump_value
-from meshlab.model.units import UNITS
+from meshlab.model.units import UNITS, UnitError, parse_with_unit
 
 _FREE_FORM_MAPPINGS = (
     "labels",
@@ -24,6 +24,7 @@ _FREE_FORM_MAPPINGS = (
     "inferred-from",
     "replica-names",
     "assumed",
+    "renamed",
     "args",
     "consensus-args",
 )
@@ -69,6 +70,37 @@ def to_yaml_value(value: Any, current: object = None) -> Any:
     if isinstance(value, list | tuple | range | Iterator | KeysView | ValuesView):
         return [to_yaml_value(item) for item in value]
     return value
+
+
+def keep_spreads(fields: Mapping[str, Any], current: Component | None) -> dict[str, Any]:
+    """Return the fields with each new median replaced by the current distribution, scaled to that median.
+
+    ``fails`` together with a plain ``repair`` states a new reliability, which reads as in a spec.
+    """
+    distributions = {key: getattr(current, key, None) for key in ("latency", "boot")}
+    if (
+        current
+        and current.reliability
+        and ("fails" not in fields or isinstance(fields.get("repair"), Mapping))
+    ):
+        distributions["repair"] = current.reliability.repair
+    return {key: _move_median(key, value, distributions.get(key)) for key, value in fields.items()}
+
+
+def _move_median(key: str, value: Any, current: Distribution | None) -> Any:
+    if current is None or isinstance(value, Distribution):
+        return value
+    median = value["median"] if isinstance(value, Mapping) and set(value) == {"median"} else value
+    text = _convert_field(key, median, None)
+    try:
+        median_s = parse_with_unit(text, "duration") if isinstance(text, str) else 0.0
+    except UnitError:  # the spec's checks report it
+        return median
+    if median_s <= 0 or current.kind == "constant" or not current.quantile(0.5):
+        return median
+    if current.kind == "lognormal":
+        return {"median": text, "sigma": current.b}
+    return replace(current.scaled(median_s / current.quantile(0.5)), source="")
 
 
 def _convert_fields(fields: Mapping[Any, Any], current: object) -> dict[str, Any]:

@@ -22,6 +22,10 @@ class MeshlabError(Exception):
     exit_code = 2
     details: Mapping[str, object] = MappingProxyType({})
 
+    def _render_traceback_(self) -> list[str]:
+        """Show only the message in IPython, as the command line does. ``%debug`` still has the frames."""
+        return [f"{type(self).__name__}: {self}", *getattr(self, "__notes__", ())]
+
 
 @dataclass(frozen=True, order=True)
 class Problem:

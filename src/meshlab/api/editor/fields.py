@@ -10,15 +10,17 @@ from typing import Any, TypeVar
 from meshlab.api import edits
 from meshlab.api.design import Design
 from meshlab.model import Component, Link, Machine, Topology
-from meshlab.model.components import Workload, is_specified
+from meshlab.model.components import Site, Uplink, Workload, is_specified
+from meshlab.model.constraints import Volume
+from meshlab.model.spec.writing.write import dump_value
 from meshlab.model.units import humanize_bandwidth, humanize_size
 
 DesignT = TypeVar("DesignT", bound=Design)
 
 PLACE_KEY = "place"
 _DISK_PREFIX = "disk:"
-_TEXT_KEYS = ("instance-type", "address", PLACE_KEY)
-_SINGLE_MACHINE_KEYS = ("address", PLACE_KEY)
+_TEXT_KEYS = ("name", "like", "instance-type", "address", "region", "chain-network", "image", PLACE_KEY)
+_SINGLE_MACHINE_KEYS = ("name", "address", PLACE_KEY)
 
 
 @dataclass(frozen=True)
@@ -28,16 +30,27 @@ class Field:
     key: str
     label: str
     value: str
+    example: str = ""
 
 
 def list_editable_components(topology: Topology) -> list[Component]:
     """Return the components that the form can change or remove."""
-    return [*topology.machines, *topology.all_workloads, *topology.links, *topology.sites, *topology.zones]
+    return [
+        *topology.machines,
+        *topology.all_workloads,
+        *topology.links,
+        *topology.sites,
+        *topology.zones,
+        *topology.get_components(Uplink),
+    ]
 
 
 def list_fields(topology: Topology, components: Sequence[Component]) -> list[Field]:
     """Return the fields that all of the components have. A value in which they differ is empty."""
-    first, *others = (_list_component_fields(topology, component) for component in components)
+    first, *others = (
+        [Field("name", "name", component.name), *_list_component_fields(topology, component)]
+        for component in components
+    )
     other_values = [{field.key: field.value for field in fields} for fields in others]
     return [
         field
@@ -53,19 +66,22 @@ def _list_component_fields(topology: Topology, component: Component) -> list[Fie
     match component:
         case Machine():
             return _list_machine_fields(topology, component)
+        case Site():
+            return _list_site_fields(topology, component)
+        case Uplink():
+            return [Field("bandwidth", "bandwidth", _format_bandwidth(component.bandwidth))]
         case Link():
             return [
                 Field("latency", "latency (one way)", f"{1000 * component.latency.quantile(0.5):.4g}ms"),
-                Field(
-                    "bandwidth",
-                    "bandwidth",
-                    humanize_bandwidth(component.bandwidth) if component.bandwidth else "",
-                ),
+                Field("bandwidth", "bandwidth", _format_bandwidth(component.bandwidth)),
                 Field("loss", "packet loss", f"{100 * component.loss:.4g}%"),
                 Field("mtu", "MTU", str(component.mtu)),
             ]
         case Workload():
-            rates = [
+            volumes = ", ".join(map(_format_volume, component.extra_volumes))
+            chain_fields = [
+                Field("chain-network", "network", component.chain_network, "mainnet, hoodi"),
+                Field("image", "image", component.image),
                 Field(
                     "requests-per-second", "peak requests/s", _format_number(component.requests_per_second)
                 ),
@@ -80,9 +96,25 @@ def _list_component_fields(topology: Topology, component: Component) -> list[Fie
                 Field("cores", "cores per pod", _format_number(component.cores)),
                 Field("memory", "memory per pod", _format_size(component.memory)),
                 Field("machines", "on machines", ", ".join(component.machines)),
-                *(rates if component.is_blockchain else ()),
+                Field("storage", "data volume", _format_size(component.storage)),
+                Field("extra-volumes", "other volumes", volumes, "accounts=1TiB"),
+                *(chain_fields if component.is_blockchain else ()),
             ]
     return []
+
+
+def _list_site_fields(topology: Topology, site: Site) -> list[Field]:
+    network = Field("network", "network", site.network)
+    if site.place != "datacentre":
+        return [Field("region", "region", site.region), network]
+    rates = (uplink.bandwidth for uplink in topology.get_components(Uplink) if uplink.site == site.name)
+    return [
+        network,
+        Field(
+            "monthly-cost", "rent, USD/month", "" if site.monthly_cost is None else f"{site.monthly_cost:g}"
+        ),
+        Field("uplinks", "uplinks", ", ".join(map(humanize_bandwidth, rates)), "1Gbps, 1Gbps"),
+    ]
 
 
 def _list_machine_fields(topology: Topology, machine: Machine) -> list[Field]:
@@ -113,6 +145,14 @@ def _format_number(value: float) -> str:
     return f"{value:g}" if value else ""
 
 
+def _format_bandwidth(bits_per_second: float) -> str:
+    return humanize_bandwidth(bits_per_second) if bits_per_second else ""
+
+
+def _format_volume(volume: Volume) -> str:
+    return f"{volume.name}={dump_value('size', volume.size)}"  # exact, because all volumes are read back
+
+
 def _format_size(size_bytes: float) -> str:
     return humanize_size(size_bytes) if size_bytes else ""
 
@@ -127,17 +167,17 @@ def apply_fields(design: DesignT, names: Sequence[str], values: Mapping[str, str
     """
     spec = edits.to_spec(design.topology)
     if len(names) == 1:
-        entries = {entry["name"]: entry for entry in spec["machines"]}
-        entries |= {link.name: entry for link, entry in zip(design.links, spec.get("links", ()), strict=True)}
-        return design.update(names[0], **_to_spec_changes(design, entries.get(names[0], {}), values))
+        sections = (spec.get(section, ()) for section in ("machines", "workloads", "applications"))
+        entries = {entry["name"]: entry for section in sections for entry in section}
+        return design.update(names[0], **to_spec_changes(design, entries.get(names[0], {}), values))
     # Each `update` validates the whole spec, which would take minutes for a large pool.
     for entry in spec["machines"]:
         if entry["name"] in names:
-            edits.set_fields(entry, _to_spec_changes(design, entry, values))
+            edits.set_fields(entry, to_spec_changes(design, entry, values))
     return design._with_topology(edits.validate_spec(spec, "the pool", design.origin))
 
 
-def _to_spec_changes(topology: Topology, entry: edits.Entry, values: Mapping[str, str]) -> edits.Entry:
+def to_spec_changes(topology: Topology, entry: edits.Entry, values: Mapping[str, str]) -> edits.Entry:
     """Convert typed values to changes of a spec entry. An empty value resets its key."""
     changes: edits.Entry = {}
     for key, text in values.items():
@@ -151,11 +191,19 @@ def _to_spec_changes(topology: Topology, entry: edits.Entry, values: Mapping[str
                 disk | {"size": value} if _DISK_PREFIX + disk["name"] == key else disk
                 for disk in changes.get("disks") or entry["disks"]
             ]
-        elif key == "latency" and isinstance(entry[key], dict) and "median" in entry[key]:
-            changes[key] = entry[key] | {"median": value}  # the spread is unchanged
+        elif key == "uplinks":
+            changes[key] = _split_list(text)
+        elif key == "extra-volumes":
+            volumes = {volume["name"]: volume for volume in entry.get(key, ())}
+            pairs = (item.replace(" ", "").partition("=") for item in _split_list(text))
+            changes[key] = [volumes.get(name, {}) | {"name": name, "size": size} for name, _, size in pairs]
         else:
             changes[key] = value
     return changes
+
+
+def _split_list(text: str) -> list[str]:
+    return [item.strip() for item in text.split(",") if item.strip()]
 
 
 def _parse_value(text: str) -> Any:

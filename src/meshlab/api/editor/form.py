@@ -1,4 +1,4 @@
-"""The editor's form for changing, copying or removing one component or pool."""
+"""The editor's form for adding, changing, copying or removing one component or pool."""
 
 from __future__ import annotations
 
@@ -7,18 +7,21 @@ from functools import partial
 
 import ipywidgets as widgets
 
+from meshlab.api.editor.additions import NEW_KINDS, list_new_fields
 from meshlab.api.editor.fields import Field, list_editable_components, list_fields
 from meshlab.model import Component, Machine, Topology
 from meshlab.views.topology.pools import group_machines
 
 _LABEL_STYLE = {"description_width": "120px"}
+_NEW_CHOICES = {f"new:{kind}": kind for kind in NEW_KINDS}
+_CLUSTER_CHOICE = "cluster:"
 
 
 class ComponentForm:
     """A component picker, the fields of the chosen component, and Apply, Add a copy and Remove.
 
     Each callback receives the chosen names: one component, or the machines of a pool. `on_apply` also receives the
-    values that the user has changed, by field key.
+    values that the user has changed, by field key. `on_add` receives a kind of component and all values.
     """
 
     def __init__(
@@ -26,7 +29,9 @@ class ComponentForm:
         on_apply: Callable[[Sequence[str], Mapping[str, str]], None],
         on_copy: Callable[[Sequence[str]], None],
         on_remove: Callable[[Sequence[str]], None],
+        on_add: Callable[[str, Mapping[str, str]], None] = lambda kind, values: None,
     ) -> None:
+        self._on_add = on_add
         self._topology: Topology | None = None
         self._choices: dict[str, Sequence[Component]] = {}
         self._fields: list[Field] = []
@@ -38,7 +43,13 @@ class ComponentForm:
         self.copy_button = self._create_button("Add a copy", on_copy)
         self.remove_button = self._create_button("Remove", on_remove)
         buttons = widgets.HBox([self.apply_button, self.copy_button, self.remove_button])
-        self.widget = widgets.VBox([self.picker, self._field_box, buttons.add_class("meshlab-buttons")])
+        self.new_buttons = {kind: widgets.Button(description=f"New {kind}") for kind in NEW_KINDS}
+        for choice, kind in _NEW_CHOICES.items():
+            self.new_buttons[kind].on_click(lambda _, choice=choice: self.choose(choice))
+        new_buttons = widgets.HBox(list(self.new_buttons.values())).add_class("meshlab-buttons")
+        self.widget = widgets.VBox(
+            [new_buttons, self.picker, self._field_box, buttons.add_class("meshlab-buttons")]
+        )
 
     def _create_button(self, label: str, action: Callable[[Sequence[str]], None]) -> widgets.Button:
         button = widgets.Button(description=label)
@@ -46,7 +57,13 @@ class ComponentForm:
         return button
 
     def _on_click(self, action: Callable[[Sequence[str]], None], _button: widgets.Button) -> None:
-        if components := self._choices.get(self.picker.value):
+        if self.picker.value in _NEW_CHOICES:
+            self._on_add(
+                _NEW_CHOICES[self.picker.value], {key: box.value for key, box in self.inputs.items()}
+            )
+        elif self.picker.value == _CLUSTER_CHOICE and self._topology:
+            action([self._topology.name])
+        elif components := self._choices.get(self.picker.value):
             action([component.name for component in components])
 
     @property
@@ -73,6 +90,11 @@ class ComponentForm:
             (f"{pool.title} in {pool.machines[0].place} ({pool.hardware})", pool.name) for pool in pools
         ]
         options += [(f"{component.name} ({component.kind})", component.name) for component in components]
+        others = {choice: f"a new {kind}" for choice, kind in _NEW_CHOICES.items()}
+        if topology.name not in topology:  # `update` would take the name for the component's
+            others[_CLUSTER_CHOICE] = f"{topology.name} (cluster)"
+        self._choices |= dict.fromkeys(others, ())
+        options += [(label, choice) for choice, label in others.items()]
         preferred = [pool.name for pool in pools] + [worker.name for worker in topology.workers]
         default = next(iter(preferred or self._choices), None)
         chosen = self.picker.value if self.picker.value in self._choices else default
@@ -88,18 +110,24 @@ class ComponentForm:
 
     def _show_fields(self) -> None:
         components = self._choices.get(self.picker.value)
-        if self._topology is None or not components:
+        if self._topology is None or components is None:
             return
-        self._fields = list_fields(self._topology, components)
+        if self.picker.value in _NEW_CHOICES:
+            self._fields = list_new_fields(self._topology, _NEW_CHOICES[self.picker.value])
+        elif self.picker.value == _CLUSTER_CHOICE:
+            self._fields = [Field("name", "name", self._topology.name)]
+        else:
+            self._fields = list_fields(self._topology, components)
         while len(self._text_boxes) < len(self._fields):
             self._text_boxes.append(widgets.Text(style=_LABEL_STYLE, layout={"width": "auto"}))
         is_pool = len(components) > 1
         for field, box in zip(self._fields, self._text_boxes, strict=False):
             box.description = field.label
-            box.placeholder = "differs or not set" if is_pool else "not set"
+            unset = "differs or not set" if is_pool else "not set"
+            box.placeholder = f"such as {field.example}" if field.example else unset
             box.value = field.value
         self._field_box.children = self._text_boxes[: len(self._fields)]
-        self.apply_button.disabled = not self._fields
-        self.copy_button.disabled = not isinstance(components[0], Machine)
+        self.remove_button.disabled = not components
+        self.copy_button.disabled = not (components and isinstance(components[0], Machine))
         self.copy_button.description = "Add one" if is_pool else "Add a copy"
         self.remove_button.description = "Remove one" if is_pool else "Remove"

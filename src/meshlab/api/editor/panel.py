@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import warnings
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from html import escape
@@ -13,18 +14,20 @@ import ipywidgets as widgets
 
 from meshlab.api.comparison import DesignComparison, EvaluatedDesign
 from meshlab.api.design import Design
+from meshlab.api.editor.additions import add_component
+from meshlab.api.editor.difference import render_difference
 from meshlab.api.editor.fields import DesignT, apply_fields, choose_copy_name
 from meshlab.api.editor.form import ComponentForm
 from meshlab.api.editor.purchases import render_purchases
+from meshlab.api.project.spec_file import get_own_file, prepare_save
 from meshlab.api.result import MAX_REPR_LENGTH, shorten
 from meshlab.model import InputError, MeshlabError, State
 from meshlab.model.components import is_specified
-from meshlab.model.data_files import data_file
 from meshlab.model.imported_chains import list_chains
-from meshlab.model.inputs import Inputs
 from meshlab.model.messages.sanitize import join_truncated
 from meshlab.planning.chains import summarize_chains
 from meshlab.planning.reference_date import today
+from meshlab.planning.usage.limits import find_component
 from meshlab.planning.whatif import Change, WhatIfEvaluator, WhatIfResult, apply_change
 from meshlab.reporting.html import render_message
 from meshlab.views.links import render_link
@@ -70,7 +73,7 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
     folder
         Where `export` writes the capacity plan.
     file
-        Where Save writes the spec; by default ``NAME-edited.yaml`` beside the original spec.
+        Where Save writes the spec; by default the cluster's own file, or else ``NAME-edited.yaml``.
     down, stopped
         The failures to start with, as for `FailurePanel`.
     show_sliders
@@ -110,12 +113,13 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
     ) -> None:
         super().__init__(cluster.topology, folder, design=Path(cluster.origin).name, seed=seed)
         self.original = cluster
-        self.file = Path(file) if file else _propose_file(cluster)
+        self.file = Path(file or get_own_file(cluster) or f"{cluster.name}-edited.yaml")
         self.failures = FailurePanel(cluster.topology, down, stopped=stopped)
         self._show_sliders = show_sliders
         self._history = [_Revision(cluster)]
         self._cluster = cluster
-        self._replaceable_files: set[Path] = set()  # written by this editor, or confirmed by the user
+        self._replaceable_files: set[Path] = set()  # written by this editor
+        self._unconfirmed_file: Path | None = None
         self._worker: LatestRequestWorker[_Request, tuple[str, str, str]] = LatestRequestWorker(
             self._render_results, self._display_results, self._lock, self._display_error
         )
@@ -218,6 +222,7 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
             self._form.set_topology(self._cluster.topology)
             self._undo_button.disabled = len(self._history) == 1
             self._show_message("")
+            self._ask_to_confirm(None)
 
     @synchronized
     def _make_request(self) -> _Request:
@@ -296,7 +301,9 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
         self._comparison = widgets.HTML("<p>Comparing the designs …</p>").add_class("meshlab-comparison-box")
         self._purchases = widgets.HTML("<p>Planning the purchases …</p>").add_class("meshlab-purchases")
         self._message = widgets.HTML()
-        self._form = ComponentForm(self._apply_fields, self._copy_machine, self._remove_component)
+        self._form = ComponentForm(
+            self._apply_fields, self._copy_machine, self._remove_component, self._add_component
+        )
         self._form.set_topology(self.cluster.topology)
         view = self.failures.build_view(
             self._form.widget,
@@ -335,7 +342,7 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
             style={"description_width": "30px"},
             layout={"width": "auto", "min_width": "0", "flex": "1 1 0px"},
         )
-        self._save_button = widgets.Button(description="Save", layout={"width": "70px", "flex": "none"})
+        self._save_button = widgets.Button(description="Save", layout={"width": "80px", "flex": "none"})
         self._save_button.on_click(lambda _: self._run_action(self._save_to_typed_file))
         return widgets.HBox([self._undo_button, self._file_input, self._save_button])
 
@@ -365,17 +372,39 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
                 return "Change a value, then press Apply."
             subject = names[0] if len(names) == 1 else f"{len(names):,} workers"
             changes = ", ".join(f"{key} {value.strip() or 'reset'}" for key, value in values.items())
-            has_own_price = getattr(self.cluster[names[0]], "monthly_cost", None) is not None
+            old = find_component(self.cluster, names[0])  # None: the cluster itself
+            has_own_price = getattr(old, "monthly_cost", None) is not None
             keeps_price = has_own_price and _SIZE_KEYS & values.keys() and "monthly-cost" not in values
             advice = "The stated monthly price has not changed with the size." if keeps_price else ""
             with warnings.catch_warnings(action="ignore", category=UserWarning):  # the gaps say the same
                 cluster = apply_fields(self.cluster, names, values)
-            new_gaps = (gap for gap in cluster[names[0]].gaps if gap not in self.cluster[names[0]].gaps)
-            if fields := ", ".join(gap.partition(":")[0] for gap in new_gaps):
-                advice += f" Now assumed or unknown: {fields}."
-            return self._edit_and_report(cluster, f"changed {subject}: {changes}", advice.strip())
+            advice = f"{advice} {self._describe_new_gaps(cluster)}".strip()
+            new_names = [
+                item.name for item in cluster if old and item.kind == old.kind and item not in self.cluster
+            ]
+            message = self._edit_and_report(cluster, f"changed {subject}: {changes}", advice)
+            if new_names:
+                self._form.choose(new_names[0])
+            return message
 
         self._run_action(apply)
+
+    def _describe_new_gaps(self, cluster: DesignT) -> str:
+        old, new = (
+            Counter(gap for item in design for gap in item.gaps) for design in (self.cluster, cluster)
+        )
+        fields = ", ".join(dict.fromkeys(gap.partition(":")[0] for gap in new - old))
+        return f"Now assumed or unknown: {fields}." if fields else ""
+
+    def _add_component(self, kind: str, values: Mapping[str, str]) -> None:
+        def add() -> str:
+            name = values["name"].strip()
+            cluster = add_component(self.cluster, kind, values)
+            message = self._edit_and_report(cluster, f"added {name}", self._describe_new_gaps(cluster))
+            self._form.choose(name)
+            return message
+
+        self._run_action(add)
 
     def _copy_machine(self, names: Sequence[str]) -> None:
         def add_copy() -> str:
@@ -410,19 +439,30 @@ class DesignEditor(WhatIfPanel, Generic[DesignT]):
             raise InputError.single("Save", "the file name is empty", "type one, such as cluster.yaml")
         try:
             path = Path(text).expanduser()
-            needs_confirmation = path.is_file() and path.resolve() not in self._replaceable_files
+            exists = path.is_file()
         except (OSError, RuntimeError, ValueError) as error:
             raise InputError.single("Save", f"the file name cannot be used: {error}") from None
-        if needs_confirmation:
-            self._replaceable_files.add(path.resolve())
-            return escape(f"▲ {path} exists. Press Save again to replace it.")
+        is_confirmed = path == self._unconfirmed_file
+        self._ask_to_confirm(None)
+        if exists and not is_confirmed and (question := self._render_question(path)):
+            self._ask_to_confirm(path)
+            return question
         self.file = self.save(path)
-        note = (
-            ""
-            if self.cluster.inputs == Inputs()
-            else " Tables and usage from with_inputs() are not part of it."
-        )
-        return f"● Saved {render_link(self.file)}.{note}"
+        return f"● Saved {render_link(self.file)}. Other cells see it after they load it again."
+
+    def _render_question(self, path: Path) -> str:
+        """Return what the user must see before an existing file is replaced, if anything."""
+        opened = self.cluster.inputs.spec_file
+        if opened and opened.is_at(path):
+            old, new = prepare_save(self.cluster.topology, path).preview()
+            question = escape(f"▲ Press Confirm to make these changes to {path}.")
+            return "" if old == new else question + render_difference(old, new)
+        is_replaceable = path.resolve() in self._replaceable_files
+        return "" if is_replaceable else escape(f"▲ {path} exists. Press Confirm to replace it.")
+
+    def _ask_to_confirm(self, path: Path | None) -> None:
+        self._unconfirmed_file = path
+        self._save_button.description = "Confirm" if path else "Save"
 
     def __repr__(self) -> str:
         changes = join_truncated(self._list_edits()) or "no edits"
@@ -440,12 +480,3 @@ def _check_cluster(cluster: object) -> None:
     if not isinstance(cluster, Design):
         hint = "pass an edited copy, such as editor.cluster.update(...)"
         raise InputError.single("edit()", f"expected a cluster, not {type(cluster).__name__}", hint)
-
-
-def _propose_file(cluster: Design) -> Path:
-    """Return a path in the spec's directory, or in the working directory if the user has no spec."""
-    origin = Path(cluster.origin)
-    is_own_spec = origin.suffix in (".yaml", ".yml") and origin.is_file()
-    if is_own_spec and origin.parent != data_file("reference.yaml").parent:
-        return origin.with_name(f"{origin.stem}-edited.yaml")
-    return Path(f"{cluster.name}-edited.yaml")

@@ -71,7 +71,7 @@ class FailureMethods(AnalysedDesign):
         folder
             Where its export button writes the capacity plan.
         file
-            Where Save writes the spec; by default ``NAME-edited.yaml`` beside the original spec.
+            Where Save writes the spec; by default the cluster's own file, or else ``NAME-edited.yaml``.
 
         Raises
         ------

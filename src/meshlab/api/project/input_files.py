@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 import io
 import itertools
+import logging
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -23,6 +24,7 @@ from meshlab.planning.usage.selection import require_one_cluster
 from meshlab.planning.usage.series import Usage, format_series
 
 INPUTS_FOLDER = "inputs"
+_LOG = logging.getLogger(__name__)
 
 
 class InputFiles:
@@ -47,6 +49,7 @@ class InputFiles:
                 keys[kind] = [*others, name] if others else name
         if batches := _drop_overridden(self._topology.inputs.batches):
             keys["usage"] = self._list_usage(batches)
+            _warn_of_overridden_rates(self._topology)
         return keys
 
     def _name_table(self, kind: str, table: CsvTable) -> str:
@@ -103,6 +106,21 @@ class InputFiles:
         if file in self.contents:
             return self.contents[file] == text
         return not file.exists() or (file.is_file() and file.read_bytes() == text.encode())
+
+
+def _warn_of_overridden_rates(topology: Topology) -> None:
+    """A spec cannot say that a growth row overrides a measured rate, as a later `with_inputs` can."""
+    measured: set[tuple[str, str]] = set()
+    for _, table in topology.inputs.tables:
+        keys = {(row["workload"], row["quantity"]) for row in table.rows}
+        if table.file == RATES_TABLE:
+            measured |= keys
+            continue
+        for workload, quantity in sorted(keys & measured):
+            message = (
+                "In the saved project, the measured %s of %s will override your row. Remove one of the two."
+            )
+            _LOG.warning(message, quantity, workload)
 
 
 def _drop_overridden(batches: Sequence[UsageBatch]) -> list[UsageBatch]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 import os
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -51,12 +50,11 @@ class PendingSave:
     layout: str
     opened: SpecFile | None
 
-    def format_difference(self) -> str:
-        """Return a unified diff of the file; empty if saving would not change it."""
+    def preview(self) -> tuple[str, str]:
+        """Return the text of the file now and after `write`."""
         text = self._format(without_private_patches(self.topology))
         self._refuse_outside_change(text)
-        lines = difflib.unified_diff(self._read().splitlines(), text.splitlines(), n=1, lineterm="")
-        return "\n".join(list(lines)[2:])  # after the file names
+        return self._read(), text
 
     def write(self) -> Path:
         """Write the inputs and then the spec, so that it never names a missing file."""

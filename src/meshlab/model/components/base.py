@@ -7,6 +7,7 @@ from dataclasses import field as dataclass_field
 from functools import lru_cache
 from typing import ClassVar
 
+from meshlab.model.components.brief import format_component
 from meshlab.model.distribution import Distribution
 
 AssumedValue = str | bool | int | float
@@ -46,6 +47,10 @@ class Component:
     source: str = ""
     gaps: tuple[str, ...] = ()
     assumed: tuple[tuple[str, AssumedValue], ...] = dataclass_field(default=(), compare=False, repr=False)
+
+    def __init_subclass__(cls) -> None:
+        # `dataclass` replaces an inherited `__repr__`, but keeps a class's own.
+        cls.__repr__ = format_component  # type: ignore[method-assign, assignment]
 
 
 def is_specified(component: Component, field: str) -> bool:

@@ -32,7 +32,6 @@ class Uplink(Component):
     kind: ClassVar[str] = "uplink"
     site: str
     bandwidth: float = 0.0
-    monthly_cost: float | None = None  # USD for the port and its traffic
 
 
 @dataclass(frozen=True, kw_only=True)

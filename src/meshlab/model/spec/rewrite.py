@@ -6,9 +6,12 @@ import logging
 import os
 from contextlib import suppress
 
+from yaml import YAMLError
+
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import YAML_LIMITS, read_text
 from meshlab.model.spec.load import parse
+from meshlab.model.spec.writing.outdated import update_annotations
 from meshlab.model.spec.writing.text_edit import CannotEdit, edit_text
 from meshlab.model.spec.writing.write import dump, to_saved_document
 from meshlab.model.topology import Topology
@@ -35,9 +38,9 @@ def dump_like(topology: Topology, original: str, text: str = "") -> str:
     wanted = to_saved_document(topology, pin_versions=True)
     newline = "\r\n" if "\r\n" in text else "\n"
     text = text.replace("\r\n", "\n").removesuffix("\n") + "\n"
-    with suppress(CannotEdit, InputError):
+    with suppress(CannotEdit, InputError, YAMLError):
         for _ in range(_MAX_ROUNDS):
-            text = edit_text(text, current, wanted)
+            text = update_annotations(edit_text(text, current, wanted), current, wanted)
             current = to_saved_document(parse(text, topology.origin), pin_versions=True)
             if current == wanted:
                 return text.replace("\n", newline)

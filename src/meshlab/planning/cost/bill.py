@@ -23,7 +23,7 @@ from meshlab.planning.cost.line import (
     make_unpriced_line,
 )
 from meshlab.planning.cost.price_sampling import PriceSampler
-from meshlab.planning.cost.rack import price_on_premises
+from meshlab.planning.cost.rack import price_on_premises, price_rent
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 from meshlab.review.interface import join_names
 
@@ -195,6 +195,7 @@ def _list_unpriced_forwarding(topology: Topology, sampler: PriceSampler) -> Iter
 def iter_bill_lines(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
     """Yield every line of the bill."""
     yield from _price_explicit_costs(topology, sampler)
+    yield from price_rent(topology, sampler)
     yield from _price_persistent_volumes(topology, sampler)
     yield from price_aws(topology, sampler)
     yield from _list_unpriced_forwarding(topology, sampler)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Literal
 
 from meshlab.model import Machine, Topology
-from meshlab.model.components import Host
+from meshlab.model.components import Host, Site
 from meshlab.model.hardware.instances import instance_type
 
 if TYPE_CHECKING:
@@ -105,8 +105,8 @@ def get_billing_category(machine: Machine, topology: Topology) -> Literal["aws",
     )
 
 
-def has_explicit_price(component: Machine | Host, sampler: PriceSampler) -> bool:
-    """Return whether the spec or the user's prices give the cost of this machine or host."""
+def has_explicit_price(component: Machine | Host | Site, sampler: PriceSampler) -> bool:
+    """Return whether the spec or the user's prices give the cost of this machine, host or site."""
     return component.monthly_cost is not None or sampler.has_user_price(component.name)
 
 

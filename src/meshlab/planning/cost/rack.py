@@ -65,6 +65,7 @@ def find_colocated_machines(topology: Topology, sampler: PriceSampler) -> list[M
 
 def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
     """Yield the lines for on-premises machines without an explicit price, switches, uplinks and transit."""
+    rented_sites = {site.name for site in topology.sites if has_explicit_price(site, sampler)}
     colocated_machines = find_colocated_machines(topology, sampler)
     colocated_names = {machine.name for machine in colocated_machines}
     others = [
@@ -80,7 +81,8 @@ def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[Bil
                 name, count, "piece", "set the machines' `monthly-cost` in the spec", sampler
             )
     for size, machines in _group_by_size(colocated_machines).items():
-        yield from (line.charge_to(machines) for line in _price_servers(size, machines, sampler))
+        for line in _price_servers(size, machines, rented_sites, sampler):
+            yield line if line.shares else line.charge_to(machines)
     yield from _price_disks(colocated_machines, sampler)
     if colocated_machines:
         monthly_usd = len(colocated_machines) * sampler.sample_price("remote-hands")
@@ -109,6 +111,18 @@ def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[Bil
             )
 
 
+def price_rent(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
+    """Yield the rent of each site that has one. It is a shared cost, which no machine's removal saves."""
+    for site in topology.sites:
+        label = f"rent of {site.name}" + (
+            "" if topology.machines_in(site.name) else ", which has no machines"
+        )
+        if sampler.has_user_price(site.name):
+            yield make_hourly_line(label, site.name, 1, sampler)
+        elif site.monthly_cost is not None:
+            yield BillLine(label, 1, "piece", sampler.zeros() + site.monthly_cost, "the spec")
+
+
 def _price_switches(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[str, BillLine]]:
     switches = [group for group in topology.get_components(MachineGroup) if group.technology == "switch"]
     if switches:
@@ -129,7 +143,9 @@ def _group_by_size(colocated_machines: Sequence[Machine]) -> dict[str, list[Mach
     return groups
 
 
-def _price_servers(size: str, machines: Sequence[Machine], sampler: PriceSampler) -> Iterator[BillLine]:
+def _price_servers(
+    size: str, machines: Sequence[Machine], rented_sites: set[str], sampler: PriceSampler
+) -> Iterator[BillLine]:
     name = f"servers of {size.replace('-', ' ')}"
     count = len(machines)
     purchase_item = f"server-{size}"
@@ -147,14 +163,10 @@ def _price_servers(size: str, machines: Sequence[Machine], sampler: PriceSampler
         monthly_usd,
         sampler.format_sources("price", purchase_item, "server-life"),
     )
-    monthly_usd = count * sampler.sample_price(power_item) * sampler.sample_price("colocation")
-    yield BillLine(
-        f"{name}, colocation",
-        count,
-        "piece",
-        monthly_usd,
-        sampler.format_sources("price", power_item, "colocation"),
-    )
+    if housed := [machine for machine in machines if machine.site not in rented_sites]:  # a rent covers it
+        monthly_usd = len(housed) * sampler.sample_price(power_item) * sampler.sample_price("colocation")
+        sources = sampler.format_sources("price", power_item, "colocation")
+        yield BillLine(f"{name}, colocation", len(housed), "piece", monthly_usd, sources).charge_to(housed)
     included_bytes = INCLUDED_MEMORY_BYTES.get(size, INCLUDED_MEMORY_BYTES["32-cores"])
     extra_gib = sum(max(0.0, machine.memory - included_bytes) for machine in machines) / GIB
     if extra_gib:

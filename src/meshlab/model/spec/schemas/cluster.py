@@ -102,7 +102,6 @@ class ZoneSpec(ComponentSpec):
 
 class UplinkSpec(ComponentSpec):
     bandwidth: Rate = Field(0.0, description="Bandwidth, such as 1Gbps.")
-    monthly_cost: float | None = Field(None, ge=0, le=1e9, description="USD per month, including traffic.")
 
 
 class SiteSpec(ComponentSpec):
@@ -116,7 +115,12 @@ class SiteSpec(ComponentSpec):
         (), description="Redundant internet connections; default: one for a data centre."
     )
     internet_via: Name | Literal[""] = Field("", description="Site through which internet traffic leaves.")
-    monthly_cost: float | None = Field(None, ge=0, le=1e9, description="Rent in USD per month.")
+    monthly_cost: float | None = Field(
+        None,
+        ge=0,
+        le=1e9,
+        description="Rent for space and power in USD per month, without uplinks and traffic.",
+    )
 
 
 class DiskSpec(SpecModel):

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 import yaml
 
 from meshlab.model.spec.writing import compact
+from meshlab.model.spec.writing.outdated import find_renames
 
 _ABSENT: Any = object()
 _MERGE_KEY = "<<"
@@ -55,7 +56,7 @@ def edit_text(text: str, old: dict[str, Any], new: dict[str, Any]) -> str:
     except yaml.YAMLError:
         raise CannotEdit from None
     root = next(_read_nodes(iter(events[2:]), text))  # after the starts of the stream and the document
-    editor = _Editor(text, {getattr(event, "anchor", "") for event in events})
+    editor = _Editor(text, {getattr(event, "anchor", "") for event in events}, find_renames(old, new))
     return text[: root.start] + editor.edit(root, old, new) + text[root.end :]
 
 
@@ -73,22 +74,30 @@ def _read_nodes(events: Iterator[Any], text: str, parent: _Node | None = None) -
         yield node
 
 
-def _identify(item: Any) -> str:
-    return repr(item.get("name") or item.get("between") or item) if isinstance(item, dict) else repr(item)
+def _identify(item: Any, renames: dict[str, str]) -> str:
+    identity = item.get("name") or item.get("between") or item if isinstance(item, dict) else item
+    names = identity if isinstance(identity, list) else [identity]
+    return repr([renames.get(name, name) if isinstance(name, str) else name for name in names])
 
 
-def _align(old: list[Any], new: list[Any]) -> Iterator[tuple[int, Any]]:
+def _align(old: list[Any], new: list[Any], renames: dict[str, str]) -> Iterator[tuple[int, Any]]:
     """Pair each index of `old` with its item in `new`. One side is absent for an added or removed item."""
-    matcher = SequenceMatcher(None, list(map(_identify, old)), list(map(_identify, new)), autojunk=False)
-    for _, old_start, old_end, new_start, new_end in matcher.get_opcodes():
-        yield from zip_longest(range(old_start, old_end), new[new_start:new_end], fillvalue=_ABSENT)
+    before, after = [_identify(item, renames) for item in old], [_identify(item, {}) for item in new]
+    matcher = SequenceMatcher(None, before, after, autojunk=False)
+    for tag, old_start, old_end, new_start, new_end in matcher.get_opcodes():
+        indexes, items = range(old_start, old_end), new[new_start:new_end]
+        if tag == "replace" and isinstance(items[0], dict) and "name" in items[0]:
+            # Another component must not inherit the comments and the anchor.
+            items = [*(_ABSENT for _ in indexes), *items]
+        yield from zip_longest(indexes, items, fillvalue=_ABSENT)
 
 
 class _Editor:
     """Edits nodes in document order, so that an alias can tell what happened to its anchor."""
 
-    def __init__(self, text: str, anchor_names: set[str]) -> None:
+    def __init__(self, text: str, anchor_names: set[str], renames: dict[str, str]) -> None:
         self._text = text
+        self._renames = renames
         self._anchor_names = anchor_names
         self._anchor_values: dict[str, tuple[Any, Any]] = {}
         self._removed_anchors: set[str] = set()
@@ -152,7 +161,7 @@ class _Editor:
         layout = _Layout(self._text, node, starts, items, self._anchor_names)
         templates: dict[str, dict[str, Any]] = {}
         entries = []
-        for index, item in _align(old, new):
+        for index, item in _align(old, new, self._renames):
             if index is _ABSENT:
                 entries.append(layout.add(None, compact.merge_with_anchor(item, templates)))
             elif item is _ABSENT:
@@ -169,10 +178,14 @@ class _Editor:
         if key == _MERGE_KEY:
             return layout.replace_value(index, self._text[node.start : node.end])
         try:
-            return layout.replace_value(index, self.edit(node, old, new))
+            entry = layout.replace_value(index, self.edit(node, old, new))
         except CannotEdit:
             self._remove(node)
-            return layout.rewrite(index, key, new)
+            # A comment on a single value explains that value, so it does not apply to another.
+            is_renamed = isinstance(old, str) and self._renames.get(old) == new
+            return layout.rewrite(index, key, new, keeps_comments=is_renamed or isinstance(old, dict | list))
+        is_no_longer_plural = isinstance(old, list) and len(old) > 1 and len(new) == 1
+        return layout.drop_leading_comment(entry) if is_no_longer_plural else entry
 
 
 def _get_cancelling_value(inherited: Any) -> Any:
@@ -208,10 +221,17 @@ class _Layout:
         comment = self._text[value.end : self._ends[index]]
         return _Entry(self._get_gap(index), key + text + comment)
 
-    def rewrite(self, index: int, key: str | None, value: Any) -> _Entry:
+    def rewrite(self, index: int, key: str | None, value: Any, *, keeps_comments: bool) -> _Entry:
+        if not keeps_comments:
+            return self.drop_leading_comment(_Entry(self._get_gap(index), self.add(key, value).text))
         first_line, newline, other_lines = self.add(key, value).text.partition("\n")
         comment = self._text[self.values[index].end : self._ends[index]]
         return _Entry(self._get_gap(index), first_line + comment + newline + other_lines)
+
+    def drop_leading_comment(self, entry: _Entry) -> _Entry:
+        """Remove the comment above an entry, unless it heads a section of the spec."""
+        has_own_comment = "#" in entry.gap and self._indent and not self._node.is_flow
+        return _Entry(self._separator, entry.text) if has_own_comment else entry
 
     def add(self, key: str | None, value: Any) -> _Entry:
         indent = None if self._node.is_flow else self._indent
