@@ -135,16 +135,8 @@ def test_notes_after_the_third_are_folded():
 
 def test_durations_are_shown_with_their_unit():
     frame = pd.DataFrame({"down_s": [1284.2], "left_days": [1461], "max_per_s": [1284.2]})
-    assert re.split(r"\s+", repr(Table("title", frame)).splitlines()[2]) == [
-        "0",
-        "21",
-        "min",
-        "24",
-        "s",
-        "4.0",
-        "y",
-        "1,284",
-    ]
+    row = repr(Table("title", frame)).splitlines()[2]
+    assert " ".join(row.split()) == "0 21 min 24 s 4.0 y 1,284"
 
 
 def test_a_review_ends_with_its_passed_checks():

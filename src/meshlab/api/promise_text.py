@@ -95,17 +95,17 @@ def list_promise_notes(
     topology: Topology, services: Mapping[str, ServiceAvailability], objective: float
 ) -> list[str]:
     """Return the assumptions behind the probabilities."""
-    notes = [
-        f"{format_objective(objective)} allows {compute_budget(objective) / 60:,.3g} minutes of downtime in a month. "
-        "Failures and planned restarts come at random, independent times, and repairs follow the spec's distributions."
-    ]
     chains = _select_chains(topology, services)
-    notes += _list_overload_notes(topology, chains)
+    notes = _list_overload_notes(topology, chains)
     if without_restarts := [w.name for chain in chains for w in chain.workloads if not w.planned_restarts]:
         notes.append(
             f"No planned restarts are counted for {format_name_list(without_restarts)}. "
             "For monthly upgrades, set `planned-restarts: 12/y`."
         )
+    notes.append(
+        f"{format_objective(objective)} allows {compute_budget(objective) / 60:,.3g} minutes of downtime in a month. "
+        "Failures and planned restarts come at random, independent times, and repairs follow the spec's distributions."
+    )
     return notes
 
 

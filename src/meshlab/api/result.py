@@ -40,7 +40,7 @@ class Result(ABC):
     _rows_method = "to_frame"
     """The method that returns the displayed rows, with numbers as numbers."""
     _max_notes: int | None = MAX_NOTES
-    """How many notes are shown; the rest is folded. None where the notes are the answer."""
+    """How many notes are shown; the rest is folded. None where the notes are instructions or need approval."""
     _min_repr_notes = MAX_NOTES
     """How many notes take precedence over rows."""
 

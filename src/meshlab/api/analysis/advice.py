@@ -49,6 +49,8 @@ class RecoveryOptions(Result):
         For each chain that the failures leave with one ready replica, the machine of that replica.
     """
 
+    _max_notes = None
+
     def __init__(self, topology: Topology, condition: ClusterCondition, caveats: Sequence[str]) -> None:
         for name in (*condition.down, *condition.states):
             topology[name]  # raises UnknownComponent

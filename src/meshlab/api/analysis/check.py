@@ -16,6 +16,7 @@ from meshlab.model import Topology
 from meshlab.model.assumptions.scope import compute_scope
 from meshlab.model.messages.sanitize import format_count, join_names, join_truncated
 from meshlab.model.spec.talos_options import resolve_talos_options
+from meshlab.planning.capacity.unknown_storage import describe_unknown_storage
 from meshlab.planning.capacity.volume_limits import describe_small_requests
 from meshlab.planning.cost.line import USER_PRICES_LABEL
 from meshlab.planning.cost.price_notes import list_bill_notes
@@ -34,6 +35,7 @@ from meshlab.provision.transition.draft import Transition
 from meshlab.provision.transition.patched_nodes import with_patched_nodes
 from meshlab.provision.transition.preview import preview_transition
 from meshlab.reporting.markdown import escape_around_code
+from meshlab.review.blockers import describe_blockers
 from meshlab.review.table import DATA_LOSS_RISK
 from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
 
@@ -80,8 +82,20 @@ class DesignCheck(Result):
     def __bool__(self) -> bool:
         return self.passed
 
+    def _describe_caveat(self) -> str:
+        """Return what a passed question takes for granted. A failed review lists its own errors."""
+        after = self._after
+        is_review_passed = not any(answer.problems for answer in self._answers if answer.question == "review")
+        blockers = describe_blockers(after.topology, day=after.day) if is_review_passed else ""
+        return ". ".join(filter(None, (blockers, describe_unknown_storage(after.topology))))
+
     @property
     def title(self) -> str:
+        """The verdict, and then any review error or unknown input that qualifies it."""
+        return ". ".join(filter(None, (self._answer, self._caveat)))
+
+    @property
+    def _answer(self) -> str:
         failed = join_names(answer.question for answer in self._answers if answer.problems)
         return f"Check of {self._after.topology.name} " + (f"failed: {failed}" if failed else "passed")
 
@@ -170,7 +184,8 @@ class DesignCheck(Result):
 
     def to_markdown(self, verbose: bool = False) -> str:
         """Return a pull request comment. It has fewer than 200 words, unless `verbose` asks for every problem."""
-        head = [f"**{_escape(self.title)}**", "", "|Question|Before|After|Result|", "|---|---|---|---|"]
+        title = self.title if verbose else _limit_words(self.title)
+        head = [f"**{_escape(title)}**", "", "|Question|Before|After|Result|", "|---|---|---|---|"]
         for answer in self._answers:
             result = "**failed**" if answer.problems else "passed"
             head.append(f"|{answer.question} |{answer.before or '-'} |{answer.after} |{result}|")

@@ -252,9 +252,9 @@ class Latencies(Result):
             ),
             *(self._observed.notes if self._observed else ()),
             *self._describe_leaders(),
-            *([_STEADY_STATE_NOTE] if self._has_failures else ()),
             *dict.fromkeys(note for latency in self.requests for note in latency.notes),
             *_list_general_notes(self._topology, self._options),
+            *([_STEADY_STATE_NOTE] if self._has_failures else ()),
             UNUSED_FIELDS,
         )
 

@@ -59,6 +59,8 @@ class Incident(AnalysedIncident):
     fault, once, when they are first needed. `with_cause` and `without_cause` correct the ranking.
     """
 
+    _rows_method = "leading_causes"
+
     @property
     def ongoing(self) -> bool | None:
         """Whether a fault was active when the evidence was captured; None if the evidence cannot tell."""
@@ -507,22 +509,23 @@ class Incident(AnalysedIncident):
     def _repr_html_(self) -> str:
         from meshlab.reporting.html import render_message
         from meshlab.views.diagnosis import render_diagnosis
-        from meshlab.views.tables import Prose
 
         source = f"<p>{render_message(self._source_note)}</p>" if self._source_note else ""
         if self.recorded or not self._anything_parsed:
             return source + super()._repr_html_()
-        return source + render_diagnosis(self._summary) + Prose(list(self.notes))._repr_html_()
+        return source + render_diagnosis(self._summary) + self._render_notes()
 
-    def _display_frame(self) -> pd.DataFrame:
+    def leading_causes(self) -> pd.DataFrame:
+        """Return the displayed rows of `causes`: at most five, without the unlikely ones."""
         causes = self.causes()
         if not self.recorded:
-            return causes.head(min(5, len(self._ranking["causes"])))[
-                ["cause", "role", "confidence", "evidence"]
-            ]
-        likely_causes = causes[causes["probability"] >= MIN_PROBABILITY].head(
-            0 if self._ranking["quiet"] else 5
-        )
+            return causes.head(min(5, len(self._ranking["causes"])))
+        return causes[causes["probability"] >= MIN_PROBABILITY].head(0 if self._ranking["quiet"] else 5)
+
+    def _display_frame(self) -> pd.DataFrame:
+        likely_causes = self.leading_causes()
+        if not self.recorded:
+            return likely_causes[["cause", "role", "confidence", "evidence"]]
         first_lines = [evidence.split(", ")[0] for evidence in likely_causes["evidence"]]
         return likely_causes[["cause"]].assign(
             probability=likely_causes["probability"].map(percent), evidence=first_lines

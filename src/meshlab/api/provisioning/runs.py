@@ -67,6 +67,7 @@ class Run(Result):
     """
 
     _rows_method = "phases"
+    _max_notes = None
 
     def __init__(self, handle: RunHandle, progress: bool = True) -> None:
         self._handle = handle

@@ -79,12 +79,14 @@ def explore(
 
 
 def _format_exploration(exploration: Exploration, verbose: bool) -> str:
+    from meshlab.api.analysis.designs import Comparison
     from meshlab.planning.explore import voter_table
 
+    answer = f"{Comparison(exploration).title}."
     if not exploration.compares_voters:
-        return _format_details(exploration) if verbose else _format_summary(exploration)
+        return _format_details(exploration, answer) if verbose else _format_summary(exploration, answer)
     return format_screen(
-        [f"{voter_table.summarize(exploration)}."],
+        [answer],
         voter_table.HEADINGS,
         voter_table.format_rows(exploration),
         voter_table.list_notes(exploration),
@@ -92,7 +94,7 @@ def _format_exploration(exploration: Exploration, verbose: bool) -> str:
     )
 
 
-def _format_summary(exploration: Exploration) -> str:
+def _format_summary(exploration: Exploration, answer: str) -> str:
     """Return the answer and its reason, then the recommended, the current and the cheapest acceptable designs."""
     from meshlab.planning.explore import formatting
     from meshlab.planning.report.formatting import to_sentence
@@ -124,7 +126,7 @@ def _format_summary(exploration: Exploration) -> str:
         *n_plus_one[2:],
     ]
     return format_screen(
-        [f"{formatting.format_answer(exploration)}.", *(f"Why: {reason}." for reason in reasons)],
+        [answer, *(f"Why: {reason}." for reason in reasons)],
         ["design", "minutes down per year", "USD per month (90 % range)", "verdict"],
         rows,
         list(map(to_sentence, notes)),
@@ -133,7 +135,7 @@ def _format_summary(exploration: Exploration) -> str:
     )
 
 
-def _format_details(exploration: Exploration) -> str:
+def _format_details(exploration: Exploration, answer: str) -> str:
     from meshlab.planning.explore import formatting
 
     shortlist = formatting.select_displayed_designs(exploration)
@@ -163,7 +165,7 @@ def _format_details(exploration: Exploration) -> str:
     lines.append(f"first to run out in the current design: {exploration.today.measures.first_exhausted}")
     return "\n".join(
         [
-            f"{formatting.format_answer(exploration)}.",
+            answer,
             *formatting.format_n_plus_one(exploration),
             "",
             *formatting.format_recommendation(exploration.recommendation),
