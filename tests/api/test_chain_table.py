@@ -78,16 +78,17 @@ def test_a_cluster_without_running_chains_has_an_empty_table() -> None:
     assert result.to_frame().empty and "2027-06-01" in repr(result) and "<table" not in result._repr_html_()
 
 
-def test_the_report_opens_with_the_table_and_describes_each_order_once() -> None:
+def test_the_report_has_the_table_and_describes_each_order_in_full_once() -> None:
     answers = compute_answers(DOUBLED, samples=100, day=DAY)
     plan = capacity_plan(answers)
-    table = plan.sections[0].blocks[0]
+    table = plan.summary.chains
+    assert table in plan.sections[0].blocks
     expected = [(row.workload.name, *row.format_cells()) for row in summarize_chains(DOUBLED, DAY)]
     assert [tuple(map(to_plain_text, row)) for row in table.rows] == expected
     sizing = DOUBLED.size_workers(on=DAY)
     descriptions = [order.description.lower() for order in answers.schedule.orders]
     assert len(descriptions) > 2
-    for text in (strip_tags(html(plan)), strip_tags(sizing._repr_html_())):
+    for text in (strip_tags(html(plan).split("</nav>")[1]), strip_tags(sizing._repr_html_())):
         assert [order for order in descriptions if text.lower().count(order) != 1] == []
 
 

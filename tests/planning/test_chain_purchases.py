@@ -172,7 +172,7 @@ def test_the_first_page_is_short_and_has_the_total_one_plot_and_three_risks(smal
         cluster = cluster.add_machine(f"extra-{number}", like="worker-3")
     cluster = cluster.update("tron", replicas=workers + 1, machines=[m.name for m in cluster.workers[2:]])
     answers = compute_answers(cluster, samples=100, day=DAY, budget=9_000)
-    page, appendix = html(capacity_plan(answers), {"purchases": b"x"}).split("<body")[1].split("<nav")
+    page, appendix = html(capacity_plan(answers), {"bill": b"x"}).split("<body")[1].split("<nav")
     assert len(re.sub("<[^>]+>", " ", re.sub("</?a[^>]*>", "", page)).split()) < 400
     assert (page.count("<img"), page.count("<li>")) == (1, 3)
     assert f"{answers.schedule.usd_total:,.0f}" in page

@@ -66,10 +66,11 @@ def test_header_has_date_author_and_version(plan: Report, analysis: Answers) -> 
 def test_summary_leads_with_fix_gain_and_cost(
     plan: Report, exploration: Exploration, analysis: Answers
 ) -> None:
-    _chains, answer, fix = plan.sections[0].blocks[:3]
+    answer, fix = plan.sections[0].blocks[:2]
     assert isinstance(fix, Sentence) and fix.lead
     assert to_plain_text(answer.line) == f"{analysis.sizing.headroom.answer}."
-    assert analysis.schedule.next_order in to_plain_text(fix.line)
+    assert f"{analysis.schedule.orders[-1].usd_per_month:,.0f}" in to_plain_text(fix.line)
+    assert str(min(order.order_by for order in analysis.schedule.orders)) in to_plain_text(fix.line)
     [row] = [row for row in plan.sections[2].blocks[0].rows if "spare-workers=1" in to_plain_text(row[1])]
     assert "120 min" in to_plain_text(row[2])
     assert to_plain_text(row[3]) == f"{exploration.recommendation.comparison.costs.mid:+,.0f}"
@@ -228,4 +229,4 @@ def test_two_formats_share_figures_and_progress(
     assert drawn == ["cost"]
     assert (page.files[0], text.files[0]) == tuple(files) and page.report == text.report
     assert [label for _, _, label in updates][-3:] == ["plan.html", "plan.md", ""]
-    assert [done for done, _, _ in updates] == list(range(len(updates))) and updates[-1][:2] == (8, 8)
+    assert [done for done, _, _ in updates] == list(range(len(updates))) and updates[-1][:2] == (9, 9)

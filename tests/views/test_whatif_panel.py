@@ -194,7 +194,7 @@ def test_invalid_output_path_is_rejected(plan_results: Answers, tmp_path: Path) 
 def test_plan_figures_are_reproducible(plan_results: Answers) -> None:
     first = render_plan_figures(plan_results, dpi=60)
     again = render_plan_figures(plan_results, dpi=60)
-    assert set(first) == {"design", "availability", "latency", "runout", "purchases", "cost"}
+    assert set(first) == {"design", "availability", "latency", "runout", "purchases", "bill", "cost"}
     assert first == again
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.api.result import build_frame
@@ -9,7 +10,8 @@ from meshlab.api.result import build_frame
 if TYPE_CHECKING:
     import pandas as pd
 
-    from meshlab.planning.purchasing.schedule import Schedule
+    from meshlab.planning.purchasing.ledger import LedgerEntry
+    from meshlab.planning.purchasing.schedule import Order, Schedule
 
 
 def build_order_frame(schedule: Schedule) -> pd.DataFrame:
@@ -29,3 +31,38 @@ def build_order_frame(schedule: Schedule) -> pd.DataFrame:
     return build_frame(
         rows, {"order": int, **dates, "change": str, "usd_per_month": float, "purchase_usd": float}
     )
+
+
+def format_order_frame(schedule: Schedule) -> pd.DataFrame:
+    """Return `build_order_frame` for display, with words where an order buys no hardware."""
+    frame = build_order_frame(schedule).astype({"order_by": str, "needed_by": str})
+    frame = frame.drop(columns="purchase_usd").rename(
+        columns={"usd_per_month": "bill afterwards (USD/month)"}
+    )
+    if schedule.usd_purchases:
+        frame["hardware (USD)"] = [_format_hardware(order) for order in schedule.orders]
+    return frame
+
+
+def _format_hardware(order: Order) -> str:
+    if order.is_rented:
+        return "rented"
+    if order.purchase_usd is None:
+        return "unknown"
+    return f"{order.purchase_usd:,.0f}" if order.purchase_usd else "none"
+
+
+def build_ledger_frame(ledger: Sequence[LedgerEntry]) -> pd.DataFrame:
+    """Return one row per entry. An entry of several orders has their earliest dates."""
+    rows = []
+    for entry in ledger:
+        dated = entry.orders if entry.kind == "orders" else ()
+        order_by = min((order.order_by for order in dated), default=None)
+        needed_by = min((order.needed_by for order in dated), default=None)
+        purchase_usd = entry.purchase_usd or None
+        rows.append(
+            (entry.label, order_by, needed_by, purchase_usd, entry.usd_per_month, entry.is_lower_bound)
+        )
+    dates = dict.fromkeys(("order_by", "needed_by"), "datetime64[s]")
+    amounts = dict.fromkeys(("purchase_usd", "usd_per_month"), float)
+    return build_frame(rows, {"what": str, **dates, **amounts, "price_is_lower_bound": bool})

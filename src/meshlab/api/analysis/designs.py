@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, cast
 from meshlab.api import arguments
 from meshlab.api.analysis.check import ChangeChecker
 from meshlab.api.arguments import Duration
-from meshlab.api.orders import build_order_frame
+from meshlab.api.orders import build_order_frame, format_order_frame
 from meshlab.api.result import Result, Table, build_frame, finish_plot, format_name_list, merge_caveats
 from meshlab.model import InputError, Topology, UnknownComponent
 from meshlab.model.imported_chains import list_chains
@@ -313,11 +313,7 @@ class WorkerSizing(Table):
         return self.title.replace(schedule.next_order, f"{schedule.next_order.partition(': ')[0]}: {orders}")
 
     def _display_frame(self) -> pd.DataFrame:
-        frame = self.schedule().astype({"order_by": str, "needed_by": str})
-        frame = frame if frame["purchase_usd"].any() else frame.drop(columns="purchase_usd")
-        return frame.rename(
-            columns={"usd_per_month": "bill afterwards (USD/month)", "purchase_usd": "hardware (USD)"}
-        )
+        return format_order_frame(self._schedule)
 
     def _repr_html_(self) -> str:
         has_forecast = (

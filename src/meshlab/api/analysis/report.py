@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from datetime import date
 from functools import cached_property, partial
-from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
 from meshlab.api.comparison import DesignComparison, compare
-from meshlab.api.result import Result, Table, build_frame, fits_repr, shorten
+from meshlab.api.orders import build_ledger_frame
+from meshlab.api.result import Result, Table, build_frame, fits_repr
 from meshlab.model import InputError, Topology
+from meshlab.model.environment.manual import resolve_references
 from meshlab.planning.explore import Exploration
 from meshlab.planning.progress import Progress
 from meshlab.planning.report import Signature, capacity_plan, compute_answers, document, formatting
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 class CapacityReport(Result):
-    """The N+1 date, its fix, the main risks and a verdict per question. Returned by `Cluster.report`.
+    """The orders, the bill, the main risks and a verdict per question. Returned by `Cluster.report`.
 
     `horizon` is in seconds, `growth` multiplies all growth rates, and `load` is in requests per second.
     `against` holds other designs to compare with, by label.
@@ -119,7 +119,8 @@ class CapacityReport(Result):
 
     @property
     def notes(self) -> Sequence[str]:
-        notes = [document.to_plain_text(line) for line in self._report.summary.details]
+        summary = self._report.summary
+        notes = [document.to_plain_text(line) for line in (*summary.money, *summary.details)]
         if assumed_count := sum(len(component.gaps) for component in self._topology):
             notes.append(f"Values assumed rather than specified: {assumed_count}. See cluster.gaps.")
         return tuple(notes)
@@ -129,6 +130,17 @@ class CapacityReport(Result):
         return build_frame(
             self._report.summary.list_rows(), dict.fromkeys(("question", "verdict", "answer"), str)
         )
+
+    def orders(self) -> pd.DataFrame:
+        """Return today's bill, the orders by cost, and the bill afterwards, which is the sum of the rows above it.
+
+        Minor orders share one row. ``purchase_usd`` is NaN where nothing with a known price is bought.
+        """
+        return build_ledger_frame(self._report.summary.ledger)
+
+    def costs(self) -> pd.DataFrame:
+        """Return the priced part of today's bill: chains, other workloads, shared costs and their ``total``."""
+        return build_frame(self._report.summary.bill_parts.items(), {"part": str, "usd_per_month": float})
 
     def actions(self) -> Table:
         """Return the recommended changes, most urgent first."""
@@ -142,20 +154,12 @@ class CapacityReport(Result):
 
     def __repr__(self) -> str:
         summary = self._report.summary
-        answer_count = min(len(summary.headline), 2)
-        # Leave out the key results, and then the last details, rather than cut every line to a few words.
-        variants = [format_summary(summary)]
-        variants += [
-            format_summary(replace(summary, details=summary.details[:count]), brief=True)
-            for count in range(len(summary.details), -1, -1)
-        ]
-        for lines, width in product(variants, range(400, 60, -20)):
-            text = "\n".join(
-                shorten(line, 300 if n < answer_count else width) for n, line in enumerate(lines)
-            )
-            if fits_repr(text):
-                break
-        return text
+        lines = format_summary(summary)
+        text = "\n".join(lines)
+        while not fits_repr(text) and len(lines) > len(summary.headline):
+            lines.pop()
+            text = "\n".join([*lines, "(more in .orders(), .actions(), .notes and .to_frame())"])
+        return resolve_references(text)
 
     @property
     def links(self) -> Links:
@@ -164,7 +168,7 @@ class CapacityReport(Result):
 
     def _repr_html_(self) -> str:
         summary = keep_dates_whole(
-            render("views/plan_summary.html", summary=self._report.summary, notes=self.notes)
+            render("views/plan_summary.html", summary=self._report.summary, notes=self._render_notes())
         )
         comparison = self.comparison._repr_html_() if self.comparison else ""
         return summary + comparison + (self.links._repr_html_() if self.files else "")

@@ -125,8 +125,8 @@ class Upgrade:
         claim = next(claim for claim in topology.workload(self.subject).claims if claim.name == self.part)
         return claim.type == "local" or topology.platform.find_storage(claim) is not None
 
-    def describe(self, topology: Topology) -> str:
-        """Return the order. That for a new disk says how long its blockchain nodes resync."""
+    def describe(self, topology: Topology, *, brief: bool = False) -> str:
+        """Return the order. Unless it is `brief`, that for a new disk says how long its blockchain nodes resync."""
         if self.kind == "network":
             return f"upgrade the network interface of {self.subject} to {humanize_bandwidth(self.size)}"
         if self.kind == "uplink":
@@ -151,9 +151,11 @@ class Upgrade:
                 return f"expand the disk {self.part} of {self.subject} to {size}"
             return f"change the disk {self.part} of {self.subject} to {size} of {self._describe_speed()}"
         rating = f" of {self._describe_speed()}" if self.medium else ""
-        rating += f" rated for {self.endurance / 1e15:.3g} PB written" if self.endurance else ""
+        rating += f" rated for {self.endurance / 1e15:.3g} PB written" if self.endurance and not brief else ""
         phrases = [f"replace the disk {self.part} of {self.subject} with {self.size / 1e12:g} TB{rating}"]
         phrases += ["on an instance type that has it"] if machine.instance_type else []
+        if brief:
+            return ", ".join(phrases)
         phrases += [
             f"{'one replica at a time, ' if topology.platform.get_service(workload).replica_count > 1 else ''}"
             f"then {workload.name} resyncs "

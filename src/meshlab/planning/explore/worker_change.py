@@ -65,6 +65,8 @@ class WorkerChange:
     purchase: float = 0.0
     """The estimated USD to pay once for hardware. `monthly` includes its depreciation."""
     replicas: tuple[NewReplica, ...] = ()
+    brief: str = ""
+    """The `description` without the details that only the operator needs, such as sync times."""
 
     @property
     def resizes(self) -> tuple[tuple[str, tuple[str, ...]], ...]:
@@ -216,8 +218,9 @@ def price_changes(
         is_priced = not unbilled_capacity and all(item.startswith(_ACCESSORY_ITEMS) for item in left_out)
         is_priced = is_priced and _are_upgrades_priced(resized, change.upgrades, sampler)
         description = _describe_change(change, topology, variant)
-        if _ON_UNSIZED_HOST in unbilled_capacity:
-            description += ", if the hosts have the memory for it"
+        has_details = change.replicas or change.upgrades
+        brief = _describe_change(change, topology, variant, brief=True) if has_details else description
+        condition = ", if the hosts have the memory for it" if _ON_UNSIZED_HOST in unbilled_capacity else ""
         priced_changes.append(
             replace(
                 change,
@@ -225,7 +228,8 @@ def price_changes(
                 unpriced=(*left_out, *_list_foreign_prices(topology, variant, sampler)) if is_priced else (),
                 cores=_sum_machines(variant, "cores") - _sum_machines(topology, "cores"),
                 memory=_sum_machines(variant, "memory") - _sum_machines(topology, "memory"),
-                description=description,
+                description=description + condition,
+                brief=brief + condition,
                 purchase=estimate_purchase(topology, variant, sampler),
             )
         )
@@ -302,23 +306,25 @@ def _format_size(machine: Machine) -> str:
     return machine.instance_type or f"{machine.cores} cores and {machine.memory / 2**30:.4g} GiB"
 
 
-def _describe_replicas(change: WorkerChange, chain: Workload, after: Topology) -> str:
+def _describe_replicas(change: WorkerChange, chain: Workload, after: Topology, brief: bool) -> str:
     replicas = [replica for replica in change.replicas if replica.workload == chain.name]
     nodes = [replica.machine.name for replica in replicas if not replica.is_bought]
     sizes: Counter[str] = Counter()
     for machine in (replica.machine for replica in replicas if replica.is_bought):
         disk = find_volume_disk(after, machine, chain)
         storage = f" and a disk of {disk.size / 1e12:.3g} TB" if disk and disk.size else ""
-        sizes[f"in {machine.place} with {_format_size(machine)}{storage}"] += 1
+        sizes[f"in {machine.place} with {_format_size(machine)}{'' if brief else storage}"] += 1
     nodes += [
         f"{f'{count} new workers' if count > 1 else 'a new worker'} {size}" for size, count in sizes.items()
     ]
     noun = f"{len(replicas)} replicas" if len(replicas) > 1 else "a replica"
-    sync = estimate_recovery(after, chain).describe_resync()
-    return f"add {noun} of {chain.name} on {' and '.join(nodes)}, with a first sync of {sync}"
+    text = f"add {noun} of {chain.name} on {' and '.join(nodes)}"
+    return (
+        text if brief else f"{text}, with a first sync of {estimate_recovery(after, chain).describe_resync()}"
+    )
 
 
-def _describe_change(change: WorkerChange, before: Topology, after: Topology) -> str:
+def _describe_change(change: WorkerChange, before: Topology, after: Topology, *, brief: bool = False) -> str:
     resized_machines = [after.machine(name) for _, names in change.resizes for name in names]
     phrases = [f"uncordon {first_few(change.uncordoned)}"] if change.uncordoned else []
     phrases += [f"remove {first_few(change.removed)}"] if change.removed else []
@@ -355,11 +361,11 @@ def _describe_change(change: WorkerChange, before: Topology, after: Topology) ->
         for (workload, machine), count in Counter(change.dedicated).items()
     ]
     chains = dict.fromkeys(replica.workload for replica in change.replicas)
-    phrases += [_describe_replicas(change, after.workload(name), after) for name in chains]
+    phrases += [_describe_replicas(change, after.workload(name), after, brief) for name in chains]
     if hosts := [host.name for host in after.hosts if host.name not in before]:
         phrases.append(f"add the host{'s' if len(hosts) > 1 else ''} {first_few(hosts)}")
     phrases += [
-        upgrade.describe(before if upgrade.subject in before else after)
+        upgrade.describe(before if upgrade.subject in before else after, brief=brief)
         for upgrade in change.upgrades[:_MAX_NAMED_UPGRADES]
     ]
     if others := change.upgrades[_MAX_NAMED_UPGRADES:]:

@@ -57,6 +57,17 @@ class Order:
         return self.change.description + (" (by the autoscaler)" if self.is_automatic else "")
 
     @property
+    def brief(self) -> str:
+        """The description for whoever approves the order."""
+        return self.change.brief + (" (by the autoscaler)" if self.is_automatic else "")
+
+    @property
+    def is_rented(self) -> bool:
+        """Whether its new or larger machines are paid by the month, so that nothing is bought."""
+        change = self.change
+        return bool((change.new_workers or change.resizes) and change.monthly and not change.purchase)
+
+    @property
     def purchase_usd(self) -> float | None:
         """The estimated price of the hardware; None if the change has no price at all."""
         return self.change.purchase or (None if self.change.monthly is None else 0.0)
@@ -88,6 +99,23 @@ class Schedule:
     bills: tuple[tuple[date, float, float], ...] = ()
     usd_prepaid: float = 0.0
     unpriced: tuple[str, ...] = ()
+    is_priced_today: bool = True
+    has_planned_workloads: bool = False
+
+    @property
+    def usd_after(self) -> float:
+        """The priced part of the monthly bill after the last change, at today's traffic."""
+        return self.bills[-1][1] if self.bills else self.usd_today
+
+    @property
+    def usd_traffic_growth(self) -> float:
+        """What the growth of peer traffic adds to `usd_after` by `end`."""
+        return self.bills[-1][2] * (self.end - self.day).days if self.bills else 0.0
+
+    @property
+    def usd_purchases(self) -> int:
+        """The sum of the orders' hardware prices, each rounded as it is shown."""
+        return sum(round(order.change.purchase) for order in self.orders)
 
     def iter_periods(self) -> Iterator[tuple[date, date, float, float]]:
         """Yield the first and the last day of each period between changes, and the monthly bill on both."""
@@ -125,7 +153,7 @@ class Schedule:
     def money_lines(self) -> list[str]:
         """The total over the horizon, and how long the budget lasts."""
         total = f"{'at least ' if self.has_unpriced_items else ''}{self.usd_total:,.0f} USD"
-        if purchases := sum(order.change.purchase for order in self.orders):
+        if purchases := self.usd_purchases:
             total += f", including an estimated {purchases:,.0f} for new hardware"
         if self.has_unpriced_items and not self.usd_total:
             total = "unknown"
@@ -225,16 +253,21 @@ def build_schedule(
     bills, missing = _list_bills(designs, sizing, sampler)
     missing += [item for order in orders for item in order.change.unpriced]
     missing += [f"order {number}" for number, order in enumerate(orders, 1) if order.change.monthly is None]
+    design = sizing.demand.design
+    today = compute_monthly_total(without_planned(design, day), sampler)
+    start_days = (count_days_until(workload.starts, day) for workload in design.all_workloads)
     return Schedule(
         day,
         sizing.end,
         tuple(orders),
-        compute_monthly_total(without_planned(sizing.demand.design, day), sampler).monthly.mid,
+        today.monthly.mid,
         bool(missing),
         budget,
         tuple(bills),
         sum(_compute_prepaid(order, sizing.end, sampler) for order in orders),
         tuple(dict.fromkeys(item.partition(":")[0] for item in missing)),
+        is_priced_today=not today.missing,
+        has_planned_workloads=any(0 < days <= (sizing.end - day).days for days in start_days),
     )
 
 

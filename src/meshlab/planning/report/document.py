@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from meshlab.model.tables.loading import SourceDocument
 from meshlab.planning.report.consequences import Consequence
@@ -23,6 +24,9 @@ from meshlab.reporting.blocks import (
     get_fragments,
     to_plain_text,
 )
+
+if TYPE_CHECKING:
+    from meshlab.planning.purchasing.ledger import LedgerEntry
 
 __all__ = [
     "Basis",
@@ -140,7 +144,15 @@ class Summary:
     risks: tuple[Risk, ...] = ()
     verdicts: tuple[Verdict, ...] = ()
     chains: Table | None = None
-    """One row for each blockchain workload. It comes before the answer."""
+    """One row for each blockchain workload."""
+    ledger: tuple[LedgerEntry, ...] = ()
+    orders: Table | None = None
+    """The `ledger` as text."""
+    money: tuple[Line, ...] = ()
+    """The total, the budget, and what qualifies the orders."""
+    bill_parts: Mapping[str, int] = field(default_factory=dict, hash=False)
+    bill: Table | None = None
+    """The `bill_parts` as text."""
 
     def list_rows(self) -> list[list[str]]:
         """Return the question, verdict and answer of each key result."""

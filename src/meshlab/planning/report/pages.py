@@ -27,10 +27,9 @@ def html(report: Report, figures: Mapping[str, bytes] | None = None) -> str:
         labels = (dict.fromkeys(document.bases[number.basis].text for number in row) for row in row_numbers)
         return replace(block, evidence=tuple(tuple(row) for row in labels))
 
-    sections = tuple(
-        replace(section, blocks=tuple(map(add_references, section.blocks))) for section in document.sections
-    )
-    return html_report(replace(document, sections=sections), figures or {}, "plan")
+    first_page, *appendix = document.sections
+    cited = (replace(section, blocks=tuple(map(add_references, section.blocks))) for section in appendix)
+    return html_report(replace(document, sections=(first_page, *cited)), figures or {}, "plan")
 
 
 def markdown(report: Report, figures: Mapping[str, str] | None = None) -> str:

@@ -2,27 +2,49 @@
 
 from __future__ import annotations
 
+from meshlab.planning.report.chapters.decision import list_order_lines
 from meshlab.planning.report.document import Summary, to_plain_text
 
 
 def format_summary(summary: Summary, *, brief: bool = False) -> list[str]:
-    """Return the lines of the answer, the chains, the main risks and, unless `brief`, the key results."""
+    """Return the headline, orders, money, main risks, chains, notes and, unless `brief`, the key results.
+
+    The most important entries come first. A heading is part of the entry below it, so the list can end anywhere.
+    """
     lines = [to_plain_text(line) for line in summary.headline]
-    for name, *cells in summary.chains.rows if summary.chains else ():
-        replicas, load, limit, downtime, cost = map(to_plain_text, cells)
-        lines.append(
-            f"  {to_plain_text(name)}: replicas {replicas}; load after a loss {load}; runs out {limit}; "
-            f"down {downtime} min/year; {cost} USD/month"
-        )
-    lines += [f"  {to_plain_text(line)}" for line in summary.details]
-    if summary.risks:
-        lines += ["", "Main risks"]
-    for number, risk in enumerate(summary.risks, 1):
-        lines.append(f"  {number}. {to_plain_text(risk.line)}. {to_plain_text(risk.action)}.")
+    if summary.ledger:
+        lines += [f"  {line}" for line in list_order_lines(summary.ledger)]
+    lines += [f"  {to_plain_text(line)}" for line in summary.money]
+    if summary.bill:
+        *parts, total = (f"{name} {usd:,}" for name, usd in summary.bill_parts.items())
+        lines.append(f"  {to_plain_text(summary.bill.caption)}: {' + '.join(parts)} = {total}.")
+    risks = [
+        f"{number}. {to_plain_text(risk.line)}. {to_plain_text(risk.action)}."
+        for number, risk in enumerate(summary.risks, 1)
+    ]
+    lines += _add_heading("Main risks", risks)
+    lines += _add_heading("Chains", _list_chains(summary))
+    lines += _add_heading("Notes", [to_plain_text(line) for line in summary.details])
     if brief:
         return lines
-    lines += ["", "Key results"]
-    for verdict in summary.verdicts:
-        if verdict.topic:
-            lines.append(f"  {verdict.topic}: {to_plain_text(verdict.mark)}. {to_plain_text(verdict.answer)}")
+    verdicts = [
+        f"{verdict.topic}: {to_plain_text(verdict.mark)}. {to_plain_text(verdict.answer)}"
+        for verdict in summary.verdicts
+        if verdict.topic
+    ]
+    return lines + _add_heading("Key results", verdicts)
+
+
+def _add_heading(heading: str, items: list[str]) -> list[str]:
+    return [f"  {item}" if number else f"\n{heading}\n  {item}" for number, item in enumerate(items)]
+
+
+def _list_chains(summary: Summary) -> list[str]:
+    lines = []
+    for row in summary.chains.rows if summary.chains else ():
+        name, replicas, load, limit, downtime, cost = map(to_plain_text, row)
+        lines.append(
+            f"{name}: replicas {replicas}; load after a loss {load}; runs out {limit}; "
+            f"down {downtime} min/year" + (f"; {cost} USD/month" if cost else "")
+        )
     return lines

@@ -71,6 +71,7 @@ def get_figure_factories(answers: Answers) -> dict[str, Callable[[], Figure]]:
         return {}
     candidates: dict[str, tuple[bool, Callable[[], Figure]]] = {
         "purchases": (bool(answers.schedule), lambda: _draw_purchases(answers)),
+        "bill": (bool(answers.schedule and answers.schedule.usd_after), lambda: _draw_bill(answers)),
         "design": (True, lambda: plot_topology(answers.topology)),
         "availability": (bool(answers.services), lambda: availability_figure(answers)),
         "latency": (bool(answers.requests), lambda: latency_figure(answers)),
@@ -78,6 +79,13 @@ def get_figure_factories(answers: Answers) -> dict[str, Callable[[], Figure]]:
         "cost": (True, lambda: cost_figure(answers)),
     }
     return {name: draw for name, (has_data, draw) in candidates.items() if has_data}
+
+
+def _draw_bill(answers: Answers) -> Figure:
+    from meshlab.views.plots.pool_capacity import plot_bill
+
+    assert answers.schedule is not None
+    return plot_bill(answers.schedule)
 
 
 def _draw_purchases(answers: Answers) -> Figure:

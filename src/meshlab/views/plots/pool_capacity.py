@@ -228,18 +228,35 @@ def _draw_steps(ax: Axes, schedule: Schedule, values: list[float], label: str) -
     ax.step(days, [*values, values[-1]], where="post", color=_FIX_COLOUR, lw=1.6, ls="-.", label=label)
 
 
+def plot_bill(schedule: Schedule) -> Figure:
+    """Draw the monthly bill alone."""
+    from matplotlib.figure import Figure
+
+    figure = Figure(figsize=(9, 1.7), layout="constrained")
+    ax = figure.add_subplot()
+    _draw_bill(ax, schedule)
+    ax.set_title("Monthly bill", loc="left", fontsize=11)
+    return figure
+
+
 def _draw_bill(ax: Axes, schedule: Schedule) -> None:
+    """Draw the bills of the order table as steps, and what growing peer traffic adds to them as a band."""
     periods = list(schedule.iter_periods())
-    days: Any = [day for period in periods for day in period[:2]]
+    days: Any = [schedule.day]
+    bills = [schedule.usd_today]
+    grown_bills = [schedule.usd_today]
+    for (start, end, first, last), (_, usd, _) in zip(periods, schedule.bills, strict=True):
+        days += [start, end]
+        bills += [usd, usd]
+        grown_bills += [first, last]
     label = "bill, priced items" if schedule.has_unpriced_items else "bill"
-    ax.plot(
-        days,
-        [usd for period in periods for usd in period[2:]],
-        color=_FIX_COLOUR,
-        lw=1.6,
-        ls="-.",
-        label=label,
-    )
+    ax.plot(days, bills, color=_FIX_COLOUR, lw=1.6, label=label)
+    if growth_usd := round(schedule.usd_traffic_growth):
+        label = f"peer traffic growth, up to {growth_usd:+,}"
+        ax.fill_between(days, bills, grown_bills, color=_FIX_COLOUR, alpha=0.25, lw=0, label=label)
+    for index, alignment, offset in ((0, "left", 4), (-1, "right", -4)):
+        point = (days[index], bills[index])
+        ax.annotate(f"{bills[index]:,.0f}", point, (offset, -12), textcoords="offset points", ha=alignment)
     if schedule.budget is not None:
         ax.axhline(schedule.budget, color=_LIMIT_COLOUR, lw=1.6, label="budget")
     _finish_axes(ax, "USD per month")

@@ -1,4 +1,4 @@
-"""The table that opens the plan of a cluster with blockchain nodes."""
+"""The table of blockchain workloads on a plan's first page."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ def _format_chain(chain: ChainSummary, results: Answers, sources: Sources) -> Ro
         availability.get_service_basis(chain.availability, sources) if chain.availability else stated,
         sources.basis("chains", *cost.get_total_basis(results, sources).sources),
     )
-    return (chain.workload.name,), *map(numbered, chain.format_cells(), bases)
+    *cells, usd = chain.format_cells()
+    # The main workload's row has the cost of the whole Service, and the column must add up.
+    cells.append(usd if chain.is_main else "")
+    return (chain.workload.name,), *map(numbered, cells, bases)
 
 
 def _cite_workload(workload: Workload, sources: Sources) -> str:

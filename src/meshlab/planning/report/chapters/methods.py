@@ -11,7 +11,7 @@ METHODS = {
         "Load and cost of a chain",
         "The load after a loss is the peak request rate divided by what the other replicas can serve. A chain's "
         "cost is the share of its machines that it requests, plus its volumes. Idle capacity, the control plane and "
-        "the network are only in the total.",
+        "the network are listed separately.",
     ),
     "availability": Method(
         "Exact availability",

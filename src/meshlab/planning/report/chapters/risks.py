@@ -181,14 +181,28 @@ def _list_site_and_link_risks(results: Answers, sources: Sources) -> Iterator[Ri
         )
 
 
+def _list_ordered_resources(results: Answers) -> set[tuple[str, str]]:
+    """Return the subject and the name of each resource that an order enlarges in time."""
+    orders = results.schedule.orders if results.schedule else ()
+    if any(order.is_late for order in orders):
+        return set()  # Other orders may wait for the late one, as a volume waits for its disk.
+    upgrades = (upgrade for order in orders for upgrade in order.change.upgrades)
+    return {(upgrade.subject, resource) for upgrade in upgrades for resource in upgrade.resources}
+
+
 def _list_exhaustion_risks(results: Answers, sources: Sources) -> Iterator[Risk]:
     """Yield one risk per kind of resource that may run out within the horizon, unless the N+1 fix adds more of it."""
     fixed_resources = ("cores", "memory") if results.sizing and results.sizing.stages else ()
+    ordered = _list_ordered_resources(results)
     by_resource: dict[str, list[Runout]] = {}
     for runout in results.runouts:
+        if (runout.resource.subject, runout.resource.resource) in ordered:
+            continue
         is_at_risk = runout.resource.within_horizon > NOTABLE_RISK and runout.resource.fits
         if is_at_risk and runout.resource.resource not in fixed_resources:
-            by_resource.setdefault(runout.resource.resource, []).append(runout)
+            name = runout.resource.resource
+            kind = f"volumes of {runout.resource.subject}" if name.startswith("volume ") else name
+            by_resource.setdefault(kind, []).append(runout)
     for first, *others in by_resource.values():
         resource = first.resource
         name = f"{resource.subject}'s {resource.resource}"

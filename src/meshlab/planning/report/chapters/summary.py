@@ -1,19 +1,20 @@
-"""The opening of a plan: one page with the orders, the total and the main risks, and then the key results."""
+"""The opening of a plan: one page with the decision, the bill and the main risks, and then the key results."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from itertools import accumulate
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from meshlab.planning.capacity.demand import RESOURCES
+from meshlab.planning.capacity.unknown_storage import describe_unknown_storage
 from meshlab.planning.chains import list_unknown_inputs
 from meshlab.planning.explore import Exploration
+from meshlab.planning.purchasing.ledger import build_ledger
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
-from meshlab.planning.report.chapters import capacity, chains, cost, redundancy, verdict
+from meshlab.planning.report.chapters import bill_parts, capacity, chains, cost, decision, redundancy, verdict
 from meshlab.planning.report.chapters.sources import Sources
-from meshlab.planning.report.chapters.tables import build_row
 from meshlab.planning.report.document import (
     Basis,
     Block,
@@ -28,19 +29,14 @@ from meshlab.planning.report.document import (
     Table,
     Verdict,
     numbered,
-    to_plain_text,
 )
 from meshlab.planning.usage.sample import SAMPLE_USAGE_NOTE
+from meshlab.review.blockers import describe_blockers
 
 if TYPE_CHECKING:
     from meshlab.planning.explore.sizing import Sizing
-    from meshlab.planning.purchasing.schedule import Order, Schedule
 
 MAX_MAIN_RISKS = 3
-_MAX_PAGE_WORDS = 325
-"""With its title and headings, the first page then has fewer than 400 words."""
-_MAX_LINE_WORDS = 35
-_WORDS_PER_ROW = 7
 _MAX_POOLS = 4
 _MAX_LISTED_ORDERS = 4
 
@@ -58,125 +54,108 @@ def summarise(
         answer = numbered(formatting.to_sentence(sizing.headroom.answer), basis)
         fix_mark, fix_text = _describe_fix(sizing)
         fix = numbered(formatting.to_sentence(fix_text), basis)
-        headline = [answer, fix] if fix_mark == verdict.NEEDED else [answer]
-        if results.schedule and results.schedule.next_order and len(results.schedule.orders) > 1:
-            headline = [answer, numbered(formatting.to_sentence(results.schedule.next_order), basis)]
+        headline = [*_list_caveats(results, sizing, sources), answer]
+        if not results.schedule and fix_mark == verdict.NEEDED:
+            headline.append(fix)
         unknown_inputs = list_unknown_inputs(results.topology, results.chains)
-        lines = dict.fromkeys((*_list_purchase_lines(results), *_list_details(sizing), *unknown_inputs))
+        lines = dict.fromkeys((*unknown_inputs, *_list_details(sizing), *_describe_savings(results)))
         details = [numbered(formatting.to_sentence(line), basis) for line in lines]
+        status = sizing.headroom.first_limit.status
         verdicts = [
-            Verdict(
-                "Is there N+1 capacity?",
-                "",
-                (verdict.assess_n_plus_one(sizing.headroom.first_limit.status),),
-                answer,
-            ),
+            Verdict("Is there N+1 capacity?", "", (verdict.assess_n_plus_one(status),), answer),
             Verdict("What is the fix?", "", (fix_mark,), fix),
         ]
-    headline += _describe_earlier_limit(results, sources)
     verdicts += [
         verdict.assess_priority(results, risks, fix, sources),
         *verdict.list_verdicts(results, sources, exploration),
     ]
-    return Summary(
+    summary = Summary(
         tuple(headline),
         tuple(details),
         tuple(risks[:MAX_MAIN_RISKS]),
         tuple(verdicts),
         chains.build_table(results, sources),
     )
+    summary = _add_decision(summary, results, sources)
+    return replace(summary, headline=(*summary.headline, *_describe_earlier_limit(results, sources)))
 
 
-def _list_order_lines(schedule: Schedule) -> list[str]:
-    """Return the first orders other than that in the headline, or the deadline of the only one."""
-    if len(schedule.orders) == 1:
-        return [f"Order by {schedule.orders[0].order_by}"] if schedule.next_order else []
-    others = [order for order in schedule.orders if f": {order.description} (" not in schedule.next_order]
-    lines = [str(order) for order in others[:_MAX_LISTED_ORDERS]]
-    if more := len(others[_MAX_LISTED_ORDERS:]):
-        lines.append(f"The purchase schedule has {formatting.counted(more, 'more order')}")
-    return lines
+def _list_caveats(results: Answers, sizing: Sizing, sources: Sources) -> Iterator[Line]:
+    """Yield the review errors and the unknown sizes that invalidate the plan, unless its answer names them."""
+    design = sizing.demand.design
+    for text in (describe_blockers(results.topology, day=results.day), describe_unknown_storage(design)):
+        if text.lower() not in sizing.headroom.answer.lower():
+            yield numbered(formatting.to_sentence(text), sources.get_count_basis())
 
 
-def _list_purchase_lines(results: Answers) -> Iterator[str]:
-    """Yield the deadlines, the total, how long the budget lasts, and the savings."""
-    if schedule := results.schedule:
-        yield from _list_order_lines(schedule)
-        yield from schedule.notes
-    if savings := results.savings:
-        yield savings.summary + (
-            f". This keeps N+1 capacity through {savings.end}; the schedule does not assume it"
-            if savings.change
-            else ""
-        )
+def _add_decision(summary: Summary, results: Answers, sources: Sources) -> Summary:
+    """Return the summary with the orders and the money."""
+    schedule = results.schedule
+    if schedule is None or results.sizing is None:
+        return summary
+    ledger = build_ledger(schedule, _MAX_LISTED_ORDERS)
+    basis = _get_order_basis(results, sources)
+    action = decision.describe_orders(schedule) or _describe_no_order(results.sizing)
+    text = f"{formatting.to_sentence(action)} {decision.describe_bill(ledger)}."
+    money = schedule.notes
+    if growth_usd := round(schedule.usd_traffic_growth):
+        money[0] += f". It includes the growth of peer traffic, up to {growth_usd:+,} USD per month"
     if SAMPLE_USAGE_NOTE in results.topology.inputs.notes:
-        yield SAMPLE_USAGE_NOTE
+        money.append(SAMPLE_USAGE_NOTE)
+    parts = bill_parts.split_bill(results, round(schedule.usd_today))
+    return replace(
+        summary,
+        headline=(*summary.headline, numbered(text, basis)),
+        ledger=ledger,
+        orders=decision.build_table(ledger, basis),
+        money=tuple(numbered(formatting.to_sentence(line), basis) for line in money),
+        bill_parts=parts,
+        bill=bill_parts.build_table(parts, ledger[0].is_lower_bound, cost.get_total_basis(results, sources)),
+    )
 
 
-def _build_order_table(caption: str, orders: Sequence[Order], basis: Basis, headline: str = "") -> Table:
-    """Return a row for each order. One that the `headline` describes is not described again."""
-    rows = []
-    for order in orders:
-        bill = "unknown" if order.usd_per_month is None else f"{order.usd_per_month:,.0f}"
-        change = ("as above" if f": {order.description} (" in headline else order.description) + (
-            f" (about {order.change.purchase:,.0f} USD)" if order.change.purchase else ""
-        )
-        rows.append(build_row((str(order.order_by), str(order.needed_by), change, bill), basis))
-    headings = ("order by", "needed by", "change", "bill afterwards (USD per month)")
-    return Table(numbered(caption, basis), headings, tuple(rows))
+def _get_order_basis(results: Answers, sources: Sources) -> Basis:
+    basis = redundancy.get_basis(results, sources)
+    return sources.basis(basis.method, *basis.sources, *cost.get_total_basis(results, sources).sources)
 
 
-def _shorten(line: Line, max_words: int) -> Line:
-    """Cut a line after some words. The appendix has all of it."""
-    for index, part in enumerate(line):
-        room = max(max_words - len(to_plain_text(line[:index]).split()), 1)
-        if isinstance(part, str) and len(part.split()) > room:
-            return (*line[:index], " ".join(part.split(" ")[:room]).replace("`", "") + " …")
-    return line
+def _describe_no_order(sizing: Sizing) -> str:
+    """Say that nothing is needed, or why nothing can be ordered."""
+    mark, text = _describe_fix(sizing)
+    if sizing.is_automatic or mark in (verdict.NEEDED, verdict.UNKNOWN):
+        return text
+    limit = sizing.headroom.first_limit
+    is_lasting = limit.status == "holds" and not limit.earliest
+    return f"Decision: order nothing {f'through {sizing.end}' if is_lasting else 'today'}"
+
+
+def _describe_savings(results: Answers) -> Iterator[str]:
+    if savings := results.savings:
+        condition = f". This keeps N+1 capacity through {savings.end}; the schedule does not assume it"
+        yield savings.summary + (condition if savings.change else "")
 
 
 def build_sections(summary: Summary, results: Answers, sources: Sources) -> tuple[Section, Section]:
     """Return the page for whoever signs the order, and the first section of the appendix."""
-    basis = redundancy.get_basis(results, sources)
-    page: list[Block] = [
-        Sentence(_shorten(line, _MAX_LINE_WORDS + 10), lead=True) for line in summary.headline
+    page: list[Block | None] = [
+        *(Sentence(line, lead=True) for line in summary.headline),
+        summary.orders,
+        *map(Sentence, summary.money),
+        Figure("bill", ("The monthly bill until the horizon",)),
+        summary.chains,
+        summary.bill,
     ]
-    headline = " ".join(to_plain_text(block.line) for block in page if isinstance(block, Sentence))
-    tabulated = (
-        list(map(formatting.to_sentence, _list_order_lines(results.schedule))) if results.schedule else []
-    )
-    details = tuple(line for line in summary.details if to_plain_text(line) not in tabulated)
-    appendix: list[Block] = [ItemList(details)] if details else []
-    chain_cells = [cell for row in summary.chains.rows for cell in row] if summary.chains else []
-    closing: list[Block] = []
-    lines = results.schedule.notes if results.schedule else []
-    if SAMPLE_USAGE_NOTE in results.topology.inputs.notes:
-        lines.append(SAMPLE_USAGE_NOTE)
-    total_basis = sources.basis(basis.method, *basis.sources, *cost.get_total_basis(results, sources).sources)
-    money = [numbered(formatting.to_sentence(line), total_basis) for line in lines]
-    closing += [Sentence(line, lead=not number) for number, line in enumerate(money)]
-    closing.append(Figure("purchases", ("Use against each limit, and the monthly bill",)))
-    risks = tuple(_shorten(risk.line, _MAX_LINE_WORDS) for risk in summary.risks)
-    if risks:
-        closing += [Heading("Main risks"), ItemList(risks, is_ordered=True)]
-    if orders := results.schedule and results.schedule.orders:
-        used = sum(
-            len(to_plain_text(line).split()) for line in (*chain_cells, *summary.headline, *money, *risks)
-        )
-        totals = accumulate(len(order.description.split()) + _WORDS_PER_ROW for order in orders)
-        count = sum(used + words <= _MAX_PAGE_WORDS for words in totals)
-        caption_text = "Purchase schedule, dated for fast growth"
-        if count < len(orders):
-            rest = f"{caption_text}, continued" if count else caption_text
-            appendix.append(_build_order_table(rest, orders[count:], basis))
-            caption_text = f"The first {count} of {len(orders)} orders; the appendix has the rest"
-        page += [_build_order_table(caption_text, orders[:count], basis, headline)] if count else []
-    if summary.chains:
-        page.insert(0, summary.chains)
+    if summary.risks:
+        page += [Heading("Main risks"), ItemList(tuple(risk.line for risk in summary.risks), is_ordered=True)]
     rows = tuple(((item.topic,), item.mark, item.answer) for item in summary.verdicts if item.topic)
     caption = ("Key results; each number links to its method and its sources",)
-    key_results = Table(caption, ("question", "verdict", "answer"), rows)
-    return Section("Summary", (*page, *closing)), Section("Appendix", (key_results, *appendix))
+    appendix: list[Block] = [Table(caption, ("question", "verdict", "answer"), rows)]
+    if summary.details:
+        appendix.append(ItemList(summary.details))
+    if results.schedule and results.schedule.orders:
+        appendix.append(decision.build_schedule_table(results.schedule, _get_order_basis(results, sources)))
+    appendix.append(Figure("purchases", ("Use against each limit, and the monthly bill",)))
+    return Section("Summary", tuple(filter(None, page))), Section("Appendix", tuple(appendix))
 
 
 def _describe_fix(sizing: Sizing) -> tuple[str, str]:

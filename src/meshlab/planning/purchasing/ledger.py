@@ -1,0 +1,101 @@
+"""The steps from today's monthly bill to that after all orders, in whole USD, so that the printed amounts add up."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import date
+from typing import Literal
+
+from meshlab.planning.purchasing.schedule import Order, Schedule
+
+
+@dataclass(frozen=True)
+class LedgerEntry:
+    """A bill, or a step between two bills. `usd_per_month` is None if nothing of it has a price."""
+
+    kind: Literal["today", "orders", "remainder", "after"]
+    label: str
+    usd_per_month: int | None
+    is_lower_bound: bool = False
+    orders: tuple[Order, ...] = ()
+
+    @property
+    def purchase_usd(self) -> int:
+        """The known price of the hardware that its orders buy."""
+        return sum(round(order.change.purchase) for order in self.orders)
+
+
+def build_ledger(schedule: Schedule, max_orders: int) -> tuple[LedgerEntry, ...]:
+    """Return today's bill, the orders by cost, and the bill after them. Minor orders share one entry."""
+    steps = [_build_order_entry(orders) for orders in _group_orders(schedule.orders, max_orders)]
+    today = round(schedule.usd_today)
+    after = round(schedule.usd_after)
+    if remainder := after - today - sum(step.usd_per_month or 0 for step in steps):
+        steps.append(LedgerEntry("remainder", _describe_remainder(schedule), remainder))
+    is_today_partial = not schedule.is_priced_today
+    is_partial = schedule.has_unpriced_items
+    return (
+        LedgerEntry(
+            "today", "bill today", None if is_today_partial and not today else today, is_today_partial
+        ),
+        *steps,
+        LedgerEntry(
+            "after",
+            "bill afterwards",
+            None if is_partial and not after else after,
+            is_partial,
+            schedule.orders,
+        ),
+    )
+
+
+def _group_orders(orders: Sequence[Order], max_orders: int) -> list[tuple[Order, ...]]:
+    """Return the orders of each row.
+
+    If they are too many, equal orders share a row. If they still are, the costliest rows and the most urgent one stay,
+    and one further row has the rest.
+    """
+    if len(orders) <= max_orders + 1:
+        return sorted(((order,) for order in orders), key=_rank)
+    by_description: dict[str, list[Order]] = {}
+    for order in orders:
+        by_description.setdefault(order.brief, []).append(order)
+    groups = sorted(map(tuple, by_description.values()), key=_rank)
+    if len(groups) <= max_orders + 1:
+        return groups
+    first = min(orders, key=lambda order: (order.is_automatic, order.order_by, order.needed_by))
+    urgent = tuple(by_description[first.brief])
+    groups.remove(urgent)
+    listed = sorted([urgent, *groups[: max_orders - 1]], key=_rank)
+    return [*listed, tuple(order for group in groups[max_orders - 1 :] for order in group)]
+
+
+def _rank(orders: Sequence[Order]) -> tuple[int, int, bool, date]:
+    """Sort by the monthly price, which includes depreciation. An unknown price precedes a free change."""
+    changes = [order.change for order in orders]
+    return (
+        -round(sum(change.monthly or 0 for change in changes)),
+        -round(sum(change.purchase for change in changes)),
+        all(change.monthly is not None for change in changes),
+        min(order.order_by for order in orders),
+    )
+
+
+def _build_order_entry(orders: tuple[Order, ...]) -> LedgerEntry:
+    label = orders[0].brief
+    if any(order.brief != label for order in orders):
+        label = f"{len(orders)} more orders, in the plan's appendix"
+    elif len(orders) > 1:
+        label += f", {len(orders)} times"
+    prices = [round(order.change.monthly) for order in orders if order.change.monthly is not None]
+    is_partial = len(prices) < len(orders) or any(order.change.unpriced for order in orders)
+    return LedgerEntry("orders", label, sum(prices) if prices else None, is_partial, orders)
+
+
+def _describe_remainder(schedule: Schedule) -> str:
+    """Name what the orders' prices do not explain. Medians of uncertain prices never add up exactly."""
+    causes = ["planned workloads"] if schedule.has_planned_workloads else []
+    if any(order.change.monthly is None for order in schedule.orders):
+        causes.append("known parts of unpriced orders")
+    return " and ".join(causes) or "rounding and uncertain prices"
