@@ -11,6 +11,13 @@ import meshlab
 from meshlab.api.graph import VIEWS
 
 STARTER = meshlab.starter()
+RACKS = (
+    STARTER.update("on-prem", uplinks=[{"name": "isp-1", "bandwidth": "500Mbps"}])
+    .add_site("colo", uplinks=[{"name": "isp-2", "bandwidth": "10Gbps"}])
+    .add_link("on-prem", "colo", latency="6ms", bandwidth="100Mbps")
+    .add_link("cloud", "colo", latency="9ms", bandwidth="10Mbps")
+    .add_machine("far", like="worker-2", site="colo", nat=False)
+)
 
 
 @pytest.mark.parametrize("view", VIEWS)
@@ -37,6 +44,39 @@ def test_paths_within_a_site_use_its_own_links() -> None:
     assert nx.dijkstra_path_length(graph, "cp-1", "cp-2") == pytest.approx(0.4)
     graph.remove_node("cloud")
     assert nx.maximum_flow_value(graph, "cp-1", "cp-2") == 10e9
+
+
+@pytest.mark.parametrize("view", ["network", "physical"])
+@pytest.mark.parametrize("weight", ["weight", "latency_ms"])
+def test_path_between_racks_is_half_the_round_trip(view: str, weight: str) -> None:
+    round_trip_ms = RACKS.latency("worker-1", "far", samples=500).to_frame()["p50_ms"].item()
+    length = nx.shortest_path_length(RACKS.to_networkx(view), "worker-1", "far", weight=weight)
+    assert length == pytest.approx(round_trip_ms / 2, rel=0.03)
+
+
+@pytest.mark.parametrize("capacity", ["capacity", "bandwidth"])
+def test_no_flow_between_racks_passes_through_the_internet(capacity: str) -> None:
+    graph = RACKS.to_networkx("physical")
+    assert nx.maximum_flow_value(graph, "worker-1", "far", capacity=capacity) == 100e6 + 10e6
+    assert nx.maximum_flow_value(graph, "worker-1", "internet", capacity=capacity) == 500e6
+    assert nx.maximum_flow_value(graph, "far", graph.nodes["colo"]["internet"], capacity=capacity) == 10e9
+
+
+def test_uplink_limits_the_bandwidth_of_a_pair() -> None:
+    assert RACKS.to_networkx().edges["worker-1", "cp-1"]["bandwidth"] == 500e6
+
+
+def test_parallel_links_are_both_kept() -> None:
+    cluster = RACKS.add_link("worker-1", "colo", latency="2ms", bandwidth="50Mbps")
+    assert nx.minimum_cut_value(cluster.to_networkx("physical"), "on-prem", "colo") == 100e6 + 50e6 + 10e6
+
+
+def test_assumed_uplink_also_carries_the_link_to_a_second_cloud() -> None:
+    cluster = STARTER.add_site("other", place="cloud").add_link("on-prem", "other", latency="9ms")
+    graph = cluster.to_networkx("physical")
+    assert nx.minimum_cut_value(graph, "worker-1", "other") == 1e9
+    graph.remove_edges_from([(a, b) for a, b, link in graph.edges(data="link") if link == "cloud--on-prem"])
+    assert not nx.has_path(graph, "worker-1", "other")
 
 
 def test_network_view_omits_pairs_whose_packets_exceed_the_mtu() -> None:

@@ -36,7 +36,7 @@ def build_network_graph(topology: Topology) -> nx.Graph[str]:
             continue
         # NEIGHBOUR is the default latency between unlinked machines of one site.
         latency_ms = 1000 * ((link.latency if link else NEIGHBOUR).quantile(0.5) + tunnel_delay_s)
-        bandwidths = (source.network_rate, destination.network_rate, link.bandwidth if link else 0.0)
+        bandwidths = (source.network_rate, destination.network_rate, *_list_link_bandwidths(topology, link))
         graph.add_edge(
             source.name,
             destination.name,
@@ -48,6 +48,13 @@ def build_network_graph(topology: Topology) -> nx.Graph[str]:
             tunnel=topology.overlay is not None,
         )
     return graph
+
+
+def _list_link_bandwidths(topology: Topology, link: Link | None) -> list[float]:
+    """Return the bandwidth of a link and of the fastest uplink at each of its ends; 0 if it is unknown."""
+    hops = get_internet_routes(topology).list_transit_hops(link)
+    rates = ([getattr(uplink, "bandwidth", 0.0) for uplink in hop] for hop in hops)
+    return [link.bandwidth if link else 0.0, *(max(hop) for hop in rates if all(hop))]
 
 
 def _describe_machine(machine: Machine) -> dict[str, Any]:
@@ -78,19 +85,23 @@ def build_physical_graph(topology: Topology) -> nx.Graph[str]:
         graph.add_node(machine.name, kind=machine.kind, **_describe_machine(machine))
         switch = local_links.get(machine.place) or local_links.get(machine.site)
         rates_bps = (machine.network_rate, switch.bandwidth if switch else 0.0)
-        latency_s = switch.latency.quantile(0.5) / 2 if switch else 0.0
+        latency_s = (switch.latency if switch else NEIGHBOUR).quantile(0.5) / 2
+        if machine.zone and not switch:
+            latency_s = 0.0  # it is part of the latency between the zones
         bandwidth_bps = min(filter(None, rates_bps), default=math.inf)
         graph.add_edge(machine.name, machine.place, **_describe_edge(latency_s, bandwidth_bps))
     for uplink in topology.get_components(Uplink):
         graph.add_node(uplink.name, kind=uplink.kind)
-        graph.add_node(border := _find_exit(topology, uplink.site), kind="border")
+        graph.add_node(border := f"{uplink.site} border", kind="border")
         attributes = _describe_edge(0.0, uplink.bandwidth or math.inf) | {"link": uplink.name}
         graph.add_edge(uplink.site, uplink.name, **attributes)
         graph.add_edge(uplink.name, border, **_describe_edge(0.0, math.inf))
+    for site, link in _find_shared_uplinks(topology).items():
+        graph.add_node(border := f"{site} border", kind="border")
+        graph.add_edge(site, border, **_describe_edge(0.0, link.bandwidth or math.inf) | {"link": link.name})
     for link in topology.links:
         if link.a != link.b:
-            attributes = _describe_edge(link.latency.quantile(0.5), link.bandwidth or math.inf, link)
-            graph.add_edge(*_find_link_ends(topology, link), **attributes)
+            _add_link(graph, link, *_find_link_ends(topology, link))
     _add_internet(graph, topology)
     return graph
 
@@ -99,37 +110,65 @@ def _get_site(topology: Topology, place: str) -> str:
     return getattr(topology[place], "site", place)
 
 
-def _find_exit(topology: Topology, place: str) -> str:
-    """Return the node from which a place's traffic enters the internet."""
-    site = _get_site(topology, place)
-    return f"{site} border" if get_internet_routes(topology).stated_uplinks[site] else place
+def _add_link(graph: nx.Graph[str], link: Link, start: str, end: str) -> None:
+    if graph.has_edge(start, end):  # a parallel link needs a node of its own
+        graph.add_node(link.name, kind=link.kind)
+        graph.add_edge(link.name, end, **_describe_edge(0.0, math.inf))
+        end = link.name
+    graph.add_edge(start, end, **_describe_edge(link.latency.quantile(0.5), link.bandwidth or math.inf, link))
+
+
+def _find_shared_uplinks(topology: Topology) -> dict[str, Link]:
+    """Return the link that is assumed to be a site's uplink, for each site where it also carries other links."""
+    routes = get_internet_routes(topology)
+    return {
+        site: links[0]
+        for site, links in routes.assumed_links.items()
+        if any(links[:1] in routes.list_transit_hops(link) for link in links[1:])
+    }
 
 
 def _find_link_ends(topology: Topology, link: Link) -> tuple[str, str]:
-    if get_internet_routes(topology).list_transit_hops(link):
-        return _find_exit(topology, link.a), _find_exit(topology, link.b)
-    return link.a, link.b
+    """Return the nodes that a link joins. One that crosses a site's uplinks starts at that site's border."""
+    routes = get_internet_routes(topology)
+    shared_uplinks = _find_shared_uplinks(topology)
+
+    def find_end(place: str) -> str:
+        site = _get_site(topology, place)
+        crosses = routes.uplinks[site] in routes.list_transit_hops(link) or shared_uplinks.get(site) == link
+        has_border = routes.stated_uplinks[site] or site in shared_uplinks
+        return f"{site} border" if crosses and has_border else place
+
+    return find_end(link.a), find_end(link.b)
+
+
+def _find_exit(topology: Topology, site: str) -> str:
+    """Return the node beyond a site's uplinks."""
+    match get_internet_routes(topology).uplinks[site]:
+        case (Link() as link,):
+            return _find_link_ends(topology, link)[_get_site(topology, link.a) == site]
+        case ():
+            return site
+    return f"{site} border"
 
 
 def _add_internet(graph: nx.Graph[str], topology: Topology) -> None:
-    """Attach the internet beyond the uplinks of each site that has blockchain nodes or states its route."""
+    """Attach the internet beyond the uplinks of each site that has blockchain nodes or states its route.
+
+    Each exit gets a leaf of its own, because a shared node would be a free path past the links between the sites.
+    A site's attribute ``internet`` names its leaf.
+    """
     routes = get_internet_routes(topology)
     chain_sites = list_chain_sites(topology)
-    internet = "the internet" if "internet" in topology else "internet"
-    # With this weight, no shortest path between two machines leads through the node.
-    attributes = _describe_edge(0.0, math.inf) | {"weight": graph.size("weight")}
-    for name, gateway in routes.gateways.items():
-        if name in chain_sites or gateway or routes.stated_uplinks[name]:
-            site = gateway or name
-            far_ends = [
-                _find_link_ends(topology, link)[_get_site(topology, link.a) == site]
-                for link in routes.uplinks[site]
-                if isinstance(link, Link)
-            ]
-            graph.add_node(internet, kind="internet")
-            graph.add_edges_from(
-                ((end, internet) for end in far_ends or [_find_exit(topology, site)]), **attributes
-            )
+    first_name = "the internet" if "internet" in topology else "internet"
+    leaves: dict[str, str] = {}
+    for site, gateway in routes.gateways.items():
+        if site in chain_sites or gateway or routes.stated_uplinks[site]:
+            exit_node = _find_exit(topology, gateway or site)
+            leaf = leaves.setdefault(exit_node, f"{gateway or site} internet" if leaves else first_name)
+            graph.add_node(leaf, kind="internet")
+            graph.add_edge(exit_node, leaf, **_describe_edge(0.0, math.inf))
+            graph.nodes[site]["internet"] = leaf
 
 
 def _describe_zone_attachment(topology: Topology, zone: Zone) -> dict[str, Any]:
@@ -139,7 +178,13 @@ def _describe_zone_attachment(topology: Topology, zone: Zone) -> dict[str, Any]:
         link for link in topology.links if zone.name in (link.a, link.b) and {link.a, link.b} & siblings
     ]
     latency_s = max((link.latency.quantile(0.5) for link in zone_links), default=0.0) / 2
-    if not zone_links or len(zone_links) < len(siblings):
+    local_links = {link.a: link for link in topology.links if link.a == link.b}
+    if not zone_links and zone.name in local_links and zone.site in local_links:
+        # The edges of the machines have the zone's own link, so this one has the rest of the site's.
+        inner, outer = local_links[zone.name], local_links[zone.site]
+        extra_s = max(0.0, outer.latency.quantile(0.5) - inner.latency.quantile(0.5))
+        return _describe_edge(extra_s / 2, outer.bandwidth or math.inf)
+    if not zone_links or len(zone_links) < len(siblings) or zone.site in list_chain_sites(topology):
         return _describe_edge(latency_s, math.inf)
     # Only traffic to other sites needs this edge.
     uplinks = (link for link in topology.links if link.a != link.b and zone.site in (link.a, link.b))
