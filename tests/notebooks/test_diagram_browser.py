@@ -1,4 +1,4 @@
-"""Browser tests of the design editor and the interactive diagram, in JupyterLab at 1440 by 1000 pixels."""
+"""Browser tests of the design editor and the interactive diagram, in JupyterLab at 1440 by 900 pixels."""
 
 from __future__ import annotations
 
@@ -13,9 +13,11 @@ from notebook_lab import (
     JupyterLabServer,
     find_axe_violations,
     find_unlabelled_controls,
+    get_outputs,
     get_tracebacks,
     open_notebook,
     run_all,
+    wait_until,
 )
 
 import meshlab
@@ -43,7 +45,7 @@ def tab(lab: JupyterLabServer) -> Iterator[Any]:
     cells = [nbformat.v4.new_code_cell(source) for source in CELLS]
     metadata = {"kernelspec": {"name": "python3", "display_name": "Python 3"}}
     nbformat.write(nbformat.v4.new_notebook(cells=cells, metadata=metadata), lab.root / "diagram.ipynb")
-    with open_notebook(lab, "diagram.ipynb", width=1440, file_browser=True) as page:
+    with open_notebook(lab, "diagram.ipynb", width=1440, height=900, file_browser=True) as page:
         run_all(page)
         assert get_tracebacks(page) == []
         yield page
@@ -159,10 +161,15 @@ def test_time_slider_moves_through_a_simulation(tab: Any) -> None:
     expect(machine).to_have_attribute("aria-label", re.compile("▼ down"))
     panel.get_by_role("button", name="Previous change").press("Enter")
     expect(machine).to_have_attribute("aria-label", re.compile("● up"))
-    panel.get_by_role("slider", name="time").fill("600")
+    slider = panel.get_by_role("slider", name="time")
+    slider.fill(str(round(float(slider.get_attribute("max")) / 3)))  # the outage is 8 % of the time
     expect(machine).to_have_attribute("aria-label", re.compile("▼ down"))
     tab.keyboard.press("End")
     expect(machine).to_have_attribute("aria-label", re.compile("● up"))
+    panel.get_by_role("button", name="Play").click()
+    expect(machine).to_have_attribute("aria-label", re.compile("▼ down"))
+    slider.press("End")
+    expect(panel.get_by_role("button", name="Play")).to_be_visible()
 
 
 def test_three_sites_are_readable_with_the_dependencies_of_a_workload(tab: Any) -> None:
@@ -173,3 +180,36 @@ def test_three_sites_are_readable_with_the_dependencies_of_a_workload(tab: Any) 
         "labels => labels.map(label => parseFloat(getComputedStyle(label).fontSize) * label.getScreenCTM().a)"
     )
     assert min(sizes_px) >= 8
+
+
+def test_verdict_of_a_click_is_in_view_with_three_sites(tab: Any) -> None:
+    panel = tab.locator(EDITOR).last
+    verdict = panel.locator(".meshlab-verdict")
+    for name, position in (("cp-1", "end"), ("cp-3", "center")):
+        machine = find_component(panel, name)
+        machine.evaluate("(node, block) => node.scrollIntoView({block})", position)
+        machine.click()
+        expect(verdict).to_contain_text(name)
+        expect(verdict).to_be_in_viewport(ratio=0.95)
+    expect(verdict).to_contain_text("etcd no-quorum")
+
+
+def test_reopened_notebook_shows_the_last_pictures(tab: Any) -> None:
+    """This restarts the kernel, so it must come last."""
+    pictures = tab.locator(".meshlab-saved img:visible")
+    expect(pictures).to_have_count(0)
+    find_component(tab.locator(".meshlab-failure-panel"), "worker-42").click()
+    wait_until(lambda: "worker-42 down" in str(get_outputs(tab)), WAIT_TIMEOUT_S, "the new picture")
+    tab.evaluate(
+        """async () => {
+            const notebook = window.jupyterapp.shell.currentWidget;
+            await notebook.context.save();
+            await notebook.sessionContext.restartKernel();
+        }"""
+    )
+    tab.reload()
+    expect(pictures).to_have_count(len(CELLS))
+    expect(pictures.nth(2)).to_have_attribute("alt", re.compile("worker-42 down"))
+    placeholder = tab.get_by_text(re.compile("Loading widget|model not found")).first
+    expect(placeholder).to_be_attached()
+    expect(placeholder).to_be_hidden()

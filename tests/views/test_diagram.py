@@ -10,9 +10,11 @@ from dataclasses import replace
 import pytest
 from ipywidgets import Widget
 
+import meshlab
 from meshlab.model import Interval, State, Timeline, Topology
 from meshlab.model.spec import reference
 from meshlab.views.panels.components.diagram import Diagram, TimelineDiagram
+from meshlab.views.panels.components.playback import compute_pace
 from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.topology.pools import MAX_CARDS_PER_PLACE, MIN_POOL_SIZE, group_machines
 from support.diagram import click, list_targets, list_texts
@@ -109,6 +111,47 @@ def test_hosts_beyond_the_list_appear_when_they_fail() -> None:
 def test_saved_notebook_keeps_a_picture() -> None:
     html = FailurePanel(reference(), ["master-1"])._repr_mimebundle_()["text/html"]
     assert 'alt="With master-1 down' in html and "data:image/png;base64," in html
+
+
+def list_ethereum_badges(diagram: Diagram) -> list[str]:
+    return sorted(text for text in list_texts(diagram) if text.startswith("Ethereum"))
+
+
+@pytest.mark.parametrize(("rate", "load"), [(600, "60"), (1500, "150")])
+def test_survivor_shows_its_load_beside_a_dead_replica(rate: int, load: str) -> None:
+    cluster = meshlab.load("hardened").update(
+        "ethereum", requests_per_second=rate, max_requests_per_second=1000
+    )
+    panel = show_failure_panel(cluster.topology, "worker-2")
+    assert list_ethereum_badges(panel.diagram) == ["Ethereum: down", f"Ethereum: load {load} %"]
+    assert load in panel.diagram.scene["verdict"][1][0]
+
+
+def test_simulated_replica_is_down_and_then_syncs() -> None:
+    panel = meshlab.load("hardened").simulate(fail="worker-2", duration="40m", replicates=3).widget()
+    panel.widget()
+    badges = []
+    for time in panel.diagram.changes:
+        panel.diagram.time = time
+        badges.append(list_ethereum_badges(panel.diagram))
+        assert (badges[-1] == ["Ethereum"] * 2) == (panel.diagram.scene["states"]["ethereum"] == "● up")
+    assert ["Ethereum: down", "Ethereum: serving"] in badges
+    assert ["Ethereum: serving", "Ethereum: syncing"] in badges
+
+
+def test_panel_reports_review_errors_and_lost_access() -> None:
+    panel = show_failure_panel(reference(), "omni")
+    assert any("kubectl" in margin for *_, margin in panel.verdicts())
+    panel.set_topology(meshlab.reference().update("ethereum", image="ethereum/client-go:v1.10.0").topology)
+    assert "chain-client-too-old" in panel.table()
+
+
+def test_playback_spends_its_time_on_the_failure() -> None:
+    intervals = [Interval("etcd", State.NO_LEADER, 60, 61), Interval("master-1", State.DOWN, 60, 2460)]
+    positions = dict(compute_pace(intervals, 16_860))
+    assert positions[61] - positions[60] > 0.5
+    assert positions[2460] - positions[60] > 0.75 * positions[16_860]
+    assert compute_pace([], 0) == [(0, 0)]
 
 
 def test_widget_state_omits_endpoints() -> None:

@@ -84,14 +84,7 @@ def build_statements(result: WhatIfResult) -> list[tuple[str, str]]:
         shares = (f"{format_failure_share(latency.failing)} of {latency.request}" for latency in failing)
         statements.append((BAD_SYMBOL, f"Requests fail: {join_truncated(shares, 4)}"))
     elif result.requests:
-        slowest = max(
-            (latency for latency in result.requests if latency.request != "kubectl-omni"),
-            key=lambda latency: latency.p99.value,
-            default=result.requests[0],
-        )
-        statements.append(
-            (GOOD_SYMBOL, f"Slowest request: {slowest.request}, p99 {milliseconds(slowest.p99.value)}")
-        )
+        statements.append((GOOD_SYMBOL, _describe_slowest(result.requests)))
     price = f"Monthly cost: {least(result.total)}{' USD' if result.total.monthly.high else ''}"
     if result.total.missing:
         statements.append((WARNING_SYMBOL, f"{price}. Excludes: {'; '.join(result.total.missing)}"))
@@ -100,6 +93,15 @@ def build_statements(result: WhatIfResult) -> list[tuple[str, str]]:
     if capacity.unknown and not capacity.shortages:  # after the known problems of the same severity
         statements.append((WARNING_SYMBOL, f"Not checked: {_join_problems(capacity.unknown)}"))
     return statements
+
+
+def _describe_slowest(requests: Sequence[Latency]) -> str:
+    """Name the slowest request. If it goes through Omni, also name the slowest one that the design determines."""
+    slowest, *others = sorted(requests, key=lambda latency: -latency.p99.value)
+    text = f"Slowest request: {slowest.request}, p99 {milliseconds(slowest.p99.value)}"
+    if slowest.request == "kubectl-omni" and others:
+        text += f"; within the cluster: {others[0].request}, p99 {milliseconds(others[0].p99.value)}"
+    return text
 
 
 def _join_problems(problems: Sequence[str]) -> str:

@@ -52,16 +52,24 @@ def simulate_blockchain_nodes(
     streams: RandomStreams,
     horizon: float,
     events: list[Event] | None = None,
+    replicas: list[Interval] | None = None,
 ) -> list[Interval]:
     """Return the state intervals of all blockchain workloads. Each has those of its Service.
 
-    Manual snapshot restores are added to `events`.
+    Manual snapshot restores are added to `events`, and the states of each ``WORKLOAD@MACHINE`` to `replicas`.
     """
     intervals: list[Interval] = []
     for service in topology.platform.chain_services:
-        states = _simulate_chain(
-            service, topology, parameters, faults, control_plane, streams, horizon, events
-        )
+        histories = []
+        for member in service.workloads:
+            for machine in member.machines[: member.replicas]:
+                history = simulate_chain_replica(
+                    member, machine, topology, parameters, faults, control_plane, streams, horizon, events
+                ).build(horizon)
+                histories.append(history)
+                if replicas is not None:
+                    replicas += [replace(i, component=f"{member.name}@{machine}") for i in history]
+        states = _combine_replicas(service, topology, histories, horizon, events)
         states = _apply_halts(service.main, states, faults, horizon)
         intervals += states
         for name in service.workload_names[1:]:
@@ -99,29 +107,18 @@ def _apply_halts(
     return builder.build(horizon) if builder else intervals
 
 
-def _simulate_chain(
+def _combine_replicas(
     service: ChainService,
     topology: Topology,
-    parameters: Parameters,
-    faults: FaultTracks,
-    control_plane: ControlPlaneHistory,
-    streams: RandomStreams,
+    histories: list[list[Interval]],
     horizon: float,
     events: list[Event] | None,
 ) -> list[Interval]:
     """Combine the replicas' states. A Service is degraded if it is overloaded, or lacks some but has enough."""
     workload = service.main
-    replica_builders = [
-        simulate_chain_replica(
-            member, machine, topology, parameters, faults, control_plane, streams, horizon, events
-        )
-        for member in service.workloads
-        for machine in member.machines[: member.replicas]
-    ]
     load = build_chain_load(topology, workload)
-    if len(replica_builders) == len(service.workloads) == 1 and not load.is_overloaded(1):
-        return replica_builders[0].build(horizon)
-    histories = [builder.build(horizon) for builder in replica_builders]
+    if len(histories) == len(service.workloads) == 1 and not load.is_overloaded(1):
+        return histories[0]
     workload_builder: IntervalBuilder | None = None
     was_overloaded = False
     for now in sorted({i.start for history in histories for i in history}):

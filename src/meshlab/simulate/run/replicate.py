@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.components import LoadBalancer
 from meshlab.model.health.serving import find_datastore
-from meshlab.model.timeline import Timeline
+from meshlab.model.timeline import Interval, Timeline
 from meshlab.simulate.layers import objectives
 from meshlab.simulate.layers.clients import outages_to_series, simulate_clients
 from meshlab.simulate.layers.control_plane import (
@@ -62,8 +62,12 @@ def simulate_layers(
     seed: int,
     number: int,
     parts: bool = False,
+    replicas: list[Interval] | None = None,
 ) -> tuple[Timeline, LayerResults]:
-    """Return the timeline of `simulate_replicate` and the output of the layers behind it."""
+    """Return the timeline of `simulate_replicate` and the output of the layers behind it.
+
+    The states of single chain replicas are added to `replicas`.
+    """
     horizon = scenario.horizon
     infrastructure = Infrastructure(topology, scenario, parameters, underlay, RandomStreams(seed, number))
     app_pods, maintenance = simulate_pods(infrastructure)
@@ -95,7 +99,7 @@ def simulate_layers(
     }
     intervals += objectives.build_process_intervals(faults, running, sealed, horizon)
     intervals += simulate_blockchain_nodes(
-        topology, parameters, faults, control_plane, streams, horizon, events
+        topology, parameters, faults, control_plane, streams, horizon, events, replicas
     )
     intervals += objectives.build_machine_intervals(topology, faults, overlay, horizon)
     always_shown = [part.name for part in (topology.discovery, topology.orchestrator) if part]

@@ -361,9 +361,8 @@ class BringUpPanel(Panel):
 
     def html(self) -> str:
         """Return the static view that a saved notebook shows."""
-        heading = (
-            f"{self.plan.title}, {len(self.plan)} steps: {format_state_counts(self._build_step_labels())}"
-        )
+        counts = format_state_counts(self._build_step_labels())
+        heading = f"{self.plan.title}, {len(self.plan)} steps: {counts}"
         states = compute_expected_states(self.plan, self.topology, self._step_states)
         figure = plot_topology(self.topology, timeline_state=states, compact=True)
         picture = Picture(figure, describe_expected_states(states)).html()
@@ -596,4 +595,7 @@ class BringUpPanel(Panel):
             self._show_status()
 
     def __repr__(self) -> str:
-        return f"BringUpPanel of {len(self.plan)} steps for {self.plan.cluster} on {self.target.name}"
+        counts = format_state_counts(self._build_step_labels())
+        return (
+            f"BringUpPanel of {len(self.plan)} steps for {self.plan.cluster} on {self.target.name}: {counts}"
+        )

@@ -7,11 +7,13 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Machine, RaftGroup, Site, State, Topology, Zone
 from meshlab.model.components import LoadBalancer, Uplink
+from meshlab.model.dependencies.operator_access import describe_lost_access
 from meshlab.model.failover import failover_assumptions
 from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.network.internet import list_uplink_assumptions
 from meshlab.model.omissions import list_omissions
 from meshlab.reporting.html import html_table, render_message
+from meshlab.review.blockers import describe_blockers
 from meshlab.simulate.run.steady_state import (
     compute_service_and_workload_states,
     describe_worker_outage,
@@ -22,6 +24,7 @@ from meshlab.views.panels.components.heap import freeze_heap
 from meshlab.views.panels.components.panel import (
     Panel,
     build_split,
+    render_caveat,
     render_collapsed,
     render_side_by_side,
     synchronized,
@@ -31,10 +34,13 @@ from meshlab.views.shortlist import describe_omitted, most_affected
 from meshlab.views.state_badges import STATE_SYMBOLS, make_state_cell, render_png
 from meshlab.views.topology.drawing import mark_down
 from meshlab.views.topology.plot import plot_topology
+from meshlab.views.topology.replicas import mark_replicas
 from meshlab.views.topology.services import count_connected
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
+
+_MAX_EFFECTS = 6
 
 
 class FailurePanel(Panel):
@@ -74,6 +80,7 @@ class FailurePanel(Panel):
         self._stopped_by_service = stopped or {}
         self.diagram: Diagram | None = None  # None until the widgets are built
         self._notes = self._list_notes()
+        self._blockers = describe_blockers(topology)
         self.states = self._evaluate()
 
     @property
@@ -104,6 +111,7 @@ class FailurePanel(Panel):
         self.topology = topology
         self._failed_components = {name for name in self._failed_components if name in topology}
         self._notes = self._list_notes()
+        self._blockers = describe_blockers(topology)
         if self.diagram is not None:
             self.diagram.set_topology(topology)
         self._update()
@@ -129,6 +137,7 @@ class FailurePanel(Panel):
             if service in topology
         }
         states, workloads = compute_service_and_workload_states(topology, failed, stopped)
+        self._replica_states = mark_replicas(topology, workloads, stopped)
         pods = workloads if topology.applications else ()
         self._workload_states = {workload.name: workload for workload in pods}
         self._loads = {
@@ -136,6 +145,7 @@ class FailurePanel(Panel):
             for chain in workloads
             if chain.load is not None
         }
+        self._lost_access = describe_lost_access(topology, failed)
         self._worker_outage = describe_worker_outage(topology, failed)
         self._unknown_services = find_unknown_services(topology, states, pods)
         return states
@@ -160,7 +170,8 @@ class FailurePanel(Panel):
     def _describe_margin(self, name: str) -> str:
         group = next((candidate for candidate in self.topology.raft_groups if candidate.name == name), None)
         if group is None:
-            return "; ".join(filter(None, (str(self._workload_states.get(name, "")), self._loads.get(name))))
+            pods = str(self._workload_states.get(name, ""))
+            return "; ".join(filter(None, (pods, self._loads.get(name), self._lost_access.get(name))))
         connected = count_connected(self.topology, self._get_diagram_states(), self.voters_up(group))
         margin = connected - group.quorum
         if margin < 0:
@@ -205,9 +216,33 @@ class FailurePanel(Panel):
             f"{self._describe_failures()}: {'; '.join(filter(None, (self._worker_outage, service_states)))}"
         )
 
+    def _list_effects(self) -> list[tuple[str, State | None]]:
+        """Return the verdict above the diagram: the failures, then the affected services, worst first."""
+        affected: list[tuple[str, State]] = []
+        for name, state in self.states.items():
+            if name in self._unknown_services:
+                continue
+            if name in self._workload_states and self._workload_states[name].interrupted:
+                affected.append((f"{name} interrupted", State.DEGRADED))
+            elif state is not State.UP:
+                affected.append((", ".join(filter(None, (f"{name} {state}", self._loads.get(name)))), state))
+        affected.sort(key=lambda effect: -effect[1].severity)
+        if self._worker_outage:
+            affected.insert(0, (self._worker_outage, State.DOWN))
+        effects: list[tuple[str, State | None]] = [*affected[:_MAX_EFFECTS]]
+        if len(affected) > _MAX_EFFECTS:
+            effects.append((f"and {len(affected) - _MAX_EFFECTS:,} more", None))
+        if self._unknown_services:
+            effects.append((f"{len(self._unknown_services):,} unknown", None))
+        if not effects:
+            effects.append(("every service is up", State.UP) if self.states else ("no services", None))
+        if self._blockers:
+            effects.append(("▲ see the review note above the table", None))
+        return [(f"{self._describe_failures()}:", None), *effects]
+
     def _get_diagram_states(self) -> dict[str, State]:
         known = {name: state for name, state in self.states.items() if name not in self._unknown_services}
-        return known | mark_down(self.topology, self._failed_components)
+        return known | self._replica_states | mark_down(self.topology, self._failed_components)
 
     def table(self) -> str:
         """Return the service states as an HTML table, followed by the assumptions."""
@@ -220,7 +255,8 @@ class FailurePanel(Panel):
         columns = ["service", "state", detail]
         omitted = describe_omitted(len(self.states) - len(rows), ".verdicts()")
         return (
-            html_table("meshlab-verdicts", caption, columns, rows)
+            render_caveat(self._blockers)
+            + html_table("meshlab-verdicts", caption, columns, rows)
             + "".join(f"<p>{render_message(note)}</p>" for note in omitted)
             + render_collapsed(f"Assumptions ({len(self._notes)})", self._notes)
         )
@@ -274,7 +310,12 @@ class FailurePanel(Panel):
 
     def _refresh(self) -> None:
         if self.diagram is not None:
-            self.diagram.show(self._get_diagram_states(), self.describe(), failed=self._failed_components)
+            self.diagram.show(
+                self._get_diagram_states(),
+                self.describe(),
+                failed=self._failed_components,
+                verdict=self._list_effects(),
+            )
             self._verdicts.value = self.table()
 
     def __repr__(self) -> str:

@@ -307,4 +307,5 @@ class BreakPanel(Panel):
         set_if_changed(self._status, render_status(markup, is_error=bool(self._error)))
 
     def __repr__(self) -> str:
-        return f"BreakPanel for {self.machine} of {self.topology.name}"
+        outcome = f": recorded {self.fault.title}" if self.recorded else ""
+        return f"BreakPanel for {self.machine} of {self.topology.name}{outcome}"

@@ -219,6 +219,7 @@ class IncidentPanel(Panel):
         import ipywidgets as widgets
 
         self.diagram = TimelineDiagram(self.topology, self.observed, self.time)
+        self.diagram.linear = True  # like the time axis of the lanes above it
         self._jump = widgets.Dropdown(
             options=[("jump to …", None), *self.list_state_changes()],
             description="event",

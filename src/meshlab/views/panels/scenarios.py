@@ -8,16 +8,20 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from meshlab.model import State, Timeline, Topology
+from meshlab.model import Interval, State, Timeline, Topology
 from meshlab.model.units import humanize_duration, humanize_rounded_duration
 from meshlab.reporting.html import html_table, render_message
+from meshlab.review.blockers import describe_blockers
 from meshlab.simulate import Prediction, Scenario, load_scenario, simulate
+from meshlab.simulate.run.run import simulate_chain_replicas
 from meshlab.views.panels.components.background import LatestRequestWorker
 from meshlab.views.panels.components.diagram import TimelineDiagram, describe_states
 from meshlab.views.panels.components.panel import (
     STALE_CSS_CLASS,
     Panel,
     build_split,
+    render_caveat,
+    render_collapsed,
     render_side_by_side,
     set_if_changed,
     synchronized,
@@ -51,6 +55,8 @@ class ScenarioPanelResult:
     request: ScenarioRequest
     prediction: Prediction
     timeline_html: str = ""
+    replicas: Sequence[Interval] = ()
+    """The states of the chain replicas in the typical replicate."""
 
 
 class ScenarioPanel(Panel):
@@ -146,7 +152,11 @@ class ScenarioPanel(Panel):
             seed=self.seed,
             parameters=self._parameters,
         )
-        result = ScenarioPanelResult(request, prediction)
+        number = prediction.timelines.index(prediction.typical())
+        replicas = simulate_chain_replicas(
+            self.topology, scenario, self._parameters, seed=self.seed, number=number
+        )
+        result = ScenarioPanelResult(request, prediction, replicas=replicas)
         return result if self._container is None else self._add_timeline(result)
 
     def _add_timeline(self, result: ScenarioPanelResult) -> ScenarioPanelResult:
@@ -178,16 +188,17 @@ class ScenarioPanel(Panel):
                 )
             )
         caption = f"{self.chosen}: {self.replicates} replicates of {humanize_duration(self.prediction.horizon)} each"
-        notes = [
-            *describe_omitted(len(self.prediction.services) - len(rows), ".prediction"),
-            *self.prediction.assumptions,
-        ]
-        return html_table(
+        notes = describe_omitted(len(self.prediction.services) - len(rows), ".prediction")
+        assumptions = self.prediction.assumptions
+        table = html_table(
             "meshlab-outlook",
             caption,
             ["service", "downtime (median)", "90 % interval", "degraded (median)", "recovered"],
             rows,
-        ) + "".join(f"<p>{render_message(note)}</p>" for note in notes)
+        )
+        omitted = "".join(f"<p>{render_message(note)}</p>" for note in notes)
+        caveat = render_caveat(describe_blockers(self.topology))
+        return caveat + table + omitted + render_collapsed(f"Assumptions ({len(assumptions)})", assumptions)
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook: the table beside the diagram at the first failure."""
@@ -195,7 +206,7 @@ class ScenarioPanel(Panel):
         time = _find_first_failure(timeline)
         states = {
             interval.component: interval.state
-            for interval in timeline.intervals
+            for interval in (*timeline.intervals, *self.answer.replicas)
             if interval.start <= time < interval.end
         }
         figure = plot_topology(self.topology, timeline_state=states, compact=True)
@@ -244,7 +255,7 @@ class ScenarioPanel(Panel):
         set_if_changed(self._table, self.table())
         set_if_changed(self._lanes, self.answer.timeline_html)
         timeline = self.prediction.typical()
-        self.diagram.set_timeline(timeline, _find_first_failure(timeline))
+        self.diagram.set_timeline(timeline, _find_first_failure(timeline), self.answer.replicas)
         if self.answer.request == self.request:
             for output in (self._table, self._lanes, self.diagram):
                 output.remove_class(STALE_CSS_CLASS)

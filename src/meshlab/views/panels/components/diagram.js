@@ -4,6 +4,8 @@ const MAX_ZOOM = 8;
 const ZOOM_STEP = 1.5;
 const DRAG_THRESHOLD_PX = 5;
 const TOOLTIP_GAP_PX = 6;
+const PLAY_INTERVAL_MS = 125;
+const MAX_FRAME_MS = 600;
 const DIRECTIONS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
 // Paths in a tile of 6 by 6 pixels, by the first character of a matplotlib hatch.
 const HATCH_PATHS = {
@@ -144,7 +146,9 @@ class DiagramView {
     this.tooltip = createHtml("div", { class: "meshlab-tooltip", role: "tooltip", id: createId(), hidden: "" });
     this.inspector = createHtml("div", { class: "meshlab-inspector", role: "status" });
     this.stage = createHtml("div", { class: "meshlab-stage" }, this.svg, this.tooltip);
-    this.root = createHtml("div", { class: "meshlab-diagram-view" }, this.createToolbar(), this.stage, this.inspector);
+    this.verdict = createHtml("div", { class: "meshlab-verdict", "aria-live": "polite" });
+    this.root = createHtml("div", { class: "meshlab-diagram-view" });
+    this.root.append(this.createToolbar(), this.verdict, this.stage, this.inspector);
     this.root.dataset.lmSuppressShortcuts = "true"; // stop JupyterLab from capturing keys
     el.append(this.root);
     this.listenToPointer();
@@ -338,6 +342,7 @@ class DiagramView {
     this.root.style.setProperty("--meshlab-diagram-height", `${scene.height}px`);
     this.viewport.resize(scene.width, scene.height);
     this.shapeLayer.replaceChildren(...createShapes(scene.elements));
+    this.verdict.replaceChildren(...scene.verdict.map(([text, style]) => createHtml("span", { style }, text)));
     this.updateTargets(scene);
     this.showSelection();
     this.showTooltip(this.tooltipName);
@@ -374,26 +379,89 @@ class DiagramView {
   }
 }
 
-// Add the time slider of a TimelineDiagram, and return the function that updates it.
-function addTimeSlider(model, root) {
-  const moveTo = (time) => {
-    if (time === undefined) return;
-    model.set("time", time);
-    model.save_changes();
-  };
-  const slider = createHtml("input", { type: "range", min: 0, step: "any", "aria-label": "time" });
-  slider.addEventListener("input", () => moveTo(Number(slider.value)));
-  const previous = () => moveTo(model.get("changes").findLast((time) => time < model.get("time")));
-  const next = () => moveTo(model.get("changes").find((time) => time > model.get("time")));
-  const readout = createHtml("span", { class: "meshlab-time" });
-  const controls = [createButton("◀", "Previous change", previous), createButton("▶", "Next change", next)];
-  root.prepend(createHtml("div", { class: "meshlab-toolbar" }, ...controls, slider, readout));
-  return () => {
-    slider.max = model.get("horizon");
-    slider.value = model.get("time");
+// Interpolate linearly between [x, y] points that are sorted by x.
+function interpolate(points, x) {
+  const index = points.findIndex(([pointX]) => pointX > x);
+  if (index <= 0) return points.at(index)[1];
+  const [[x0, y0], [x1, y1]] = points.slice(index - 1);
+  return y0 + ((x - x0) * (y1 - y0)) / (x1 - x0);
+}
+
+// The slider and the buttons of a TimelineDiagram. A "position" is a time in the playback; see playback.py.
+class TimeControls {
+  constructor(model, root) {
+    this.model = model;
+    this.timer = null;
+    this.slider = createHtml("input", { type: "range", min: 0, step: "any", "aria-label": "time" });
+    this.slider.addEventListener("input", () => {
+      const value = Number(this.slider.value);
+      this.seek(model.get("linear") ? value : this.toTime(value));
+    });
+    this.playButton = createHtml("button", { type: "button", class: "meshlab-play" }, "Play");
+    this.playButton.addEventListener("click", () => (this.timer ? this.pause() : this.play()));
+    const previous = () => this.seek(model.get("changes").findLast((time) => time < model.get("time")));
+    const next = () => this.seek(this.findNextChange());
+    const steps = [createButton("|◀", "Previous change", previous), createButton("▶|", "Next change", next)];
+    this.readout = createHtml("span", { class: "meshlab-time" });
+    root.prepend(createHtml("div", { class: "meshlab-toolbar" }, this.playButton, ...steps, this.slider, this.readout));
+  }
+
+  toPosition(time) {
+    return interpolate(this.model.get("pace"), time);
+  }
+
+  toTime(position) {
+    return interpolate(this.model.get("pace").map(([x, y]) => [y, x]), position);
+  }
+
+  findNextChange() {
+    return this.model.get("changes").find((time) => time > this.model.get("time"));
+  }
+
+  moveTo(time) {
+    this.model.set("time", time);
+    this.model.save_changes();
+  }
+
+  seek(time) {
+    this.pause();
+    if (time !== undefined) this.moveTo(time);
+  }
+
+  play() {
+    if (this.findNextChange() === undefined) this.moveTo(0);
+    this.lastFrameAt = performance.now();
+    this.timer = setInterval(() => this.advance(), PLAY_INTERVAL_MS);
+    this.playButton.textContent = "Pause";
+  }
+
+  pause() {
+    clearInterval(this.timer);
+    this.timer = null;
+    this.playButton.textContent = "Play";
+  }
+
+  // Move on by one frame once the kernel has drawn the last one. No change of state is skipped.
+  advance() {
+    const time = this.model.get("time");
+    if (time >= this.model.get("horizon")) {
+      this.pause();
+    } else if (this.model.get("shown_time") === time) {
+      const elapsedMs = Math.min(performance.now() - this.lastFrameAt, MAX_FRAME_MS);
+      this.lastFrameAt = performance.now();
+      const nextFrame = this.toTime(this.toPosition(time) + elapsedMs / 1000);
+      this.moveTo(Math.min(nextFrame, this.findNextChange() ?? Infinity));
+    }
+  }
+
+  show() {
+    const { model, slider } = this;
+    const toValue = (time) => (model.get("linear") ? time : this.toPosition(time));
+    slider.max = toValue(model.get("horizon"));
+    slider.value = toValue(model.get("time"));
     slider.setAttribute("aria-valuetext", model.get("time_label"));
-    readout.textContent = model.get("time_label");
-  };
+    this.readout.textContent = model.get("time_label");
+  }
 }
 
 function render({ model, el }) {
@@ -403,15 +471,16 @@ function render({ model, el }) {
     ["scene", () => view.showScene()],
     ["selected", () => view.showSelection()],
   ];
-  if (model.get("changes")) {
-    const showTime = addTimeSlider(model, view.root);
-    listeners.push(...["time", "time_label", "horizon"].map((name) => [name, showTime]));
-  }
+  const controls = model.get("changes") ? new TimeControls(model, view.root) : null;
+  if (controls) listeners.push(...["time", "time_label", "pace"].map((name) => [name, () => controls.show()]));
   for (const [name, listener] of listeners) {
     model.on(`change:${name}`, listener);
     listener();
   }
-  return () => listeners.forEach(([name, listener]) => model.off(`change:${name}`, listener));
+  return () => {
+    controls?.pause();
+    listeners.forEach(([name, listener]) => model.off(`change:${name}`, listener));
+  };
 }
 
 export default { render };

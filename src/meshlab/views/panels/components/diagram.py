@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import math
 import threading
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 import anywidget
 import traitlets
 
-from meshlab.model import State, Timeline, Topology
+from meshlab.model import Interval, State, Timeline, Topology
 from meshlab.model.messages.sanitize import join_truncated, sanitize_text
 from meshlab.model.units import humanize_duration
-from meshlab.views.state_badges import STATE_SYMBOLS
+from meshlab.views.panels.components.playback import compute_pace
+from meshlab.views.state_badges import STATE_SYMBOLS, make_state_cell
 from meshlab.views.topology.dependencies import find_dependencies
 from meshlab.views.topology.details import describe_components
 from meshlab.views.topology.drawing import TopologyDrawer
@@ -93,17 +94,22 @@ class Diagram(anywidget.AnyWidget):
         *,
         failed: Collection[str] = (),
         causes: Mapping[str, str] | None = None,
+        verdict: Sequence[tuple[str, State | None]] = (),
     ) -> None:
         """Draw the given states.
 
         `description` is the text alternative. `failed` names the components that the user has failed, and `causes`
-        explains states on hover.
+        explains states on hover. The phrases of `verdict` stay in view above the diagram, each in its state's colour.
         """
         annotations = {
             "description": description,
             "states": {name: f"{STATE_SYMBOLS[state]} {state}" for name, state in states.items()},
             "failed": sorted(failed),
             "causes": {name: sanitize_text(cause) for name, cause in (causes or {}).items() if cause},
+            "verdict": [
+                (f"{STATE_SYMBOLS[state]} {text}", make_state_cell(state).style) if state else (text, "")
+                for text, state in verdict
+            ],
         }
         with self._draw_lock:
             self._states = states
@@ -126,7 +132,7 @@ class Diagram(anywidget.AnyWidget):
 
 
 class TimelineDiagram(Diagram):
-    """The diagram with a slider that moves through a simulation or incident.
+    """The diagram with a slider and a Play button that move through a simulation or incident.
 
     Attributes
     ----------
@@ -134,39 +140,45 @@ class TimelineDiagram(Diagram):
         The displayed moment, in seconds from the start of the timeline.
     changes
         The times at which a state changes. Buttons step through them.
+    pace
+        The result of `compute_pace`. The slider follows it too, unless it is `linear`.
+    shown_time
+        The last `time` that was drawn. Playback waits for it, so that a slow kernel gets no backlog.
     """
 
     time = traitlets.Float(0.0).tag(sync=True)
     time_label = traitlets.Unicode("").tag(sync=True)
     horizon = traitlets.Float(0.0).tag(sync=True)
     changes: traitlets.List[float] = traitlets.List().tag(sync=True)
+    pace: traitlets.List[tuple[float, float]] = traitlets.List().tag(sync=True)
+    linear = traitlets.Bool(False).tag(sync=True)
+    shown_time = traitlets.Float(0.0).tag(sync=True)
 
     def __init__(self, topology: Topology, timeline: Timeline, time: float = 0.0) -> None:
         super().__init__(topology)
         self.set_timeline(timeline, time)
         self.observe(lambda _: self._show_current_time(), names="time")
 
-    def set_timeline(self, timeline: Timeline, time: float = 0.0) -> None:
-        """Show another timeline of the same topology."""
-        self._timeline = timeline
+    def set_timeline(self, timeline: Timeline, time: float = 0.0, replicas: Sequence[Interval] = ()) -> None:
+        """Show another timeline of the same topology, with the states of its chain `replicas` if they are known."""
         intervals = [
             interval for interval in timeline.intervals if interval.component in self.drawer.topology
         ]
+        intervals += replicas
+        self._intervals = intervals
         with self.hold_sync():
             self.horizon = timeline.horizon
             self.changes = sorted({0.0, *(interval.start for interval in intervals if interval.start > 0)})
+            self.pace = compute_pace(intervals, timeline.horizon)
             self.time = time
             self._show_current_time()
 
     def _show_current_time(self) -> None:
         with self._draw_lock:
+            requested_time = self.time
             # Intervals exclude their end, so the end of the slider shows the last instant before it.
-            time = min(self.time, math.nextafter(self._timeline.horizon, 0))
-            current = [
-                interval
-                for interval in self._timeline.intervals
-                if interval.start <= time < interval.end and interval.component in self.drawer.topology
-            ]
+            time = min(requested_time, math.nextafter(self.horizon, 0))
+            current = [interval for interval in self._intervals if interval.start <= time < interval.end]
             states = {interval.component: interval.state for interval in current}
             self.time_label = humanize_duration(self.time)
             self.show(
@@ -174,6 +186,7 @@ class TimelineDiagram(Diagram):
                 f"At {self.time_label}: {describe_states(states)}",
                 causes={interval.component: interval.cause for interval in current},
             )
+            self.shown_time = requested_time
 
 
 def describe_states(states: Mapping[str, State]) -> str:

@@ -12,6 +12,8 @@ from meshlab.reporting.html import render_message
 if TYPE_CHECKING:
     import ipywidgets as widgets
 
+    from meshlab.views.panels.components.saved_view import SavedView
+
 RECONNECT_ADVICE = (
     "Reload the page to reconnect if the kernel is still running. Otherwise select this cell, "
     "choose Run > Run All Above Selected Cell, then run this cell."
@@ -38,6 +40,7 @@ class Panel:
         self._lock = threading.RLock()
         self._container: widgets.VBox | None = None  # None until `widget` is first called
         self._heartbeat: Any = None
+        self._saved_view: SavedView | None = None
 
     def widget(self) -> widgets.VBox:
         """Return the widget to display. It is created once."""
@@ -73,6 +76,20 @@ class Panel:
     def _refresh(self) -> None:
         """Update the widgets from the current state, if the panel is displayed."""
         raise NotImplementedError
+
+    def _ipython_display_(self) -> None:
+        from meshlab.views.panels.components.saved_view import SavedView
+
+        widget = self.widget()
+        with self._lock:
+            if self._saved_view is None:
+                # Later pictures are drawn without the lock. A change meanwhile schedules another one.
+                self._saved_view = SavedView(widget, self._summarize, self.html)
+            self._saved_view.display()
+
+    def _summarize(self) -> str:
+        with self._lock:
+            return repr(self)
 
     def _repr_mimebundle_(self, **_: Any) -> Any:
         with self._lock:
@@ -111,6 +128,11 @@ def render_collapsed(summary: str, lines: Sequence[str]) -> str:
     """Return lines of plain text that expand from a one-line summary, or nothing if there are none."""
     body = "".join(f"<div>{render_message(line)}</div>" for line in lines)
     return f"<details><summary>{render_message(summary)}</summary>{body}</details>" if lines else ""
+
+
+def render_caveat(sentence: str) -> str:
+    """Return a warning that precedes a result, or nothing if the sentence is empty."""
+    return f'<p class="meshlab-status caution">▲ {render_message(sentence)}.</p>' if sentence else ""
 
 
 def set_if_changed(widget: Any, value: str) -> None:
