@@ -6,6 +6,9 @@ hundredth line, geth, and a service that logs stack traces. Target: the larger t
 `meshlab triage` then reads the controller's log at 1, 10 and 100 MB. With `--baseline PYTHON`, the meshlab of
 that interpreter masks and reads the 1 MB log too. Target: no slower than release 0.3.0.
 
+It also reads 20,000 and 200,000 lines of Solana signatures, addresses and hashes. Target: no slower than release
+0.4.0, and no error from RE2.
+
 The last row repeats the starts of secrets at two sizes. If masking is linear, both rates agree.
 """
 
@@ -13,6 +16,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import random
 import resource
 import subprocess
 import sys
@@ -41,6 +45,13 @@ SECRET_STARTS = (
     b"  password: |\n",
     b'\\"',
 )
+BASE58 = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
+SOLANA_MESSAGES = {
+    "signatures": ("transaction failed signature=", 88),
+    "addresses": ("loaded account ", 44),
+    "hashes": ("bank frozen hash: ", 44),
+}
+"""The text before a random value, and the length of that value."""
 MASK_FILE = """
 import collections, pathlib, sys, time
 from meshlab.incident.collect.files.masking.stream import mask_secrets
@@ -90,6 +101,15 @@ def make_log(make_message: Callable[[int], str], size: int) -> bytes:
     return bytes(log)
 
 
+def make_solana_log(message: str, length: int, lines: int) -> str:
+    rng = random.Random(0)
+    return "".join(
+        f"[2026-05-04T01:{number // 6000:02}:{number % 6000 / 100:012.9f}Z INFO  solana_runtime::bank] "
+        f"{message}{''.join(rng.choices(BASE58, k=length))}\n"
+        for number in range(lines)
+    )
+
+
 def mask(data: bytes) -> int:
     chunks = (data[offset : offset + MEGABYTE] for offset in range(0, len(data), MEGABYTE))
     return sum(map(len, mask_secrets(chunks, Counter())))
@@ -102,8 +122,10 @@ def time_masking(python: str, log: Path) -> float:
 def time_triage(python: str, log: Path) -> float:
     """Return the CPU seconds of the whole command, including its start and its worker processes."""
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
-    subprocess.run([python, "-m", "meshlab", "triage", str(log)], check=True, capture_output=True)
+    result = subprocess.run([python, "-m", "meshlab", "triage", str(log)], check=True, capture_output=True)
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    if python == sys.executable and b"re2/" in result.stderr:
+        raise RuntimeError(result.stderr.decode())
     return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
 
@@ -127,6 +149,18 @@ def measure_commands(baseline: str | None) -> Iterator[Row]:
         yield Row("triage of the controller's log, 100 MB", times[0], times[1], "s", note="10 MB")
 
 
+def measure_solana_logs(baseline: str | None) -> Iterator[Row]:
+    note = "the baseline release" if baseline else "missing: --baseline"
+    with tempfile.TemporaryDirectory() as directory:
+        log = Path(directory) / "agave.log"
+        for name, (message, length) in SOLANA_MESSAGES.items():
+            for lines in (20_000, 200_000):
+                log.write_text(make_solana_log(message, length, lines))
+                ours = min(time_triage(sys.executable, log) for _ in range(RUNS))
+                theirs = min(time_triage(baseline, log) for _ in range(RUNS)) if baseline else None
+                yield Row(f"triage of {lines:,} Solana {name}", ours, theirs, "s", note=note)
+
+
 def measure_rate(repeats: int) -> float:
     """Return the MB that are masked per CPU second when each of `SECRET_STARTS` is repeated."""
     texts = [start * repeats for start in SECRET_STARTS]
@@ -142,6 +176,7 @@ def measure(small: bool, baseline: str | None) -> list[Document]:
         rows.append(Row(f"masking of {name}, 100 MB", large_s, small_s, "s", note="10 MB"))
     if not small:
         rows += measure_commands(baseline)
+        rows += measure_solana_logs(baseline)
     rates = measure_rate(10 * repeats), measure_rate(repeats)
     rows.append(Row("masking of repeated secret prefixes", *rates, "MB/s", note="a tenth of the text"))
     return [{"benchmark": "masking", "rows": rows}]

@@ -17,6 +17,8 @@ _MAX_PLAIN_BYTES = 128 * 1024
 
 def require_deployable(replica: ChainReplica) -> None:
     """Raise `UnsupportedChainSettings` if a replica cannot be configured, or its files do not suit a ConfigMap."""
+    from meshlab.model.masking.settings import find_secret_lines
+
     name = replica.workload.name
     if (size := sum(map(len, list_stored_files(replica).values()))) > _MAX_CONFIG_MAP_BYTES:
         raise UnsupportedChainSettings(
@@ -24,18 +26,12 @@ def require_deployable(replica: ChainReplica) -> None:
             " largest into the client's image"
         )
     for file in replica.workload.files:
-        if numbers := _find_secret_lines(decode_text(replica.files[PurePath(file).name]) or ""):
+        file_name = PurePath(file).name
+        if numbers := find_secret_lines(decode_text(replica.files[file_name]) or "", file_name):
             raise UnsupportedChainSettings(
                 f"{name}: {file} seems to hold a secret, but `files` are stored in plans, exports and a ConfigMap."
-                f" Delete these lines: {join_truncated(numbers, 8)}"
+                f" Delete these lines: {join_truncated(list(map(str, numbers)), 8)}"
             )
-
-
-def _find_secret_lines(text: str) -> list[str]:
-    from meshlab.model.masking.text import mask_text
-
-    lines = zip(text.splitlines(), mask_text(text).splitlines(), strict=False)
-    return [str(number) for number, (line, masked) in enumerate(lines, 1) if line != masked]
 
 
 def is_compressed(replica: ChainReplica) -> bool:

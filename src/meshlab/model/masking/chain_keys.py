@@ -29,6 +29,7 @@ _KEY_WORD_PATTERN = re.compile(
     rb"%b|priv|witness|signer|wallet|ciphertext|(?<![a-z])[ps]k(?![a-z])" % CREDENTIAL_WORDS.encode(),
     re.IGNORECASE,
 )
+_BASE58_PATTERN = re.compile(rb"[1-9A-HJ-NP-Za-km-z]{43,}")
 _NAME_START_PATTERN = re.compile(rb"(?:public )?[\w.-]{0,60}$", re.IGNORECASE)
 _CREDENTIAL_NAME_PATTERN = re.compile(
     rb"(?i:secret|priv|jwt|passw|credential|mnemonic)|^(?:-[\w.-]*(?:key|token)|[A-Z_\d]*(?:_KEY|TOKEN))"
@@ -70,6 +71,8 @@ def _get_name(match: Match) -> bytes:
 
 def _names_key(match: Match) -> bool:
     name = _get_name(match)
+    if _BASE58_PATTERN.fullmatch(name):  # An address or signature can contain "jwt" by chance.
+        return False
     return not _PUBLIC_NAME_PATTERN.search(name) and _KEY_WORD_PATTERN.search(name) is not None
 
 
@@ -181,6 +184,7 @@ CHAIN_KEY_PATTERNS = (
         # The key may follow an escaped line break, but is not part of a path or of base64 text.
         re.compile(rb"(?:(?<=\\)[nt]|(?<![+/\\]))(?P<secret>[1-9A-HJ-NP-Za-km-z]{86,88})(?![\w+/=])"),
         _is_base58_key,
+        is_separate=True,
     ),
     SecretPattern(
         "private key",  # an extended key of BIP 32
@@ -203,14 +207,17 @@ CHAIN_KEY_PATTERNS = (
             b"pk",
             b"sk",
         ),
-        rb"[\w.-]*(?:(?:\W+\w+)?(?:\W+\w+)?\W+%b|[\\\"' ]*(?:[=:] *(?:\[.*|[|>]-?|[\\\"']*)?|\\?),?\r?$)"
-        % _HEX_PREFILTER,
+        rb"[\w.-]*(?:(?:\W+\w+)?(?:\W+\w+)?\W+%b"
+        rb"|[\\\"' ]*(?:[=:] *(?:\[(?:[^\]]*|.*(?:%b|[#/]).*)|[|>]-?|[\\\"']*)?|\\?),?\r?$)"
+        % (_HEX_PREFILTER, _HEX_PREFILTER),
         re.compile(
             rb"(?P<name>[\w.-]{1,60}+)(?P<secret>[\\\"' ]*+[=:] *\[(?>[^\[\]]{1,200}+\w*+|\[[^\]\n]{0,80}\]){1,40}+"
             rb"(?>%b)*+|(?>%b)++)" % (_KEY_GAP + _HEX_KEY, _KEY_GAP + _HEX_KEY)
         ),
         _names_key,
         _find_hex_keys,
+        trigger=rb"(?:^|[^b]|[^u]b)key|secret|jwt|priv|witness|seed|signer|wallet|ciphertext"
+        rb"|(?:\b|_)(?:[a-z]*[0-9]+)?[ps]k(?:\b|[_0-9])",
     ),
     SecretPattern(
         "private key",  # later in a sentence that is clearly about one
@@ -231,6 +238,7 @@ CHAIN_KEY_PATTERNS = (
             rb"(?!-|/[a-z]+/)(?P<secret>[\w+/-]{20,500}+=*+)(?![\w.:@])"
         ),
         _names_credential,
+        trigger=rb"secret|jwt|priv|passw|credential|mnemonic|\B-[\w.-]*(?:key|token)|(?-i:_KEY|TOKEN)",
     ),
     SecretPattern(
         "private key",  # java-tron's witness key, or an argument that `set -x` prints without its redirection
@@ -247,14 +255,14 @@ CHAIN_KEY_PATTERNS = (
         rb".*(?:[>|]|\\u003e)",
         re.compile(
             rb"\w+ (?:-[ne]{1,2} |[\\\"']*%%s[\\n\"']* )?[\\\"']*+(?!\$)(?P<secret>[^\n\"'\\>|;&]{1,500}?)[\\\"']* ?"
-            rb"(?:(?:>|\| ?tee) ?[\\\"']*[\w./$-]{0,200}?(?i:%b)|\| ?[^\n|]{0,100}?(?:account|keygen|wallet|-stdin))"
-            % CREDENTIAL_WORDS.encode()
+            rb"(?:(?:>|\| ?tee) ?[\\\"']*[\w./$-]{0,200}?(?i:%b)|\| ?[^\n|]{0,100}?(?:account|keygen|wallet|-stdin"
+            rb"|chpasswd|sudo -S|vault (?:login|operator)))" % CREDENTIAL_WORDS.encode()
         ),
     ),
     SecretPattern(
         "private key",  # in a shell variable or flag of any name
         (),
-        rb"(?:^ *|\+ |export )\w{1,80}[=:][ \\\"']*%b|--[\w.-]{1,80}(?:[= \\\"',]+%b|[\\\"',]*\r?$)"
+        rb"(?:^ *|\+ |export )\w+[=:][ \\\"']*%b|--[\w.-]{1,80}(?:[= \\\"',]+%b|[\\\"',]*\r?$)"
         % (_HEX_PREFILTER, _HEX_PREFILTER),
         re.compile(
             rb"(?:\+ |export | *+(?=[A-Z][A-Z\d_]*[=:])|(?P<flag>--))(?P<name>[\w.-]{1,80}+)"
@@ -276,6 +284,7 @@ CHAIN_KEY_PATTERNS = (
         rb"^(?:0x)?[0-9a-f]{64}",
         re.compile(rb"(?P<secret>(?:0x)?(?!0{8})[0-9a-fA-F]{64})(?=[ \t\r]*(?:\n|\Z)|[a-z][\w-]*@)"),
         _is_unlabelled_line,
+        is_separate=True,
     ),
     SecretPattern(
         "mnemonic",  # after a label, in any layout

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from meshlab.model.masking.kubernetes import Span
+from meshlab.model.masking.kubernetes import MAX_SECRET_BYTES, Span
 from meshlab.model.masking.vocabulary import CREDENTIAL_WORDS
 
 CREDENTIAL_NAME = rf"(?=[\w.-]{{0,80}}?(?:{CREDENTIAL_WORDS}))[\w.-]{{1,120}}"
@@ -18,13 +18,39 @@ ARGUMENT_VALUE = (
     rb"(?P<secret>(?(quote)[^\"'\\\n]+|(?:(?<=[\"'])[^\"'\\\n]+|[^\s\"'\\]*[^\s\"'\\\])])))"
 )
 """It excludes quotes and backslashes, so that masked JSON stays valid."""
+ARGUMENTS = rb"(?P<secret>[\s\"'])"
+"""Follows the name of a program in a pattern, and marks where `list_arguments` starts."""
 
+_MAX_ARGUMENTS = 100
+_SHELL_WORD_PATTERN = re.compile(
+    rb"(?:[ \t]|\\{1,2}\r?\n|\r?\n *- )++((?:(?<![\w.]{3})'[^']{0,8000}+'|(?<=[ ='])\"(?:[^\"\\\n]|\\.)*+\""
+    rb"|\\\"[^\"\n]*+\"(?= )|\$\([^()\n]*+\)|[^\s\"'\\;|&<>])++)"
+)
+"""A separator, then a word made of quoted strings, command substitutions and plain characters."""
+_LIST_ITEM_PATTERN = re.compile(rb"[\"']?,\s*(\"[^\"\n]*+\"|'[^'\n]*+')(?!:)")
 _START = rb"(?<![\w.-])"
 _SHORT_FLAG = rb"(?:%b)%b|--user=|-p(?![\w.-]*=[^=\s\"'\\\]])" % (SHORT_FLAGS.encode(), ARGUMENT_SEPARATOR)
 _NAME = rb"(?i:%b)" % CREDENTIAL_NAME.encode()
 _NAMED_FLAG = rb"-%b%b|%b(?:=|: +(?i:(?:bearer|basic|token) +)?)" % (_NAME, ARGUMENT_SEPARATOR, _NAME)
 _SHORT_FLAG_PATTERN = re.compile(rb"%b(?:%b)%b" % (_START, _SHORT_FLAG, ARGUMENT_VALUE))
 _ANY_FLAG_PATTERN = re.compile(rb"%b(?:%b|%b)%b" % (_START, _NAMED_FLAG, _SHORT_FLAG, ARGUMENT_VALUE))
+
+
+def list_arguments(command: re.Match[bytes]) -> list[tuple[bytes, int, int]]:
+    """Return the text, start and end of each argument, without its outer quotes, up to the next command."""
+    position = command.start("secret")
+    limit = position + MAX_SECRET_BYTES
+    pattern = _LIST_ITEM_PATTERN if command["secret"] in b"\"'" else _SHELL_WORD_PATTERN
+    arguments: list[tuple[bytes, int, int]] = []
+    while len(arguments) < _MAX_ARGUMENTS and (word := pattern.match(command.string, position, limit)):
+        position = word.end()
+        start, end = word.span(1)
+        if b'\\"' in (word[1][:2], word[1][-2:]):
+            continue  # The scanner reads the command again without its escapes.
+        start += word[1].startswith((b'"', b"'"))
+        end -= word[1].endswith((b'"', b"'"))
+        arguments.append((command.string[start:end], start, end))
+    return arguments
 
 
 def find_client_passwords(command: re.Match[bytes]) -> list[Span]:

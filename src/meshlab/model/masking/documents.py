@@ -1,4 +1,4 @@
-"""Locate the values of Kubernetes Secrets and credential fields by parsing the YAML and JSON documents in a text.
+"""Locate the values of Kubernetes Secrets, Vault's KV secrets and credential fields by parsing YAML and JSON.
 
 A parser does not depend on key order, comments or style. What it cannot read, such as a template or a document that
 is cut off, is a fragment for the scanner in `kubernetes`.
@@ -115,6 +115,9 @@ def _iter_parsed_secrets(mappings: list[_Node]) -> Iterator[tuple[str, list[Span
             if spans := _list_value_spans(secret, visited):
                 yield KUBERNETES_SECRET, spans
     for mapping in mappings:
+        for secret in _iter_vault_secrets(mapping):
+            if spans := _list_value_spans(secret, visited):
+                yield "secret", spans
         if spans := [node.span for node in _iter_credentials(mapping, visited) if node.text]:
             yield "secret", spans
 
@@ -202,6 +205,18 @@ def _iter_secrets(mapping: _Node, visited: set[_Node]) -> Iterator[dict[str, _No
             visited.update((items, *new_items))
             for item in new_items:
                 yield from _iter_objects(item)
+
+
+def _iter_vault_secrets(mapping: _Node) -> Iterator[dict[str, _Node]]:
+    """Yield the object whose ``data`` is a KV secret, if the mapping is a response of Vault."""
+    for response in _iter_objects(mapping):
+        data = response.get("data", _Node())
+        if [key.text for key in data.children[:6:2]] in (["data"], ["data", "metadata"]):  # KV version 2
+            yield {"data": data.children[1]} if len(data.children) > 1 else {}
+        elif "lease_id" in response and response.get("mount_type", _Node()).text in ("kv", "cubbyhole"):
+            is_metadata = any(key.text == "created_time" for key in data.children[:6:2])
+            if not is_metadata:
+                yield response
 
 
 def _iter_credentials(mapping: _Node, visited: set[_Node]) -> Iterator[_Node]:

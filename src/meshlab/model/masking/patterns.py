@@ -9,7 +9,7 @@ They cover:
 - credentials in connection strings, image names, URLs and quoted commands;
 - unseal key shares and the data of Kubernetes Secrets.
 
-`chain_keys` has the patterns for wallets and chain nodes.
+`chain_keys` has the patterns for wallets and chain nodes, `vault` for Vault, and `programs` for other commands.
 """
 
 from __future__ import annotations
@@ -67,6 +67,10 @@ class SecretPattern(NamedTuple):
         Returns False for a match that is a false positive.
     narrow
         Returns the parts of the ``secret`` group to mask, if not all of it is secret.
+    trigger
+        An RE2 regex that replaces the keywords before `prefilter`, if they often occur in harmless text.
+    is_separate
+        Whether `prefilter` needs an automaton of its own, because it counts the characters of a long word.
     """
 
     label: str
@@ -75,6 +79,8 @@ class SecretPattern(NamedTuple):
     secret: re.Pattern[bytes] | None = None
     confirm: Callable[[Match], bool] = lambda match: True
     narrow: Callable[[Match], list[Span]] | None = None
+    trigger: bytes = b""
+    is_separate: bool = False
 
     def find_spans(self, data: bytes, offset: int) -> list[Span]:
         """Return the byte ranges to mask for the keyword at `offset`. Raises `BoundExceeded`."""
@@ -92,23 +98,24 @@ class SecretPattern(NamedTuple):
         return _find_yaml_scalar_spans(match) if _is_unquoted_yaml_entry(match) else [match.span("secret")]
 
 
-_KEY_SEPARATOR = rb"(?:\\*[\"'])?[ \t]*[:=]"
+KEY_SEPARATOR = rb"(?:\\*[\"'])?[ \t]*[:=]"
 # Groups: `named` is the closing quote of a quoted key, `gap` the separator with its spaces, and `quote` the
 # opening quote of the value.
-_ASSIGNED_VALUE_PATTERN = (
+ASSIGNED_VALUE = (
     rb"(?P<named>\\*[\"'])?(?P<gap>[ \t]*[:=]>?[ \t]*)"
     rb"(?:(?:Some\(|b)(?=\\*[\"']))?(?P<quote>\\*[\"'])?(?!\$[({]|\{\{)"
     rb"(?P<secret>(?(quote)(?:(?!(?<!\\)(?P=quote))[^\n])+|[^\s\"'&]*[^\s\"'&,;)}\]]))"
 )
 _PLACEHOLDER_PATTERN = re.compile(
-    rb"(?i)(?:null|nil|none|true|false|unset|undefined|\(?redacted\)?|simple|[x*.]+|-+)$|<[^>]*>$|hmac-sha256:"
-    rb"|\$[({]|\$[A-Z_]+$|\{\{|/(?:var|etc|run|usr|home|opt|tmp|mnt|secrets?|vault)/|file:"
+    rb"(?i)(?:null|nil|none|true|false|unset|undefined|\(?redacted\)?|simple|[x*.]+|-+)\\*$|<[^>]*>$|hmac-sha256:"
+    rb"|\$[({]|\$[A-Z_]+$|\{\{|/(?:var|etc|run|usr|home|opt|tmp|mnt|secrets?|vault)/|file:|@[\w./-]+\.(?:txt|json|pem)$"
 )
 _OBJECT_NAME_PATTERN = re.compile(
     rb"(?!.*[a-z0-9]{24})(?:[a-z0-9.-]{1,63}/)?[a-z][a-z0-9]*(?:[-.][a-z0-9]+)*$"
 )
 """A Kubernetes object name. `secret="kube-system/vault-tls"` is a reference and needs no masking."""
 _RANDOM_TOKEN_PATTERN = re.compile(rb"(?=[^\d]*\d)(?=[^A-Za-z]*[A-Za-z])[\w.~+/=:-]{12,}")
+_NAME_SUFFIX = rb"(?:_?[0-9]{1,2}|_(?:PROD|PRODUCTION|STAGING|DEV|OLD|NEW|VALUE|B64|BASE64))"
 _USER = rb"[^\s:\"']{1,200}:(?!//)"
 _DSN_HOST = rb"(?:(?:tcp[46]?|unix|cloudsql)?\(|/[a-z])"
 _BARE_HOST = rb"(?:[a-uw-z0-9]|v[a-z])[a-z0-9.-]*(?:/|:[0-9]{2,5}\b)"
@@ -120,6 +127,11 @@ _DATA_KEY_PATTERN = re.compile(rb"(?<!meta)[dD]ata\b")
 _BASE64_PATTERN = re.compile(rb"[A-Za-z0-9+/=]+")
 _URL = rb"(?>[^\s\"'\\<>:=]++|\\u0026|:(?!//)|(?<!url)(?<!uri)(?<!path)=|=(?!/))++"
 """It stops where another URL or path starts, so that no text is read twice."""
+
+
+def is_placeholder(value: bytes) -> bool:
+    """Return whether a value is a variable, a file or a mask that stands for a secret."""
+    return _PLACEHOLDER_PATTERN.match(value) is not None
 
 
 def _is_unquoted_yaml_entry(match: Match) -> bool:
@@ -179,10 +191,10 @@ def _is_random_token(match: Match) -> bool:
     return _RANDOM_TOKEN_PATTERN.match(match["secret"]) is not None
 
 
-def _is_literal_value(match: Match) -> bool:
+def is_literal_value(match: Match) -> bool:
     """Return whether the match is an assigned value, and not a placeholder or the next word of a sentence."""
     value = match["secret"]
-    if _PLACEHOLDER_PATTERN.match(value):
+    if is_placeholder(value):
         return False
     if match["quote"]:
         return True
@@ -198,17 +210,23 @@ def _is_literal_value(match: Match) -> bool:
     return fills_line or _RANDOM_TOKEN_PATTERN.match(value) is not None
 
 
+def _is_aws_secret_name(value: bytes) -> bool:
+    """Return whether a secret ID is a name in AWS Secrets Manager. In Vault, a secret ID is a credential."""
+    return re.match(rb"arn:|[a-z-]*/[a-z]{2}|[a-z]+(?:-[a-z]+)+$", value) is not None
+
+
 def _is_flag_value(match: Match) -> bool:
     """Return whether a flag's value is a secret. Flags such as ``--execution-jwt`` name a file instead."""
+    if match[0].startswith(b"--secret-id") and _is_aws_secret_name(match["secret"]):
+        return False
     is_file = match["secret"].startswith((b"/", b"./")) and b"." in match["secret"][-6:]
-    return not (is_file or _PLACEHOLDER_PATTERN.match(match["secret"]) or b"cluster-token" in match[0])
+    return not (is_file or is_placeholder(match["secret"]) or b"cluster-token" in match[0])
 
 
 def _is_passphrase(match: Match) -> bool:
     """Return whether the match is a password. Unquoted YAML passwords may contain spaces."""
-    return _is_literal_value(match) or (
-        (_is_unquoted_yaml_entry(match) or match["gap"] == b" = ")
-        and not _PLACEHOLDER_PATTERN.match(match["secret"])
+    return is_literal_value(match) or (
+        (_is_unquoted_yaml_entry(match) or match["gap"] == b" = ") and not is_placeholder(match["secret"])
     )
 
 
@@ -217,7 +235,7 @@ def _is_secret(match: Match) -> bool:
     is_standalone_word = (
         match["key"] is None and not previous_char.isalnum() and previous_char not in (b"_", b"-")
     )
-    return _is_literal_value(match) and not (
+    return is_literal_value(match) and not (
         is_standalone_word and _OBJECT_NAME_PATTERN.match(match["secret"])
     )
 
@@ -225,7 +243,7 @@ def _is_secret(match: Match) -> bool:
 def _is_credential_variable(match: Match) -> bool:
     name = match["name"].decode()
     is_credential = CREDENTIAL_NAME_PATTERN.search(name) is not None or "_key" in name.lower()
-    return is_credential and not _PLACEHOLDER_PATTERN.match(match["secret"])
+    return is_credential and not is_placeholder(match["secret"])
 
 
 def _may_have_data(match: Match) -> bool:
@@ -260,6 +278,7 @@ SECRET_PATTERNS = (
             rb"|_keys_(?:b64|hex)[\"']?:|(?:(?<=(?i:private)_)|(?<=private)|(?<=unseal_))(?i:keys)[\"']?:"
             rb"|(?i:passwords?|secret|token|mnemonic|key)[\"']?: +(?:\*\w|[&!]\S{1,64} ))"
         ),
+        trigger=rb"password|secret|token|mnemonic|_keys_|key\b|(?:private|unseal)_?key|localwitness",
     ),
     SecretPattern(
         "password",  # in a pod's environment, with the value before the name
@@ -274,21 +293,24 @@ SECRET_PATTERNS = (
     SecretPattern(
         "password",
         (b'"pw', b"_pw"),
-        rb"d?" + _KEY_SEPARATOR,
-        re.compile(rb"(?:\"pwd?|(?i:_pw))" + _ASSIGNED_VALUE_PATTERN),
-        _is_literal_value,
+        rb"d?" + KEY_SEPARATOR,
+        re.compile(rb"(?:\"pwd?|(?i:_pw))" + ASSIGNED_VALUE),
+        is_literal_value,
     ),
     SecretPattern(
         "unseal key",
         (b"operator unseal ",),
         rb"",
-        re.compile(rb"(?i:operator unseal)(?: -\S{1,200}){0,9} " + ARGUMENT_VALUE),
+        re.compile(rb"(?i:operator unseal)(?: -\S{1,200}){0,9} (?!https?:)" + ARGUMENT_VALUE),
     ),
     SecretPattern(
         "token",
         (b"vault login ", b"bao login "),
         rb"",
-        re.compile(rb"\w+ login(?: -\S{1,200}){0,9} (?!\w+=|failed|error|succe)" + ARGUMENT_VALUE),
+        re.compile(
+            rb"\w+ login(?: -[^\s\"]{1,200}(?:(?<==)\"[^\s\"]*\")?){0,9} (?!\w+=|failed|error|succe)"
+            + ARGUMENT_VALUE
+        ),
     ),
     SecretPattern(
         "password",
@@ -370,12 +392,17 @@ SECRET_PATTERNS = (
             b"gho_",
             b"ghs_",
             b"github_pat_",
+            b"glpat-",
+            b"xoxb-",
+            b"xoxp-",
+            b"sk_live_",
             b"age-secret-key-",
             b"api-token-0x",
         ),
         rb"[a-z0-9_-]{20}",
         re.compile(
-            rb"(?:hv[sbr]\.|gh[pos]_|github_pat_|AGE-SECRET-KEY-|api-token-0x)(?P<secret>[A-Za-z0-9_-]{20,})"
+            rb"(?:hv[sbr]\.|gh[pos]_|github_pat_|glpat-|xox[bp]-|sk_live_|AGE-SECRET-KEY-|api-token-0x)"
+            rb"(?P<secret>[A-Za-z0-9_-]{20,})"
         ),
     ),
     SecretPattern(
@@ -453,36 +480,64 @@ SECRET_PATTERNS = (
     SecretPattern(
         "password",
         tuple(name.encode() for name in PASSWORD_NAMES),
-        _KEY_SEPARATOR,
-        re.compile(rb"(?<!proxy)(?i:%b)" % "|".join(PASSWORD_NAMES).encode() + _ASSIGNED_VALUE_PATTERN),
+        KEY_SEPARATOR,
+        re.compile(rb"(?<!proxy)(?i:%b)" % "|".join(PASSWORD_NAMES).encode() + ASSIGNED_VALUE),
         _is_passphrase,
     ),
     SecretPattern(
         "secret",
         (b"secret",),
-        rb"(?:[-_]?key)?" + _KEY_SEPARATOR,
-        re.compile(rb"(?i:secret)(?P<key>(?i:[-_]?key))?" + _ASSIGNED_VALUE_PATTERN),
+        rb"(?:[-_]?key)?" + KEY_SEPARATOR,
+        re.compile(rb"(?i:secret)(?P<key>(?i:[-_]?key))?" + ASSIGNED_VALUE),
         _is_secret,
+    ),
+    SecretPattern(
+        "password",  # in a variable whose name ends with a number, a stage or an encoding
+        (b"password", b"secret", b"token"),
+        rb"%b=" % _NAME_SUFFIX,
+        re.compile(rb"(?:PASSWORD|SECRET|TOKEN(?=_))%b(?==)" % _NAME_SUFFIX + ASSIGNED_VALUE),
+        is_literal_value,
+    ),
+    SecretPattern(
+        "secret",  # of Vault's AppRole and development server
+        (b"secret", b"root_token", b"root-token"),
+        rb"[-_ ]?id(?:_[0-9]+)?" + KEY_SEPARATOR,
+        re.compile(rb"(?i:(?:secret|root.token)[-_ ]?id(?:_\d+)?)" + ASSIGNED_VALUE),
+        lambda match: is_literal_value(match) and not _is_aws_secret_name(match["secret"]),
+    ),
+    SecretPattern(
+        "token",
+        (b"cookie:", b"-token"),
+        rb"(?: |\\*\"?: ?\[)",
+        re.compile(  # Go prints the value of a header as a list.
+            rb"(?i:cookie: (?=[\w.-]{1,80}=)|-token\\*\"?: ?\[\\*\"?)(?!hmac-)(?P<secret>(?:; |[^\s\"'\\\]])++)"
+        ),
+    ),
+    SecretPattern(
+        "secret",  # an XML element
+        (b"password>", b"secret>", b"token>", b"accesskey>"),
+        rb"[^<]+</",
+        re.compile(rb"\w+>(?![$\s])(?P<secret>[^<>\n\"]{1,4000})</"),
     ),
     SecretPattern(
         "secret",
         tuple(purpose.encode() for purpose in KEY_PURPOSES),
-        rb"[-_.]?key" + _KEY_SEPARATOR,
-        re.compile(rb"(?i:%b)" % SECRET_KEY_NAME.encode() + _ASSIGNED_VALUE_PATTERN),
-        _is_literal_value,
+        rb"[-_.]?key" + KEY_SEPARATOR,
+        re.compile(rb"(?i:%b)" % SECRET_KEY_NAME.encode() + ASSIGNED_VALUE),
+        is_literal_value,
     ),
     SecretPattern(
         "token",
         (b"token", b"infura_project_id"),
-        _KEY_SEPARATOR,
-        re.compile(rb"(?<!initial-cluster-)(?i:token|infura_project_id)" + _ASSIGNED_VALUE_PATTERN),
-        _is_literal_value,
+        KEY_SEPARATOR,
+        re.compile(rb"(?<!initial-cluster-)(?i:token|infura_project_id)" + ASSIGNED_VALUE),
+        is_literal_value,
     ),
     SecretPattern(
         "password",
         (b"auth",),
-        rb"(?:orization)?" + _KEY_SEPARATOR,
-        re.compile(rb"\b(?i:auth(?:orization)?)(?=[^\d\n]{0,500}+\d)" + _ASSIGNED_VALUE_PATTERN),
+        rb"(?:orization)?" + KEY_SEPARATOR,
+        re.compile(rb"\b(?i:auth(?:orization)?)(?=[^\d\n]{0,500}+\d)" + ASSIGNED_VALUE),
         _is_random_token,
     ),  # registry auth
     SecretPattern(
@@ -490,8 +545,7 @@ SECRET_PATTERNS = (
         (b"name:", b'name"', b'name\\"'),
         rb":? *\\*\"?[\w.-]*(?:%b|pass|pwd|credential|seed|key)" % SECRET_NAMES.encode(),
         re.compile(
-            rb"(?i:name)\\*\"?: *\\*\"?(?P<name>[\w.-]{1,120}+)\\*\"?,?\s*\\*\"?(?i:value)"
-            + _ASSIGNED_VALUE_PATTERN
+            rb"(?i:name)\\*\"?: *\\*\"?(?P<name>[\w.-]{1,120}+)\\*\"?,?\s*\\*\"?(?i:value)" + ASSIGNED_VALUE
         ),
         _is_credential_variable,
     ),

@@ -1,6 +1,10 @@
-"""Find the lines that may hold a secret, and the patterns to try on each, in one pass.
+"""Find the lines that may hold a secret, and the patterns to try on each.
 
 RE2 is about thirty times as fast as `re` here. It also takes linear time for any input.
+
+RE2 is fast only while the states of its automaton fit in memory. In a union of prefilters, the states multiply. One
+that counts 86 characters, combined with each partial keyword in random text, needs a new state for almost every
+byte. Such a prefilter therefore has a pass of its own.
 """
 
 from __future__ import annotations
@@ -12,16 +16,30 @@ from typing import Any, NamedTuple
 
 from meshlab.model.masking.chain_keys import CHAIN_KEY_PATTERNS
 from meshlab.model.masking.patterns import SECRET_PATTERNS, SecretPattern
+from meshlab.model.masking.programs import PROGRAM_PATTERNS
+from meshlab.model.masking.vault import VAULT_PATTERNS
 
 BASE64_TEXT = SecretPattern(
     "encoded secret",
     (),
-    rb"(?:[a-z][a-z0-9+/]{3}){20}[a-z0-9+/]*",  # For ASCII text, each group starts with a letter.
+    rb"(?:(?-i:[C-Za-f])[a-z0-9+/]{3}){20}[a-z0-9+/]*",  # For ASCII text, each group starts with these.
     re.compile(rb"(?P<secret>(?:[C-Za-f][A-Za-z\d+/]{3}){20}[A-Za-z\d+/]*+=*)"),
+    is_separate=True,
 )
 """Text in base64. It is a secret only if the decoded text has one."""
-_PATTERNS = (*SECRET_PATTERNS, *CHAIN_KEY_PATTERNS, BASE64_TEXT)
+_PATTERNS = (*SECRET_PATTERNS, *CHAIN_KEY_PATTERNS, *VAULT_PATTERNS, *PROGRAM_PATTERNS, BASE64_TEXT)
+_FLAGS = int(re.IGNORECASE | re.MULTILINE)
 _ESCAPED_WHITESPACE = (rb"\\\\n", rb"\\n", rb"\r\n", rb"\n", rb"\t")
+_HASH_LINE = rb"(?:0x)?[0-9a-f]{64}\r?\n"
+_HASH_LIST_PATTERN = re.compile(rb"(\n(?:%b){16})((?:%b)++)" % (_HASH_LINE, _HASH_LINE))
+"""A long list of hashes, split where its lines are no longer taken for the content of a key file."""
+_BASE58 = b"123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
+_CHARACTER_CLASSES = bytes(
+    ord("a" if byte in _BASE58 else "." if byte in b"0OIl_-.+" else " ") for byte in range(256)
+)
+_BASE58_WORD_PATTERN = re.compile(b" (" + b"a" * 43 + rb"(?:a{43,45}|a)?)(?= )")
+"""An address or a signature, in a text of `_CHARACTER_CLASSES`. The literal prefix makes the search fast."""
+_BASE58_FILLER = b"Z9" + b"z" * 86
 
 
 class SuspectLine(NamedTuple):
@@ -33,34 +51,54 @@ class SuspectLine(NamedTuple):
 
     def find_candidates(self, data: bytes) -> list[tuple[int, SecretPattern]]:
         """Return the offset and pattern of every keyword, ordered by offset."""
-        line = data[self.start : self.end].lower()
+        line = data[self.start : self.end]
+        lowercase = line.lower()
         candidates = [
             (self.start + offset, pattern)
             for pattern in self.patterns
-            for offset in _iter_keyword_offsets(line, pattern)
+            for offset in _iter_keyword_offsets(lowercase if pattern.keywords else line, pattern)
         ]
         return sorted(candidates, key=lambda candidate: candidate[0])
 
 
 def iter_suspect_lines(data: bytes, begin: int, end: int) -> Iterator[SuspectLine]:
     """Yield the lines between two offsets in which some pattern's prefilter matches."""
-    any_prefilter, each_prefilter = _compile_prefilters()
     text = unescaped = data[begin:end]
     if b"\\" in text:  # A line inside a string must look like a line to the prefilters.
         for escape in _ESCAPED_WHITESPACE:
             unescaped = unescaped.replace(escape, b"\n" * len(escape))
-    stop = 0
-    while stop < len(text) and (match := any_prefilter.search(unescaped, stop)):
-        start = text.rfind(b"\n", stop, match.start()) + 1 or stop
-        stop = text.find(b"\n", match.end()) + 1 or len(text)
-        # An empty answer means that RE2 ran out of memory.
-        indexes = each_prefilter.Match(unescaped[start:stop]) or range(len(_PATTERNS))
-        yield SuspectLine(begin + start, begin + stop, [_PATTERNS[index] for index in sorted(indexes)])
+    unescaped = _HASH_LIST_PATTERN.sub(lambda hashes: hashes[1] + b"\n" * len(hashes[2]), unescaped)
+    simplified = _replace_base58_words(unescaped)
+    lines: dict[tuple[int, int], list[int]] = {}
+    for indexes, any_prefilter, each_prefilter in _compile_passes():
+        is_union = len(indexes) > 1
+        subject = simplified if is_union else unescaped
+        stop = 0
+        while stop < len(text) and (match := any_prefilter.search(subject, stop)):
+            first, last = match.span()
+            start = text.rfind(b"\n", stop, first) + 1 or stop
+            stop = text.find(b"\n", last) + 1 or len(text)
+            matching = each_prefilter.Match(subject[start:stop]) if is_union else None
+            # An empty answer means that RE2 ran out of memory.
+            found = [indexes[position] for position in matching] if matching else indexes
+            lines.setdefault((start, stop), []).extend(found)
+    for (start, stop), found in sorted(lines.items()):
+        yield SuspectLine(begin + start, begin + stop, [_PATTERNS[index] for index in sorted(found)])
+
+
+def _replace_base58_words(text: bytes) -> bytes:
+    """Return a text in which all addresses and signatures have the same characters, and so the same few states."""
+    simplified = bytearray(text)
+    for word in _BASE58_WORD_PATTERN.finditer(text.translate(_CHARACTER_CLASSES)):
+        start, end = word.span(1)
+        if not text[start:end].isalpha():  # A long name in camel case may contain a keyword.
+            simplified[start:end] = _BASE58_FILLER[: end - start]
+    return bytes(simplified)
 
 
 def _iter_keyword_offsets(line: bytes, pattern: SecretPattern) -> Iterator[int]:
     if not pattern.keywords:
-        yield from (match.start() for match in re.finditer(pattern.prefilter, line, re.MULTILINE))
+        yield from (match.start() for match in re.finditer(pattern.prefilter, line, _FLAGS))
     for keyword in pattern.keywords:
         offset = line.find(keyword)
         while offset >= 0:
@@ -74,17 +112,26 @@ def _find_word_start(text: bytes, offset: int) -> int:
 
 
 @cache
-def _compile_prefilters() -> tuple[Any, Any]:
-    """Return the union of all prefilters, and an RE2 set that identifies the matching ones."""
+def _compile_passes() -> list[tuple[list[int], Any, Any]]:
+    """Return the indexes of the patterns of each pass over the text, with their compiled prefilters."""
+    groups = [[index] for index, pattern in enumerate(_PATTERNS) if pattern.is_separate]
+    groups.append([index for index, pattern in enumerate(_PATTERNS) if not pattern.is_separate])
+    return [(group, *_compile_prefilters([_PATTERNS[index] for index in group])) for group in groups]
+
+
+def _compile_prefilters(patterns: Sequence[SecretPattern]) -> tuple[Any, Any]:
+    """Return the union of the prefilters, and an RE2 set that identifies the matching ones."""
     import re2
 
     options = re2.Options()
     options.encoding = re2.Options.Encoding.LATIN1
+    options.log_errors = False  # RE2 would print a line whenever it falls back to a slower method.
     options.never_nl = True
     options.max_mem = 32 << 20  # RE2 becomes far slower when the states of its automaton do not fit.
     prefilters = [
-        b"(?im:(?:%b)(?:%b))" % (b"|".join(map(re.escape, pattern.keywords)), pattern.prefilter)
-        for pattern in _PATTERNS
+        b"(?im:(?:%b)(?:%b))"
+        % (pattern.trigger or b"|".join(map(re.escape, pattern.keywords)), pattern.prefilter)
+        for pattern in patterns
     ]
     each_prefilter = re2.Set.SearchSet(options)
     for prefilter in prefilters:

@@ -26,8 +26,8 @@ _MAX_PREFIX_BYTES = 1 << 12
 _MAX_ESCAPE_DEPTH = 3
 _COVERED_BYTES = 128
 """A keyword is skipped if this much text after it is marked. Otherwise a long secret would be read many times."""
-_ESCAPED_PATTERN = re.compile(rb'\\(?:n|u00|(?<=\{\\)")')
-"""Shows that a string holds several lines, a shell command or a document."""
+_ESCAPED_PATTERN = re.compile(rb'\\(?:n|u00|(?<=[{\[ =]\\)")')
+"""Shows that a string holds several lines, a quoted argument or a document."""
 _KEY_ARRAY_PATTERN = re.compile(rb"\d{1,3}(?:,\s*\d{1,3}){63}")
 _STRING_PATTERN = re.compile(rb'(?>[^"\\\n]++|\\.)++')
 """The text between two unescaped quotes."""

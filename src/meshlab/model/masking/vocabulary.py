@@ -19,6 +19,7 @@ KEY_PURPOSES = (
     "preshared",
     "priv",
     "private",
+    "recovery",
     "secret",
     "signing",
     "unseal",
@@ -27,12 +28,27 @@ KEY_PURPOSES = (
 )
 """The words that make a ``key`` a secret, unlike the key of a map or a taint."""
 SECRET_KEY_NAME = rf"(?:{'|'.join(KEY_PURPOSES)})[-_.]?key"
-PASSWORD_NAMES = ("passwd", "password", "passphrase", "_pass", "_pwd", ";pwd", "requirepass", "mnemonic")
+PASSWORD_NAMES = (
+    "passwd",
+    "password",
+    "passphrase",
+    "_pass",
+    "_pwd",
+    ";pwd",
+    "requirepass",
+    "bindpass",
+    "storepass",
+    "keypass",
+    "sshpass",
+    "passcode",
+    "rediscli_auth",
+    "mnemonic",
+)
 """The ends of names whose value may be ordinary words."""
 
 SECRET_NAMES = (
     rf"{'|'.join(PASSWORD_NAMES)}|secret|token|jwt|masterauth|{SECRET_KEY_NAME}"
-    r"|(?:seed|recovery)[-_]?phrase|keyhex|localwitness|_keys_(?:b64|hex)"
+    r"|(?:seed|recovery)[-_]?phrase|keyhex|localwitness|_keys_(?:b64|hex)|secret[-_]?id|root[-_]token[-_]id"
 )
 """The ends of names whose value is a secret, wherever they appear."""
 

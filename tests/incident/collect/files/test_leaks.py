@@ -45,6 +45,23 @@ PUBLIC_TEXTS = (
     "invalid mnemonic: the word count must be twelve; seed node refused",
     "node could not reach any peer after three tries because every known address timed out again",
     f'path="/var/lib/containerd/{HASH}" GET /orders/{HASH[:32]} HTTP/1.1',
+    "vault write auth/approle/role/a secret_id_ttl=1h secret_id_num_uses=5 bind_secret_id=true",
+    "VAULT_SECRET_ID_FILE=/run/id secret_id=$ID error: invalid secret id: permission denied",
+    "vault write auth/approle/login secret_id=@id.txt; vault kv put secret/a b=@b.json c=$C",
+    "vault token renew failed; vault operator rekey -init -key-shares 5; vault login -path=ldap",
+    "Key               Value\n---               -----\nSealed            true\nUnseal Nonce      n/a\n"
+    "bind_secret_id    true\nsecret_id_ttl     1h\ntoken_policies    [default]",
+    "=== Metadata ===\nKey        Value\n---        -----\nversion    1",
+    "NAME           AGE\nvault-token    3d\ndb-password    Opaque   1   3d",
+    '- key: node-role.kubernetes.io/control-plane\n{"key":"topology.kubernetes.io/zone"}',
+    'key="/registry/leases/kubesystem/kubescheduler012" unseal failed key=core/keyring',
+    f'{{"key":"{SIGNATURE[:44]}","signer":true}} peer key={"Ab0/" * 10}Abc=',
+    f'{{"accountKeys":["jwt{SIGNATURE[:41]}","{SIGNATURE[44:]}"]}}',
+    "Generated JWT secret                     path=/jwt.hex",
+    "stored unseal keys failed: error decrypting data encryption key: AccessDeniedException",
+    "aws secretsmanager get-secret-value --secret-id prod/db",
+    "docker login --password-stdin r.example && docker run -p 80:80 app; unzip -p a.zip; openssl req -keyout a",
+    "listeners=PLAINTEXT://kafka:9092 map=PLAINTEXT:PLAINTEXT",
 )
 FILLER = f"2026-05-04T01:58:00Z INFO imported block hash=0x{HASH} extra={'.' * 4000}\n"
 """Long lines keep the number of records, and so the time of a large file, low."""
@@ -75,6 +92,24 @@ def test_hashes_and_sentences_stay_readable(encoding: str) -> None:
     texts = [ENCODINGS[encoding](text) + "\n" for text in PUBLIC_TEXTS]
     assert [mask_stream(text) for text in texts] == texts
     assert [mask_text(text) for text in texts] == texts
+
+
+@pytest.mark.parametrize("record", ["ERROR  disk is full", "no space left on device", '{"level":"error"}'])
+def test_a_table_ends_at_the_next_log_record(record: str) -> None:
+    text = ENCODINGS["CRI"](f"=== Data ===\nKey    Value\n---    -----\ndb     abc\n{record}")
+    assert mask_stream(text) == text.replace("abc", "xxx")
+
+
+def test_keys_are_masked_among_many_public_values(capfd: pytest.CaptureFixture[str]) -> None:
+    rng = random.Random(0)
+    public = fill("signature=<B58> account <ADDRESS>\n" * 2000 + "Blocks:\n" + "0x<HEX>\n" * 100, rng)[0]
+    private, secrets = fill("keypair <B58>\nPrivate keys:\n" + "0x<HEX>\n" * 40, rng)
+
+    masked = mask_stream(public + private)
+
+    assert masked.startswith(public)
+    assert find_leaks(secrets, masked) == []
+    assert capfd.readouterr().err == ""
 
 
 def write_log(rng: random.Random, size: int) -> tuple[bytearray, list[str]]:

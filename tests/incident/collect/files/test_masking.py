@@ -267,6 +267,7 @@ REPEATED_PIECES = [
     b'INFO: saved {"kind":"Secret","data":{"a":"b"}}\n',
     b"  password: |\n",
     b"https://a/?key=b&url=/",
+    b"Key  Value\n---  -----\n",
 ]
 
 
