@@ -374,6 +374,6 @@ class Sweep(Table):
         frame = self.to_frame().select_dtypes("number")
         if column and column not in frame:
             raise UnknownComponent(column, frame.columns, "numeric column")
-        if frame.empty:
+        if frame.columns.empty:
             raise InputError.single("plot()", "the results contain no numbers", "see to_frame()")
         return finish_plot(plot_sweep(frame[[column]] if column else frame, self._answer, ax), ax)
