@@ -158,7 +158,7 @@ def test_an_import_is_a_cluster_and_keeps_its_released_attributes(tmp_path):
 @pytest.mark.parametrize("call", [meshlab.load, meshlab.import_design, lambda f: meshlab.reference().save(f)])
 def test_a_file_argument_of_the_wrong_type_is_an_input_error(call):
     with pytest.raises(meshlab.InputError) as caught:
-        call(None)
+        call(3)
     assert caught.value.problems[0].file == "file"
 
 

@@ -134,6 +134,7 @@ EXTREMES = [
     ("machines.3.fails-between", ["0.01/y", "100/y"], "availability"),
     ("machines.3.repair", "90d", "availability"),
     ("networks.pod-mtu", 9000, f"{FAILURES} latency review"),
+    ("sites.1.monthly-cost", 1e6, "cost"),
     ("hosts.0.cores", 1, "capacity"),
     ("hosts.0.memory", "1GiB", FLEET),
     ("hosts.0.monthly-cost", 1e6, "cost"),

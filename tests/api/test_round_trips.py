@@ -90,7 +90,7 @@ def test_computed_quantities_are_kept_exactly(factor, tmp_path_factory):
     rate = machine.reliability.rate * factor
     cluster = (
         STARTER.update(machine, memory=machine.memory * factor, fails=rate)
-        .update(link, bandwidth=link.bandwidth * factor, latency=link.latency.mean * factor)
+        .update(link, bandwidth=link.bandwidth * factor, latency=link.latency.a * factor)
         .update(group, heartbeat=group.heartbeat * factor, election=group.election * factor)
     )
     loaded = meshlab.load(cluster.save(tmp_path_factory.getbasetemp() / "scaled.yaml"))
@@ -100,7 +100,7 @@ def test_computed_quantities_are_kept_exactly(factor, tmp_path_factory):
         link.bandwidth * factor,
         group.election * factor,
     )
-    assert loaded[link].latency.mean == link.latency.mean * factor
+    assert loaded[link].latency.a == link.latency.a * factor
 
 
 @pytest.mark.parametrize(

@@ -232,7 +232,7 @@ def test_scenario_with_a_slow_link_matches_the_steady_state() -> None:
     result = CLUSTER.latency(request="kubelet-api", scenario="slow-link", replicates=3)
     frame = result.to_frame()
     assert frame.index.tolist() == [0, 300, 2100]
-    degraded = CLUSTER.update(WAN, latency="54ms", loss="2.05%")
+    degraded = CLUSTER.update(WAN, latency={"median": "54ms", "sigma": 0}, loss="2.05%")
     for start_s, cluster in ((0, CLUSTER), (300, degraded), (2100, CLUSTER)):
         steady = ask(cluster, request="kubelet-api", samples=20_000)
         assert frame.loc[start_s, "p50_ms"] == pytest.approx(1000 * steady.p50.value, rel=0.03)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from collections.abc import Mapping, Sequence
 from functools import cache
@@ -248,6 +249,8 @@ def new_cluster(
     from meshlab.importers.defaults import complete
     from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 
+    if region and not re.fullmatch(r"[a-z]+(-[a-z]+)+-\d", region):
+        raise InputError.single("region", f"{region!r} is not an AWS region", "for example eu-central-1")
     counts = {
         "control-plane": arguments.check_integer("control_plane", control_plane, 1, 9),
         "worker": arguments.check_integer("workers", workers, 0, 200),

@@ -106,7 +106,7 @@ class Measurement:
         return self.subject, self.resource, self.part, self.claim
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, repr=False)
 class SpecFile:
     """The file that a design was loaded from. The design and its edits share it, so each knows the others' saves."""
 

@@ -11,7 +11,7 @@ import yaml
 from meshlab.model.masking.text import mask_text
 
 _PRIVATE_KEYS = ("patches", "args", "consensus-args", "initial-data")
-_STYLE = "max-height:240px;overflow:auto;white-space:pre-wrap;font-size:12px;line-height:1.3"
+_STYLE = "max-height:240px;overflow:auto;white-space:pre-wrap;word-break:normal;font:12px/1.3 monospace"
 _BACKGROUNDS = {"+": "rgba(0,160,0,.15)", "-": "rgba(220,0,0,.15)"}
 
 

@@ -42,7 +42,7 @@ class InputFiles:
         for kind, table in self._topology.inputs.tables:
             if table.file != RATES_TABLE:
                 name = self._name_table(kind, table)
-                earlier = keys.get(kind, stated.get(kind, []))
+                earlier = keys.get(kind) or stated.get(kind) or []
                 others = [
                     item for item in ([earlier] if isinstance(earlier, str) else earlier) if item != name
                 ]

@@ -50,7 +50,7 @@ class Component:
 
     def __init_subclass__(cls) -> None:
         # `dataclass` replaces an inherited `__repr__`, but keeps a class's own.
-        cls.__repr__ = format_component  # type: ignore[method-assign, assignment]
+        cls.__repr__ = format_component  # type: ignore[method-assign]
 
 
 def is_specified(component: Component, field: str) -> bool:

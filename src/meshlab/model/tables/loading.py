@@ -159,8 +159,10 @@ def load_user_tables(topology: Topology | None, kind: str) -> tuple[CsvTable, ..
     user_tables = []
     entries = list_table_entries(topology, kind)
     for file, rows in groupby(entries, lambda entry: entry if isinstance(entry, Path) else None):
-        table = _load_table(file, kind) if file else _build_inline_table(tuple(rows), kind, topology.origin)
-        user_tables.append(table)
+        if isinstance(file, Path):
+            user_tables.append(_load_table(file, kind))
+        else:
+            user_tables.append(_build_inline_table(tuple(rows), kind, topology.origin))
     return (
         *user_tables,
         *(table for name, table in topology.inputs.tables if name == kind),

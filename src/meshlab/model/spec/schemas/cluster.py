@@ -537,7 +537,7 @@ class Spec(SpecModel):
         (), description="Imported diagram arrows, for the design review."
     )
     demand: tuple[DemandSpec, ...] = Field((), description="Expected changes in demand, for capacity plans.")
-    usage: UsageList = Field((), description="Your measurements: CSV or JSON files, relative to the spec.")
+    usage: UsageList = Field((), description="Your measurements. An entry may be just a file name.")
     prices: Table = Field((), description="Your prices: a CSV file, or a list of rows and files.")
     growth: Table = Field((), description="Your data sizes and growth rates, in the same forms.")
     requirements: Table = Field((), description="Your resource requirements, in the same forms.")

@@ -105,7 +105,7 @@ def _drop_example_claims(text: str) -> str:
 def _find_owners(text: str) -> dict[int, str]:
     """Return the name of the list entry that each line belongs to, including the comments above the entry."""
     lines = text.split("\n")
-    owners = {}
+    owners: dict[int, str] = {}
     for _, section in yaml.compose(text, Loader=yaml.CSafeLoader).value:
         for entry in section.value if isinstance(section, yaml.SequenceNode) else ():
             if isinstance(entry, yaml.MappingNode):
