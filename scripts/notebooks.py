@@ -40,6 +40,9 @@ STEP_TABLE = re.compile(r"<table [^>]*meshlab-steps.*?</table>", re.DOTALL)
 FOLDED_STEP_TABLE = r"<details><summary>All steps</summary>\g<0></details>"
 SHOW_PANELS = """from meshlab.views.panels.components.panel import Panel
 display(*(value for name, value in list(globals().items()) if isinstance(value, Panel) and name[0] != "_"))"""
+# After the first use of pyplot, IPython adds a PNG output to every figure.
+RESET_KERNEL = """%reset -f
+get_ipython().display_formatter.formatters["image/png"].type_printers.clear()"""
 
 Notebook = Any
 
@@ -238,7 +241,7 @@ def run_deterministic_cells(names: Iterable[str], folder: Path) -> dict[str, Not
     combined = nbformat.v4.new_notebook()
     for notebook in notebooks.values():
         combined.cells += [cell for cell in notebook.cells if not is_nondeterministic(cell)]
-        combined.cells.append(nbformat.v4.new_code_cell("%reset -f"))
+        combined.cells.append(nbformat.v4.new_code_cell(RESET_KERNEL))
     execute(combined, folder)
     for notebook in notebooks.values():
         notebook.metadata = combined.metadata | {"kernelspec": notebook.metadata.kernelspec}

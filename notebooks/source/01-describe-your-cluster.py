@@ -60,27 +60,30 @@ draft.machines
 # First choose the region and the sites:
 
 # %% tags=["if-example"]
-mine = meshlab.load("hardened").remove("solana", "ethereum", "worker-1", "worker-4", "worker-5")
-mine = mine.update("us-east-1", region="eu-central-1")
-mine = mine.update("dc-1", name="fra", monthly_cost=400)
-mine = mine.add_site("ams", like="fra", network="10.43.0.0/24", monthly_cost=400, uplinks=["1Gbps"])
+racks = meshlab.load("hardened").remove("solana", "ethereum", "worker-1", "worker-4", "worker-5")
+racks = racks.update("us-east-1", region="eu-central-1")
+racks = racks.update("dc-1", name="fra", monthly_cost=400, uplinks=["1Gbps"])
+racks = racks.add_site("ams", like="fra", network="10.43.0.0/24", monthly_cost=400)
 
 # %% [markdown] tags=["if-example"]
-# Then place the servers and the chains:
+# Then place the servers and the chains. The sizes and rates are examples.
 
 # %% tags=["if-example"]
-mine = mine.update("worker-2", name="eth-fra").add_machine("eth-ams", like="eth-fra", site="ams")
+mine = racks.update("worker-2", name="eth-fra").add_machine("eth-ams", like="eth-fra", site="ams")
 mine = mine.update("worker-3", name="tron-fra").update("worker-6", name="tron-ams", site="ams")
 mine = mine.add_workload(
     "hoodi", role="ethereum", chain_network="hoodi", storage="600GB", machines=["eth-fra", "eth-ams"]
 )
+mine = mine.update("hoodi", requests_per_second=300, max_requests_per_second=1000)
+mine = mine.update("tron", requests_per_second=400, max_requests_per_second=1000)
 mine
 
 # %% tags=["if-example"]
-mine.cost()
+mine.chains()
 
 # %% [markdown] tags=["if-example"]
-# Change the cells until they describe your cluster. `mine.save("../cluster.yaml")` then **replaces** your spec.
+# Change the cells until they describe your cluster. Then run `mine.save("../cluster.yaml")` **once, and delete that
+# line**: it replaces the whole spec, including its list of measurements and any later edit.
 
 # %% [markdown]
 # Next: [explore the graph](02-explore-the-graph.ipynb).

@@ -27,7 +27,7 @@ distances, paths = nx.single_source_dijkstra(physical, source, weight="latency_m
 pd.Series(distances, name="latency_ms")[paths[target]].to_frame()
 
 # %% [markdown] tags=["if-several-machines"]
-# A round trip takes this path twice. `latency()` adds jitter, loss and the tunnel.
+# A round trip takes about twice as long. `latency()` gives its percentiles, with jitter, loss and the tunnel.
 
 # %% tags=["if-several-machines"]
 cluster.latency(source, target)
@@ -43,12 +43,12 @@ cut = physical.edge_subgraph(nx.edge_boundary(physical, *sides))
 nx.to_pandas_edgelist(cut)[["link", "bandwidth", "latency_ms"]]
 
 # %% [markdown] tags=["if-site-link"]
-# ## What if the slowest link gets slower?
+# ## What if the link between them gets slower?
 #
 # `sweep` repeats a question for each value of one key.
 
 # %% tags=["if-site-link"]
-link = cluster.links.to_frame()["mean_latency_ms"].idxmax()
+link = cluster.link_between(source, target)
 sweep = cluster.sweep(link, lambda design: design.latency(source, target), latency=["4ms", "20ms", "80ms"])
 sweep.plot()
 

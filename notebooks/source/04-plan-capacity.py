@@ -45,7 +45,7 @@ report
 # ## What would 99.99 % cost?
 #
 # Both designs give each chain one more replica. The second puts it in a new site, with the rent, uplinks and failure
-# rates of an existing one.
+# rates of an existing one. Moving a server there costs less than adding one; add your own designs to `designs`.
 
 # %% tags=["if-chains-on-metal"]
 same_site = cluster

@@ -75,7 +75,7 @@ def test_another_project_gets_its_own_chain_and_image(tmp_path: Path) -> None:
 
 def test_a_project_without_chains_reboots_a_node(tmp_path: Path) -> None:
     init_project(tmp_path)
-    assert plan_change(tmp_path)[1]["plan"].plan.purpose == "reboot"
+    assert plan_change(tmp_path)[1]["plan"].to_frame().index.str.contains("reboot").any()
     assert not any(".chains()" in cell for number in OFFLINE for cell in read_code(tmp_path, number))
 
 

@@ -5,12 +5,12 @@ The bundled spec states no request rates, because they depend on the owner's har
 
 from __future__ import annotations
 
-EXAMPLE_NAME = "hardened"
-CURRENT_TRON_IMAGE = "tronprotocol/java-tron:GreatVoyage-v4.8.2.2"
-PREVIOUS_TRON_IMAGE = "tronprotocol/java-tron:GreatVoyage-v4.8.2.1"
-"""The client to upgrade. Unlike the previous geth, it lacks no known fork."""
+import tomllib
+from typing import Any, NamedTuple
 
-_PEAK_AND_LIMIT_PER_S = {"solana": (1200, 2000), "ethereum": (3000, 4000), "tron": (400, 1000)}
+from meshlab.model.spec import data_file
+
+EXAMPLE_NAME = "hardened"
 _INPUTS = """\
     requests-per-second: {peak}  # an example: your peak, for all replicas together
     max-requests-per-second: {limit}  # an example: measure what one replica can serve
@@ -18,10 +18,28 @@ _INPUTS = """\
 """
 
 
+class ExampleUpgrade(NamedTuple):
+    """The workload that a notebook upgrades, with its image before and after."""
+
+    workload: str
+    previous: str
+    current: str
+
+
+def _read_inputs() -> dict[str, Any]:
+    return tomllib.loads(data_file("hardened-inputs.toml").read_text(encoding="utf-8"))
+
+
+def read_example_upgrade() -> ExampleUpgrade:
+    """Return the upgrade that the example project is prepared for."""
+    return ExampleUpgrade(**_read_inputs()["upgrade"])
+
+
 def add_example_inputs(text: str) -> str:
     """Return the text of ``hardened`` with example request rates, and with a client to upgrade."""
-    for role, (peak, limit) in _PEAK_AND_LIMIT_PER_S.items():
+    for role, rates in _read_inputs()["requests-per-second"].items():
         line = f"    role: {role}\n"
-        text = text.replace(line, line + _INPUTS.format(peak=peak, limit=limit))
-    previous = f'"{PREVIOUS_TRON_IMAGE}"  # an example: one release behind, for notebook 06 to upgrade'
-    return text.replace(f'"{CURRENT_TRON_IMAGE}"', previous)
+        text = text.replace(line, line + _INPUTS.format(**rates))
+    upgrade = read_example_upgrade()
+    previous = f'"{upgrade.previous}"  # an example: one release behind, for notebook 06 to upgrade'
+    return text.replace(f'"{upgrade.current}"', previous)

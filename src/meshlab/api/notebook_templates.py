@@ -16,7 +16,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from meshlab.api.example_spec import CURRENT_TRON_IMAGE, EXAMPLE_NAME, PREVIOUS_TRON_IMAGE
+from meshlab.api.example_spec import EXAMPLE_NAME, read_example_upgrade
 from meshlab.model import MeshlabError, Topology, Workload
 from meshlab.model.environment.package_data import bundled_path
 
@@ -132,8 +132,9 @@ def _choose_replacements(topology: Topology) -> dict[str, str]:
         replacements["TRAFFIC = 2"] = "TRAFFIC = 1"
     chains = [chain for chain in _list_chains(topology) if chain.is_designed_chain]
     if chains:
-        chain = next((chain for chain in chains if chain.image == PREVIOUS_TRON_IMAGE), chains[0])
-        replacements['CHAIN = "tron"'] = f"CHAIN = {json.dumps(chain.name)}"
-        if chain.image != PREVIOUS_TRON_IMAGE:  # Only the owner knows which release is next.
-            replacements[f'"{CURRENT_TRON_IMAGE}"'] = json.dumps(chain.image)
+        upgrade = read_example_upgrade()
+        chain = next((chain for chain in chains if chain.image == upgrade.previous), chains[0])
+        replacements[f'CHAIN = "{upgrade.workload}"'] = f"CHAIN = {json.dumps(chain.name)}"
+        if chain.image != upgrade.previous:  # Only the owner knows which release is next.
+            replacements[f'"{upgrade.current}"'] = json.dumps(chain.image)
     return replacements
