@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration
+from meshlab.api.chain_table import tabulate_chains
 from meshlab.api.orders import build_order_frame
 from meshlab.api.promise_text import (
     describe_causes,
@@ -341,8 +342,6 @@ class DesignComparison(Result):
         Each design ends with the row ``cluster``: its ``machines``, the end of its N+1 capacity and its whole bill.
         """
         import pandas as pd
-
-        from meshlab.api.analysis.chains import tabulate_chains
 
         totals = self.to_frame().rename(columns={"n_plus_one_date": "runs_out"})
         frames = {}

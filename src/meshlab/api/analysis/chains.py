@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from datetime import date
 from typing import TYPE_CHECKING
 
+from meshlab.api.chain_table import tabulate_chains
 from meshlab.api.result import Result, build_frame, format_name_list
 from meshlab.model import Topology
 from meshlab.model.assumptions.platform_notes import list_shared_services
@@ -14,7 +15,6 @@ from meshlab.planning.capacity.dated_demand import list_planned, without_planned
 from meshlab.planning.capacity.unknown_storage import describe_unknown_storage
 from meshlab.planning.chains import (
     HEADINGS,
-    ChainSummary,
     list_replica_outages,
     list_unknown_inputs,
     summarize_chains,
@@ -92,32 +92,3 @@ class Chains(Result):
     def _display_frame(self) -> pd.DataFrame:
         rows = ((row.workload.name, *row.format_cells()) for row in self._rows)
         return build_frame(rows, dict.fromkeys(("chain", *HEADINGS), str))
-
-
-def tabulate_chains(chains: Sequence[ChainSummary]) -> pd.DataFrame:
-    """Return the frame that `Chains.to_frame` describes."""
-    rows = (
-        (
-            row.workload.name,
-            row.replicas,
-            row.load_after_loss,
-            row.limit and row.limit.date,
-            row.downtime_min_per_year,
-            row.usd_per_month,
-            row.limit_name,
-        )
-        for row in chains
-    )
-    columns = {
-        "workload": str,
-        "replicas": int,
-        "load_after_loss": float,
-        "runs_out": "datetime64[s]",
-        "downtime_min_per_year": float,
-        "usd_per_month": float,
-        "limited_by": str,
-    }
-    frame = build_frame(rows, columns)
-    if not all(row.is_main for row in chains):
-        frame["service"] = [row.service for row in chains]
-    return frame
