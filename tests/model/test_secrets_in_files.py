@@ -13,6 +13,7 @@ FORMATS = {
     "a.toml": '[Node]\n{} = "{}"\n',
     "a.json": '{{\n  "{}": "{}"\n}}\n',
     "a.conf": "node {{\r\n  {} = {}\r\n}}\r\n",
+    "a.yml": "node:\r  {}: {}\r  port: 1\r",
     "a.yaml": "node:\n  {}: {} # note\n",
 }
 PUBLIC = (

@@ -22,11 +22,14 @@ ARGUMENTS = rb"(?P<secret>[\s\"'])"
 """Follows the name of a program in a pattern, and marks where `list_arguments` starts."""
 
 _MAX_ARGUMENTS = 100
-_SHELL_WORD_PATTERN = re.compile(
-    rb"(?:[ \t]|\\{1,2}\r?\n|\r?\n *- )++((?:(?<![\w.]{3})'[^']{0,8000}+'|(?<=[ ='])\"(?:[^\"\\\n]|\\.)*+\""
-    rb"|\\\"[^\"\n]*+\"(?= )|\$\([^()\n]*+\)|[^\s\"'\\;|&<>])++)"
+_WORD_PARTS = (
+    rb"(?<![\w.]{3})'[^']{0,8000}+'",  # A quote after a word ends the string that holds the command.
+    rb"(?<=[ ='])\"(?>[^\"\\\n]|\\.)*+\"",
+    rb"\\\"[^\"\n]*+\"(?= )",  # the same, inside a JSON string
+    rb"\$\([^()\n]*+\)",
+    rb"[^\s\"'\\;|&<>]",
 )
-"""A separator, then a word made of quoted strings, command substitutions and plain characters."""
+_SHELL_WORD_PATTERN = re.compile(rb"(?>[ \t]|\\{1,2}\r?\n|\r?\n *- )++((?>%b)++)" % b"|".join(_WORD_PARTS))
 _LIST_ITEM_PATTERN = re.compile(rb"[\"']?,\s*(\"[^\"\n]*+\"|'[^'\n]*+')(?!:)")
 _START = rb"(?<![\w.-])"
 _SHORT_FLAG = rb"(?:%b)%b|--user=|-p(?![\w.-]*=[^=\s\"'\\\]])" % (SHORT_FLAGS.encode(), ARGUMENT_SEPARATOR)

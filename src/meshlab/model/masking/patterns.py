@@ -510,7 +510,7 @@ SECRET_PATTERNS = (
         (b"cookie:", b"-token"),
         rb"(?: |\\*\"?: ?\[)",
         re.compile(  # Go prints the value of a header as a list.
-            rb"(?i:cookie: (?=[\w.-]{1,80}=)|-token\\*\"?: ?\[\\*\"?)(?!hmac-)(?P<secret>(?:; |[^\s\"'\\\]])++)"
+            rb"(?i:cookie: (?=[\w.-]{1,80}=)|-token\\*\"?: ?\[\\*\"?)(?!hmac-)(?P<secret>(?>; |[^\s\"'\\\]])++)"
         ),
     ),
     SecretPattern(

@@ -31,7 +31,7 @@ _PATTERNS = (*SECRET_PATTERNS, *CHAIN_KEY_PATTERNS, *VAULT_PATTERNS, *PROGRAM_PA
 _FLAGS = int(re.IGNORECASE | re.MULTILINE)
 _ESCAPED_WHITESPACE = (rb"\\\\n", rb"\\n", rb"\r\n", rb"\n", rb"\t")
 _HASH_LINE = rb"(?:0x)?[0-9a-f]{64}\r?\n"
-_HASH_LIST_PATTERN = re.compile(rb"(\n(?:%b){16})((?:%b)++)" % (_HASH_LINE, _HASH_LINE))
+_HASH_LIST_PATTERN = re.compile(rb"(\n(?:%b){16})((?>%b)++)" % (_HASH_LINE, _HASH_LINE))
 """A long list of hashes, split where its lines are no longer taken for the content of a key file."""
 _BASE58 = b"123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 _CHARACTER_CLASSES = bytes(

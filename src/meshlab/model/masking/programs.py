@@ -34,7 +34,7 @@ _PASSWORD_PREFIXES = (
     (b":5432:", rb"(?:[a-z*][\w-]{0,62}:){2}(?=\S{1,200}\r?$)"),  # .pgpass
     (b"mc alias set ", rb"%b %b %b " % (_WORD, _WORD, _WORD)),
     (b"configure set ", rb"[\w.]{0,80}(?:secret_access_key|session_token) "),
-    (b"openssl passwd ", rb"(?:-salt \S+ |-\w+ ){0,4}+"),
+    (b"openssl passwd ", rb"(?>-salt \S+ |-\w+ ){0,4}+"),
     (b" pass:", rb""),  # OpenSSL's -passin and -passout
     (b"requirepass ", rb"(?=\S{1,200}\r?$)"),
     (b"masterauth ", rb"(?=\S{1,200}\r?$)"),

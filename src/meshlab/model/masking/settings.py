@@ -12,7 +12,7 @@ from meshlab.model.masking.encodings import LogContent
 from meshlab.model.masking.scanner import MARKED_RUN_PATTERN, Scanner
 from meshlab.model.masking.vocabulary import CREDENTIAL_WORDS, HASH_WORDS
 
-_ASSIGNMENT_PATTERN = re.compile(r"(?<![\w.-])([\w.-]++)[\"']?\s*[=:](?:[\s\"'\[,-]|0x[0-9a-f]{64})*+\Z")
+_ASSIGNMENT_PATTERN = re.compile(r"(?<![\w.-])([\w.-]++)[\"']?\s*[=:](?>[\s\"'\[,-]|0x[0-9a-f]{64})*+\Z")
 """The name of a value, or of the list of hashes that the value continues."""
 _PATH_PATTERN = re.compile(
     r"(?:\.{1,2}|~|\$\w+|/[\w.-]+)(?:/[\w.-]+)+/?"
@@ -33,7 +33,7 @@ _DEFAULTS = {("InfluxDBPassword", "test"), ("InfluxDBToken", "test")}
 
 def find_secret_lines(text: str, file_name: str) -> list[int]:
     """Return the numbers of the lines that hold a secret, starting at 1."""
-    data = text.encode()
+    data = text.replace("\r\n", "\n").replace("\r", "\n").encode()
     content = LogContent(data)
     scanner = Scanner(content.text)
     scanner.scan(0, len(content.text))

@@ -26,7 +26,7 @@ from meshlab.model.masking.tables import SECRET_FIELD, TABLE_PATTERNS
 _SHARE = rb"(?:[0-9a-f]{66}|[0-9a-f]{64}|[A-Za-z0-9+/]{43}[A-Za-z0-9+/=])(?![\w+/=.-])"
 """A share has 33 bytes, or 32 if it is the only one."""
 _SHARE_PATTERN = re.compile(_SHARE)
-_SHARES = rb"(?P<secret>(?:[\s,\\\"'\[(-]{0,80}+%b)++)" % _SHARE
+_SHARES = rb"(?P<secret>(?>[\s,\\\"'\[(-]{0,80}+%b)++)" % _SHARE
 _NOT_BASE58 = rb"(?-i:[0OIl+/])"
 _PUBLIC_KEY_PATTERN = re.compile(rb"[1-9A-HJ-NP-Za-km-z]{44}|.{43}=|.{64}")
 _NAME_PATTERN = re.compile(rb"[a-z\d/]{44}|(?:[A-Z/]?[a-z]{2,}+\d?)+|L3JlZ2lzdHJ5.*")
@@ -149,7 +149,7 @@ VAULT_PATTERNS = (
         (b"unseal", b"rekey", b"generate-r", b"generate-o"),
         rb".*\bkey" + KEY_SEPARATOR,
         re.compile(
-            rb"[^\n]{1,200}?\bkey%b[\\\"' ]*+(?![a-z\d]*/[a-z]{4,}/)(?!(?:[A-Z]?[a-z]{2,}+)++\b)"
+            rb"[^\n]{1,200}?\bkey%b[\\\"' ]*+(?![a-z\d]*/[a-z]{4,}/)(?!(?>[A-Z]?[a-z]{2,}+)++\b)"
             rb"(?P<secret>[A-Za-z\d+/]{16,200}+=*)(?![\w.-])" % KEY_SEPARATOR
         ),
     ),
