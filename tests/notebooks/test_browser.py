@@ -168,8 +168,7 @@ def _choose_twice_and_reload(tab: Any) -> None:
         panel.get_by_label("scenario").select_option("lose-two-masters")
         panel.get_by_text("simulating lose-two-masters").wait_for()
         if not reloaded:
-            tab.evaluate("() => window.jupyterapp.commands.execute('docmanager:save')")
-            tab.wait_for_function("() => !window.jupyterapp.shell.currentWidget.context.model.dirty")
+            tab.evaluate("() => window.jupyterapp.shell.currentWidget.context.save()")
             tab.reload()
             panel = tab.locator(".meshlab-scenario-panel")
             panel.get_by_label("scenario").wait_for(timeout=2_000 * WAIT_TIMEOUT_S)
