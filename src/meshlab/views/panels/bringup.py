@@ -596,6 +596,4 @@ class BringUpPanel(Panel):
 
     def __repr__(self) -> str:
         counts = format_state_counts(self._build_step_labels())
-        return (
-            f"BringUpPanel of {len(self.plan)} steps for {self.plan.cluster} on {self.target.name}: {counts}"
-        )
+        return f"BringUpPanel for {self.plan.cluster} on {self.target.name}: {counts}"

@@ -56,7 +56,7 @@ def _tabulate(series: pd.Series) -> pd.DataFrame:
     for (value, *names), repeat, number in zip(series.index, repeats, series.astype(float), strict=True):
         label = " ".join(map(str, names)) + (f" ({repeat + 1})" if repeat else "")
         lines.setdefault(label, {})[value] = number
-    return pd.DataFrame(lines, index=series.index.unique(0))
+    return pd.DataFrame(lines, index=series.index.unique(0), dtype=float)
 
 
 def _measure_changes(table: pd.DataFrame) -> pd.Series:
@@ -68,6 +68,8 @@ def _measure_changes(table: pd.DataFrame) -> pd.Series:
 
 def _draw_lines(axes: Axes, table: pd.DataFrame) -> None:
     """Draw the lines that change, or else the constant ones. The legend counts the rest."""
+    if table.empty:
+        return
     changes = _measure_changes(table)
     varying = changes[changes > _MIN_CHANGE]
     shown = (changes if varying.empty else varying).nlargest(_MAX_LINES).index
@@ -86,17 +88,16 @@ def _draw_lines(axes: Axes, table: pd.DataFrame) -> None:
         if positions[index] - positions[ticks[-1]] >= _MIN_TICK_GAP * np.ptp(positions):
             ticks.append(index)
     axes.set_xticks(positions[ticks], [str(table.index[index]) for index in ticks])
-    if len(shown):
-        omitted = len(changes) - len(shown)
-        note = f"{omitted} more {'changed less' if len(varying) > len(shown) else 'did not change'}"
-        axes.legend(
-            title=note if omitted else None,
-            frameon=False,
-            fontsize=8,
-            title_fontsize=8,
-            loc="upper left",
-            bbox_to_anchor=(1, 1),
-        )
+    omitted = len(changes) - len(shown)
+    note = f"{omitted} more {'changed less' if len(varying) > len(shown) else 'did not change'}"
+    axes.legend(
+        title=note if omitted else None,
+        frameon=False,
+        fontsize=8,
+        title_fontsize=8,
+        loc="upper left",
+        bbox_to_anchor=(1, 1),
+    )
 
 
 def _locate_values(values: list[object]) -> np.ndarray:
