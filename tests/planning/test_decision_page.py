@@ -139,3 +139,9 @@ def test_a_review_error_and_an_unknown_size_precede_the_decision() -> None:
     summary = capacity_plan(compute_answers(cluster, samples=100, day=DAY)).summary
     error, unknown, *_ = map(to_plain_text, summary.headline)
     assert "chain-client-too-old" in error and "data size" in unknown
+
+
+def test_orders_are_no_complete_plan_while_the_load_is_unknown() -> None:
+    cluster = meshlab.load("hardened").remove("solana", "tron").add_demand(at="2028-01-01", scale=2)
+    summary = capacity_plan(compute_answers(cluster, samples=100, day=DAY)).summary
+    assert summary.orders and "known limits only" in to_plain_text(summary.headline[-1])

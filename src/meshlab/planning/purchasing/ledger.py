@@ -98,4 +98,4 @@ def _describe_remainder(schedule: Schedule) -> str:
     causes = ["planned workloads"] if schedule.has_planned_workloads else []
     if any(order.change.monthly is None for order in schedule.orders):
         causes.append("known parts of unpriced orders")
-    return " and ".join(causes) or "rounding and uncertain prices"
+    return ", ".join([*causes, "rounding and uncertain prices"])

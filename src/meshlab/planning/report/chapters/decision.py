@@ -14,16 +14,27 @@ if TYPE_CHECKING:
     from meshlab.planning.purchasing.schedule import Schedule
 
 
-def describe_orders(schedule: Schedule) -> str:
-    """Return what has to be approved; empty if nobody has to order anything."""
+def describe_orders(schedule: Schedule, status: str) -> str:
+    """Return what has to be approved; empty if nobody has to order anything.
+
+    `status` is that of the first limit, without the orders and at median growth.
+    """
     orders = [order for order in schedule.orders if not order.is_automatic]
     if not orders:
         return ""
     first_day = min(order.order_by for order in orders)
     when = "now" if first_day == schedule.day else f"by {first_day}"
+    label = "Decision"
+    if status == "unknown":
+        label = "Decision for the known limits only"
+    elif status == "holds" and not schedule.has_planned_workloads:
+        label = "Decision in case of fast growth"
     if len(orders) == 1:
-        return f"Decision, {when}: {orders[0].brief} ({orders[0].change.price})"
-    text = f"Decision: place {len(orders)} orders, the first {when}"
+        return f"{label}, {when}: {orders[0].brief} ({orders[0].change.price})"
+    changes = (order.change for order in orders)
+    if all(c.monthly == 0 and not (c.purchase or c.unpriced or c.new_workers) for c in changes):
+        return f"{label}: make {len(orders)} free changes, the first {when}"
+    text = f"{label}: place {len(orders)} orders, the first {when}"
     effects = []
     if count := sum(len(order.change.new_workers) for order in orders):
         effects.append(f"add {formatting.counted(count, 'new worker')}")

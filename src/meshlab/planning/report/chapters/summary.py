@@ -95,7 +95,8 @@ def _add_decision(summary: Summary, results: Answers, sources: Sources) -> Summa
         return summary
     ledger = build_ledger(schedule, _MAX_LISTED_ORDERS)
     basis = _get_order_basis(results, sources)
-    action = decision.describe_orders(schedule) or _describe_no_order(results.sizing)
+    status = results.sizing.headroom.first_limit.status
+    action = decision.describe_orders(schedule, status) or _describe_no_order(results.sizing)
     text = f"{formatting.to_sentence(action)} {decision.describe_bill(ledger)}."
     money = schedule.notes
     if growth_usd := round(schedule.usd_traffic_growth):
