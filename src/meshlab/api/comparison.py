@@ -327,13 +327,13 @@ class DesignComparison(Result):
     def summary(self) -> pd.DataFrame:
         """Return `to_frame` with the least available chain or service, and the highest load after a loss."""
         worst = [_find_least_available(design) for design in self._designs]
-        loads = self.chains().groupby("design", sort=False)["load_after_loss"]
+        loads = (chain.load_after_loss if chain else None for chain in map(_find_most_loaded, self._chains))
         return self.to_frame().assign(
             least_available=[service.service if service else "" for service in worst],
             most_downtime_min_per_year=[
                 service.downtime_minutes_per_year if service else math.nan for service in worst
             ],
-            most_load_after_loss=loads.max(),
+            most_load_after_loss=[math.nan if load is None else load for load in loads],
         )
 
     def chains(self) -> pd.DataFrame:
@@ -475,13 +475,17 @@ def _format_status(design: EvaluatedDesign) -> str:
     return describe_status(design.result.headroom.first_limit) if design.result.headroom else "unknown"
 
 
-def _format_worst_load(chains: Sequence[ChainSummary]) -> str:
-    """Name the chain that a loss affects most. An unknown load ranks just below an overload."""
-    worst = max(
+def _find_most_loaded(chains: Sequence[ChainSummary]) -> ChainSummary | None:
+    """Return the chain that a loss affects most. An unknown load ranks just below an overload."""
+    return max(
         (chain for chain in chains if chain.is_main),
         key=lambda chain: (chain.serving <= chain.needed, chain.load_after_loss or 1.0),
         default=None,
     )
+
+
+def _format_worst_load(chains: Sequence[ChainSummary]) -> str:
+    worst = _find_most_loaded(chains)
     return f"{worst.workload.name}: {worst.format_load()}" if worst else ""
 
 

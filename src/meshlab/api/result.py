@@ -92,7 +92,8 @@ class Result(ABC):
 
     def _display_frame(self) -> pd.DataFrame:
         """The frame of `_rows_method`. An override may select and format columns and sort rows, but keeps every row."""
-        return getattr(self, self._rows_method)()
+        frame: pd.DataFrame = getattr(self, self._rows_method)()
+        return frame
 
     def _summary_frame(self) -> pd.DataFrame | None:
         """The rows of `summary`, which text shows in place of a table that does not fit; None to leave out rows."""

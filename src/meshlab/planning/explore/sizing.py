@@ -29,6 +29,7 @@ from meshlab.planning.capacity.overloads import (
 )
 from meshlab.planning.capacity.projection import NETWORK, SINGLE_NODE, count_horizon_days
 from meshlab.planning.capacity.shortfalls import Shortfall
+from meshlab.planning.capacity.unknown_storage import find_unknown_storage
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore.chain_replicas import MAX_REPLICAS, DatedChanges, ReplicaSearch
 from meshlab.planning.explore.fix_search import FixSearch, Goal, find_future_shortfall
@@ -142,10 +143,13 @@ class Sizing:
         if names := [*self._unserved_chains, *unproven_chains]:
             loss += f", except for the requests to {first_few(names)},"
         if self.fix and self.fix.has_larger_parts:
-            room = f"enough storage and bandwidth through {self.end}"
+            enough = "enough storage and bandwidth"
+            if unknown := list(find_unknown_storage(self.demand.design)):
+                enough += f" (storage is unknown for {first_few(unknown)})"
+            room = f"{enough} through {self.end}"
             if not self.domains or self.headroom.missing_input:
                 return room
-            loss = f"{'enough storage and bandwidth' if self.headroom.basis else room}, and {loss}"
+            loss = f"{enough if self.headroom.basis else room}, and {loss}"
         if not self.headroom.basis:
             demand = "requests and use" if self.demand.has_measurements else "requests"
             return f"{loss} at today's {demand} (no growth data)"
