@@ -13,8 +13,9 @@ from pathlib import Path
 from typing import TypeVar
 
 from meshlab.model import Topology
-from meshlab.model.inputs import Inputs
+from meshlab.model.inputs import Inputs, Measurement
 from meshlab.model.parsing.table import CsvTable
+from meshlab.model.tables.loading import WorkloadRowKey, get_validated_rows, load_user_tables
 from meshlab.planning.progress import Progress
 from meshlab.planning.usage.measure import measure
 from meshlab.planning.usage.rates import RATES_TABLE, read_rates
@@ -64,8 +65,18 @@ def measure_batch(design: Topology, usage: Usage, progress: Progress | None = No
     notes = (*usage.notes, *unused_series_notes, *rate_notes)
     if not measurements and SAMPLE_USAGE_NOTE in notes:  # the starter's applications were replaced
         notes = (f"{SAMPLE_USAGE_FILE} matches nothing in the spec and is not used; supply your own usage",)
+    measurements = [item for item in measurements if not _is_replaced_sample(design, item)]
     tables = (("growth", rates),) if rates else ()
     return UsageBatch(usage, design, Inputs(tables, tuple(measurements), notes))
+
+
+def _is_replaced_sample(design: Topology, measurement: Measurement) -> bool:
+    """Return whether this is the synthetic sample of a volume whose size or growth the user has stated."""
+    if not measurement.is_synthetic or measurement.resource != "storage":
+        return False
+    tables = load_user_tables(design, "growth")
+    keys = (WorkloadRowKey(*key) for table in tables for key in get_validated_rows(table, "growth"))
+    return any(key.workload == measurement.subject and key.quantity in ("size", "growth") for key in keys)
 
 
 def add_batch(topology: T, batch: UsageBatch) -> T:
