@@ -18,7 +18,7 @@ from support.chain_edits import Lab, check_edit, get_kind, give_consent, index_k
 pytestmark = [pytest.mark.long, pytest.mark.embedded, pytest.mark.nightly]
 
 WORKERS = [f"worker-{number}" for number in range(1, 7)]
-EDITS = ("image", "memory", "add", "move", "remove", "reorder", "resync", "grow", "min-ready", "drop")
+EDITS = ("image", "memory", "add", "move", "remove", "resync", "min-ready", "grow", "reorder", "drop")
 ARCHIVE = {"url": "https://files.example/lite.tgz", "checksum": "md5:" + "0" * 32}
 """The emulator does not download it."""
 KINDS = {"canary": {}, "lite": {"mode": "lite", "initial_data": ARCHIVE}, "nile": {"chain_network": "nile"}}
@@ -109,7 +109,8 @@ def check_random_edit(lab, edit, rng, *, freezes, kills):
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_edits(lab, seed):
     rng = random.Random(seed)
-    for edit in (*rng.sample(list(KINDS), len(KINDS)), *rng.sample(EDITS, len(EDITS))):
+    edits = EDITS[seed % 2 :: 2]  # Two seeds cover them all, and one fits in a nightly slice.
+    for edit in (*rng.sample(list(KINDS), len(KINDS)), *rng.sample(edits, len(edits))):
         check_random_edit(lab, edit, rng, freezes=rng.random() < 0.4, kills=rng.random() < 0.5)
 
 
