@@ -94,6 +94,7 @@ def render_screen(summary: Summary) -> str:
         {"episodes": limited(content.other_episodes(summary), 4)},
         {
             "findings": limited(list(_describe_findings(summary)), 8),
+            "refuted": limited(list(_describe_refuted(summary)), 4),
             "background": limited(background_messages, 3 if causes else 6),
         },
         {
@@ -140,6 +141,14 @@ def _describe_failing(summary: Summary) -> Iterator[Entry]:
     for failure in summary.get("failing", ()):
         reason = f"follows from: {failure['caused_by']}" if failure["caused_by"] else failure["explanation"]
         yield Entry(f"{failure['object']}: {excerpt(reason, 200)}", tuple(failure["proof"]))
+
+
+def _describe_refuted(summary: Summary) -> Iterator[Entry]:
+    """Yield the findings that a replica's progress has set aside."""
+    for item in summary.get("background", ()):
+        if item["reason"] == "following":
+            finding = summary["findings"][item["finding"]]
+            yield Entry(excerpt(finding["text"], 200), tuple(finding["proof"]))
 
 
 def _describe_broken_references(summary: Summary) -> Iterator[Entry]:
