@@ -1,6 +1,12 @@
 # Errors of the operating system and of the databases (LevelDB, Pebble, RocksDB, MDBX) that chain clients pass on.
 # Each is a whole message of its source. A word such as "corrupted" also occurs in routine warnings.
 # Rows: [kind, level, pattern...]. The first match wins.
+#
+# In the tables of the clients, these named groups decide a replica's state besides its height:
+#   unverified                  The head is optimistic.
+#   finalized, finalized_epoch  The finalized block, root or epoch.
+#   sync_phase, sync_done       A phase of a start or sync, and text that changes whenever the phase advances.
+#   sync_pending                The work that is left of a state heal.
 
 errors:
   - [nospace, critical, '\b[Nn]o space left on device\b']

@@ -24,18 +24,30 @@ clients:
   - [rewind, warning, '^\[[^\]]+\] Unwind \w+ from=(?P<from_block>%{COUNT}) to=(?P<to_block>%{COUNT})']
   - [chain-behind, warning, '^Loaded most recent local (?:full )?block .* age=']
   - [chain-behind, warning, '^Syncing .*\bdistance: "?(?P<behind>%{COUNT}) slots']
-  - [chain-behind, warning, '^Syncing \*\*\* Slot: (?P<head>%{COUNT}), Head slot: (?P<slot>%{COUNT}), ',
-     '(?:Remaining slots: (?P<behind>%{COUNT}))?.*Connected peers: (?P<peers>\d+)']
+  - [chain-behind, warning, '^Syncing \*\*\* (?:Target s|S)lot: (?P<head>%{COUNT}), Head slot: (?P<slot>%{COUNT}), ',
+     '(?:Remaining slots: (?P<behind>%{COUNT})|(?P<unverified>Waiting for execution))?',
+     '.*Connected peers: (?P<peers>\d+)']
   - [chain-behind, warning, '^Syncing previously downloaded blocks from DB']
-  - [chain-behind, warning, '^Head is optimistic']
+  - [chain-behind, warning, '^Head is (?P<unverified>optimistic)']
+  - [chain-behind, '', '^Called (?:new payload|fork choice updated) with (?P<unverified>optimistic) block']
   - [chain-behind, warning, '^Execution endpoint is not synced']
   - [chain-behind, warning, '^Execution client (?:not in sync|is not syncing)']
   - [chain-behind, warning, '^Beacon node not in sync']
   - [chain-behind, warning, '^Fallen behind peers; reverting to initial sync']
   - [chain-behind, '', '^Imported new .* age=']
-  - [chain-behind, '', '^Forkchoice requested sync to new head(?: number=(?P<head>%{COUNT}))?']
+  - [chain-behind, '', '^(?P<sync_phase>Forkchoice) requested sync to new head(?: number=(?P<head>%{COUNT}))?']
   - [chain-behind, '', '^Fetching the unknown forkchoice head']
   - [chain-behind, '', '^Received forkchoice updated message when syncing']
+  - [chain-behind, '', '^(?:Syncing: state|State) (?P<sync_phase>heal)(?:ing)? in progress (?P<sync_done>.*)',
+     '\bpending=(?P<sync_pending>%{COUNT})']
+  # A finished chain download keeps adding the network's new blocks while the state is not there yet.
+  - [chain-behind, '', '^Syncing: chain download in progress .*\bsynced=100']
+  - [chain-behind, '', '^Syncing: (?P<sync_phase>chain|state) download in progress (?P<sync_done>.*?)(?: eta=|$)']
+  - [chain-behind, '', '^(?P<sync_phase>State) sync in progress (?P<sync_done>.*?)(?: eta=|$)']
+  - [chain-behind, '', '^Syncing beacon (?P<sync_phase>headers) .*\bleft=(?P<sync_done>%{COUNT})']
+  - [chain-behind, '', '^(?P<sync_phase>Worldstate) download progress: (?P<sync_done>[\d.]+)%']
+  - [chain-behind, '', '^Status connected_peers=[1-9].* stage=(?P<sync_phase>\w+) ',
+     '(?P<sync_done>checkpoint=.*?)(?: stage_eta=|$)']
   - [chain-behind, '', '^Syncing: (?:chain|state|beacon)']
   - [chain-behind, '', '^Syncing beacon headers']
   - [chain-behind, '', '^Chain is stateless, wait state sync']
@@ -44,7 +56,10 @@ clients:
   - [chain-behind, '', '^Backward sync phase .*current head (?P<block>%{COUNT}), target head (?P<head>%{COUNT})']
   - [chain-behind, '', '^Backward sync phase']
   - [chain-behind, '', '^Downloaded (?P<block>%{COUNT}) / (?P<head>%{COUNT})']
-  - [chain-behind, '', '^Slot start (?!.*\bpeers=0\b).*\bsync="?(?!almost |synced)']
+  # Nimbus logs the clock's slot as `slot`, and its own after the root in `head`.
+  - [chain-behind, '', '^Slot start (?!.*\bpeers=0\b)(?=.*\bsync="?+(?!almost |synced))',
+     '(?=.*\bslot=(?P<head>\d+)).*\bhead=\w+:(?P<slot>\d+)']
+  - [chain-behind, '', '^Slot start (?!.*\bpeers=0\b).*\bsync="?+(?!almost |synced)']
   - [chain-stands, error, '^Beacon client online, but no consensus updates received (?P<waited>(?:in|for) a while)']
   - [chain-stands, error, '^Beacon client online, but (?:no|never received) consensus updates']
   - [chain-stands, error, '^Post-merge network, but (?:no|never seen) beacon client']
@@ -162,10 +177,13 @@ clients:
   # geth adds `age` to a block that is older than a minute, whatever the network's block time.
   - ['', '', '^Imported (?P<at_head>new) (?:potential )?chain segment .*\bnumber=(?P<block>%{COUNT})']
   - ['', '', '^Imported #(?P<block>%{COUNT})']
-  - ['', '', '^Synced .*\b(?P<at_head>slot): "?(?P<slot>%{COUNT})']
+  - ['', '', '^Synced (?=(?:.*\((?P<unverified>unverified|invalid)\))?)',
+     '(?=(?:.*\bfinalized_epoch: "?(?P<finalized_epoch>\d+))?).*\b(?P<at_head>slot): "?(?P<slot>%{COUNT})']
   - ['', '', '^Synced [Cc]hain [Hh]ead to (?P<block>%{COUNT})']
-  - ['', '', '^Synced new block .*\bslot=(?P<slot>%{COUNT})']
-  - ['', '', '^Slot Event \*\*\* Slot: (?P<slot>%{COUNT}).*, Peers: (?P<peers>\d+)']
-  - ['', '', '^Slot start .*\bslot=(?P<slot>%{COUNT}).*\bpeers=(?P<peers>\d+)']
+  - ['', '', '^Synced new block (?:.*\bfinalizedEpoch=(?P<finalized_epoch>\d+))?.*\bslot=(?P<slot>%{COUNT})']
+  - ['', '', '^Slot Event \*\*\* Slot: (?P<slot>%{COUNT})(?:.* Finalized: (?P<finalized_epoch>\d+))?',
+     '.*, Peers: (?P<peers>\d+)']
+  - ['', '', '^Slot start (?=(?:.*synced/(?P<unverified>opt))?)(?=(?:.*\bfinalized=(?P<finalized_epoch>\d+):)?)',
+     '(?=.*\bslot=(?P<slot>%{COUNT})).*\bpeers=(?P<peers>\d+)']
   - ['', '', '^Canonical chain committed number=(?P<block>%{COUNT})']
   - ['', '', '^Block added to canonical chain number=(?P<block>%{COUNT})']

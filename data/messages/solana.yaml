@@ -52,7 +52,11 @@ validator:
   - [crash, critical, '^Failed to start validator']
   - [crash, critical, '^Stopping \S+ Fatal error']
   - ['', '', '^(?:agave|solana|jito)-validator (?P<version>\d.*)']
-  - ['', '', '^new fork:(?P<slot>\d+) parent:']
+  - ['', '', '^new fork:(?P<slot>\d+) parent:(?:.* root:(?P<finalized>\d+))?']
+  - ['', '', '^Searching for an RPC (?P<sync_phase>service)']
+  - ['', '', '^Waiting to adopt entrypoint (?P<sync_phase>shred version)']
+  - ['', '', '^downloaded (?P<sync_done>\d+) (?P<sync_phase>bytes) ']
+  - ['', '', '^processing (?P<sync_phase>ledger): slot=(?P<sync_done>\d+)']
   - ['', '', '^bank frozen: (?P<slot>\d+)']
   - ['', '', '^ledger processed in (?P<took>.*?)\. root slot is (?P<slot>\d+)']
 

@@ -30,6 +30,7 @@ node:
   - [stopped, notice, '^Auto-stop hit: ']
   - [state, '', '^[Pp]ushBlock block number: ?(?P<block>\d+)(?:, cost/txs: ?(?P<import_ms>\d{1,9}))?']
   - ['', '', '^Success process block %{TRON_BLOCK}']
+  - ['', '', '^Update solid block number to (?P<finalized>\d+)']
   - ['', '', '^HeadNumber: (?P<block>\d+)']
   - ['', '', '^Update hard fork: (?P<fork>[^,]+)']
   - ['', '', '^Code version : (?P<version>\S+)']

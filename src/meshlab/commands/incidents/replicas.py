@@ -21,6 +21,8 @@ def describe_replicas(summary: Summary) -> list[Entry]:
         text = f"{last.replica}{machine}: {last.state} since {format_time(summary, last, last.start)}"
         if earlier and last.state is ReplicaState.UNKNOWN:
             text += f" ({earlier[-1].state} until then)"
+        if last.reason:
+            text += f" ({last.reason})"
         heights = [one.height for one in (*earlier, last) if one.height is not None]
         entries.append(Entry(f"{text}, height {heights[-1] if heights else 'unknown'}"))
     names = {digest["name"] for digest in summary.get("failing_logs", ()) if digest["is_replica"]}

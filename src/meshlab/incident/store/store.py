@@ -28,6 +28,7 @@ _ROW_GROUP_SIZE = 50_000
 _MAX_PENDING_ROWS = 1_000
 """Kept small because the garbage collector repeatedly scans rows that are still Python objects."""
 _ENCODINGS = {int: "DELTA_BINARY_PACKED", float: "BYTE_STREAM_SPLIT", float | None: "BYTE_STREAM_SPLIT"}
+_PROGRESS_FIELDS = frozenset({"block", "slot", "finalized", "sync_phase"})
 _FREE_TEXT_COLUMNS = ("text", "fields")
 """All other string columns have few distinct values and are dictionary-encoded."""
 _COLUMN_DEFAULTS: dict[str, str | int] = {"form": "", "writer": "", "node": "", "duplicate": 0}
@@ -160,8 +161,8 @@ def make_entry_columns(run: LineRun, file: str, streams: pa.Array, origin: LogOr
 
 
 def serialize_fields(record: LogRecord) -> str:
-    """Return a record's fields as JSON. Those of a routine record are kept only if they give a block height."""
-    if not (record.fields and (record.kind or "block" in record.fields or "slot" in record.fields)):
+    """Return a record's fields as JSON. Those of a routine record are kept only if they show a chain's progress."""
+    if not (record.fields and (record.kind or not _PROGRESS_FIELDS.isdisjoint(record.fields))):
         return ""
     try:
         return orjson.dumps(record.fields, default=str, option=orjson.OPT_NON_STR_KEYS).decode()

@@ -1,7 +1,8 @@
 """Whether a chain replica follows its chain, over time. Status, advice, triage and the report share these states.
 
 A replica's "head" is its latest block, and its "lag" is the age of that block. The lag is measured where a client
-reports it. Elsewhere it is the time that the replica has lost against the network's block time.
+reports it. Elsewhere it is the time that the replica has lost against the network's block time. The "limit" is the
+head age at which it stops serving, `ChainService.max_head_age_s`.
 
 | State | Evidence |
 |---|---|
@@ -23,8 +24,11 @@ from itertools import groupby, pairwise
 from statistics import median_low
 from typing import Any, NamedTuple
 
+from meshlab.model.chains.service import get_max_head_age_s
+from meshlab.model.profiles import CHAINS
+
 MIN_LIMIT_S = 60.0
-"""The default limit of the lag. Missed slots and ordinary restarts cause shorter pauses."""
+"""The shortest period that shows a trend or a gap. It is also the limit of the lag if the chain is unknown."""
 NORMAL_PACE = (0.8, 1.2)
 """The range of a chain's pace, as a share of its nominal rate. Producers miss slots. An estimate."""
 SYNC_PACE = 15.0
@@ -93,6 +97,8 @@ class StateInterval:
         The ``file:line`` of its first and last reading.
     height
         The last height that was read in it.
+    reason
+        What shows the state, if the heights do not.
     """
 
     workload: str
@@ -104,6 +110,7 @@ class StateInterval:
     evidence: tuple[str, ...] = ()
     height: int | None = None
     is_dated: bool = True
+    reason: str = ""
 
     @property
     def duration_s(self) -> float:
@@ -149,7 +156,7 @@ def derive_states(
     ordered = _select_decisive(readings)
     states = _classify(ordered, block_s, limit_s)
     steps_s = [later.time - earlier.time for earlier, later in pairwise(ordered)]
-    max_gap_s = max(limit_s, 3 * median_low(steps_s or [0.0]))
+    max_gap_s = max(MIN_LIMIT_S, limit_s, 3 * median_low(steps_s or [0.0]))
 
     # Each reading's state lasts until the next reading.
     periods: list[tuple[ReplicaState, Reading, float]] = []
@@ -168,7 +175,7 @@ def derive_states(
         intervals.append(
             StateInterval(workload, replica, machine, state, own[0].time, ends[-1], evidence, height)
         )
-    return _join_restarts(intervals, limit_s)
+    return _join_restarts(intervals, max(MIN_LIMIT_S, limit_s))
 
 
 def get_limit(block_s: float) -> float:
@@ -176,10 +183,24 @@ def get_limit(block_s: float) -> float:
     return max(MIN_LIMIT_S, 5 * block_s)
 
 
-def measure_lags(readings: Iterable[Reading], block_s: float) -> list[tuple[float, float]]:
+def get_finality_limit(role: str) -> int:
+    """Return for how many seconds the finalized height of a replica may stand still. One finalization may be missed.
+
+    Examples
+    --------
+    >>> [get_finality_limit(role) for role in ("ethereum", "solana", "tron")]
+    [804, 32, 66]
+    """
+    chain = CHAINS[role]
+    return get_max_head_age_s(role) + int(2 * chain.finality_step * chain.block_interval)
+
+
+def measure_lags(
+    readings: Iterable[Reading], block_s: float, limit_s: float | None = None
+) -> list[tuple[float, float]]:
     """Return the time and the lag in seconds of each reading that shows a head."""
     ordered = _select_decisive(readings)
-    lags_s = _estimate_lags(ordered, block_s, get_limit(block_s))
+    lags_s = _estimate_lags(ordered, block_s, limit_s or get_limit(block_s))
     return [(one.time, lag_s) for one, lag_s in zip(ordered, lags_s, strict=True) if lag_s is not None]
 
 
@@ -197,7 +218,9 @@ def measure_block_time(replicas: Iterable[Sequence[Reading]], nominal_s: float) 
     return max(min(best_s, default=0.0), nominal_s)
 
 
-def compare_heights(readings: Sequence[Reading], others: Iterable[Sequence[Reading]]) -> list[Reading]:
+def compare_heights(
+    readings: Sequence[Reading], others: Iterable[Sequence[Reading]], limit_s: float = MIN_LIMIT_S
+) -> list[Reading]:
     """Give a head age to each reading whose height another replica had left behind long before, by the same clock."""
     compared = list(readings)
     for other in others:
@@ -210,7 +233,7 @@ def compare_heights(readings: Sequence[Reading], others: Iterable[Sequence[Readi
             # A height outside the other's range may belong to another network.
             if 0 < position < len(known):
                 age_s = reading.time - known[position].time
-                if age_s > max(MIN_LIMIT_S, reading.head_age_s or 0.0):
+                if age_s > max(limit_s, reading.head_age_s or 0.0):
                     compared[index] = reading._replace(head_age_s=age_s)
     return compared
 
@@ -239,9 +262,14 @@ def _keeps_pace(earlier: Reading, later: Reading, block_s: float) -> bool:
 
 
 def _estimate_lags(readings: Sequence[Reading], block_s: float, limit_s: float) -> list[float | None]:
-    """Return each reading's head age, or else the time lost since the replica last kept pace."""
+    """Return each reading's head age, or else the time lost since the replica last kept pace.
+
+    The "anchor" is the latest reading whose lag is known. From there, the lag grows with the clock and shrinks by one
+    block time for each block. Missed slots would add up to a false lag, so a replica that keeps the chain's pace
+    becomes a new anchor with no lag.
+    """
     times = [reading.time for reading in readings]
-    window_s = max(limit_s, 10 * block_s)
+    window_s = max(MIN_LIMIT_S, limit_s, 10 * block_s)
     lags_s: list[float | None] = []
     anchor = None
     lag_s = anchor_lag_s = 0.0
@@ -267,7 +295,10 @@ def _estimate_lags(readings: Sequence[Reading], block_s: float, limit_s: float) 
                     NORMAL_PACE[0] <= pace <= NORMAL_PACE[1] and ahead.time - reading.time >= window_s / 2
                 )
                 is_measured = anchor_lag_s > limit_s and reading.time - anchor.time < window_s
-                is_on_pace = has_moved and is_steady and not is_measured
+                # What is left of the lag tells `_complete_catch_ups` how long the catch-up goes on.
+                next_pace = _get_pace(reading, readings[min(index + 1, len(times) - 1)], block_s) or 0.0
+                is_finishing = lag_s <= limit_s and next_pace > NORMAL_PACE[1]
+                is_on_pace = has_moved and is_steady and not is_measured and not is_finishing
             else:
                 is_on_pace = _keeps_pace(anchor, reading, block_s)
             if is_on_pace or lag_s < 0:
@@ -281,15 +312,16 @@ def _classify(readings: Sequence[Reading], block_s: float, limit_s: float) -> li
     """Return the state at each reading."""
     lags_s = _estimate_lags(readings, block_s, limit_s)
     times = [reading.time for reading in readings]
+    window_s = max(MIN_LIMIT_S, limit_s)
     states = []
     for index, (reading, lag_s) in enumerate(zip(readings, lags_s, strict=True)):
         if not reading.is_running:
             states.append(ReplicaState.DOWN)
         elif lag_s is None:
             states.append(ReplicaState.UNKNOWN)
-        elif lag_s > limit_s:
-            states.append(_classify_trend(times, lags_s, index, limit_s))
-        elif reading.head_age_s is None and _is_syncing(readings, times, index, block_s, limit_s):
+        elif lag_s > limit_s or reading.head_age_s == limit_s:  # The readiness probe fails at the limit.
+            states.append(_classify_trend(times, lags_s, index, window_s))
+        elif reading.head_age_s is None and _is_syncing(readings, times, index, block_s, window_s):
             states.append(ReplicaState.CATCHING_UP)
         else:
             states.append(ReplicaState.FOLLOWING)

@@ -127,6 +127,7 @@ ETHEREUM = ChainProfile(
     mentions=r"ethereum|\b(?:go-ethereum|geth|reth|nethermind|besu|erigon)\b",
     shutdown=300.0,
     block_interval=_SLOT_S,
+    finality_step=32,
     resync_parameter="ethereum.resync",
     resync_method="using snap sync",
     resync_effort="a snap sync of many hours to days",

@@ -72,6 +72,8 @@ class ChainProfile(Profile):
         The time between blocks on mainnet.
     earlier_block_intervals
         Oldest first, the UTC date on which an earlier interval ended, and that interval.
+    finality_step
+        The number of slots by which its finalized block advances at a time.
     first_start, emulated_start
         The estimated time until a new real or emulated node answers RPC calls.
     resync_parameter, resync_method
@@ -103,6 +105,7 @@ class ChainProfile(Profile):
     deployment: ChainDeployment
     block_interval: float
     earlier_block_intervals: tuple[tuple[str, float], ...] = ()
+    finality_step: int = 1
     first_start: float = 180.0
     emulated_start: float = 8.0
     resync_parameter: str

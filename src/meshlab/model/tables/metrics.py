@@ -58,7 +58,15 @@ class Metric:
     @property
     def is_progress(self) -> bool:
         """Whether the states of a chain's replica are derived from it."""
-        return self.quantity in ("height", "head-time", "lag", "peers")
+        return self.quantity in (
+            "height",
+            "network-height",
+            "head-time",
+            "lag",
+            "peers",
+            "finalized",
+            "verdicts",
+        )
 
     @property
     def base_unit(self) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby
@@ -10,6 +11,7 @@ from statistics import median
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.bursts import NORMAL_RESTART_S
 from meshlab.incident.detect.chains.replicas import ReplicaHistory
+from meshlab.incident.detect.chains.sync_health import SYNCING
 from meshlab.incident.detect.formatting import format_time_of_day, summarize_names
 from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding, get_fault_definition
 from meshlab.incident.detect.row_fields import get_float, get_int
@@ -20,7 +22,6 @@ from meshlab.model.chains.states import (
     Reading,
     ReplicaState,
     StateInterval,
-    measure_lags,
 )
 from meshlab.model.states import State
 from meshlab.model.units import humanize_duration
@@ -90,9 +91,10 @@ def _find_outages(
 ) -> Iterator[IncidentFinding]:
     """Yield a finding for each outage. A lasting one is named by its present state, a past one by its longest fault."""
     intervals = history.intervals
+    position = 0
     for is_out, group in groupby(intervals, lambda one: one.state in FAULT_BY_STATE):
         outage = list(group)
-        position = intervals.index(outage[-1]) + 1
+        position += len(outage)
         after = intervals[position] if position < len(intervals) else None
         has_followed = any(one.state is ReplicaState.FOLLOWING for one in intervals[:position])
         duration_s = outage[-1].end - outage[0].start
@@ -106,7 +108,10 @@ def _find_outages(
             min_duration_s = 0.0
         else:
             min_duration_s = MIN_LIMIT_S / 4 if has_followed and not after else MIN_LIMIT_S
-        if is_out and duration_s >= min_duration_s:
+        is_first_sync = main.reason == SYNCING and not any(
+            one.state is ReplicaState.FOLLOWING and one.duration_s for one in intervals[:position]
+        )
+        if is_out and duration_s >= min_duration_s and not is_first_sync:
             yield _build_finding(history, outage, main, after, histories, evidence)
 
 
@@ -125,10 +130,13 @@ def _build_finding(
     if main.state is ReplicaState.STALLED:
         fault, detail, places = _explain_stall(history, main, histories, evidence)
         proof = (*places, *proof)
+        if main.reason and fault == "chain-stands":
+            detail, proof = main.reason, main.evidence
     elif fault == "chain-lags":
-        detail = _describe_lag(history, start, end, has_recovered, evidence)
+        detail = main.reason or _describe_lag(history, start, end, has_recovered, evidence)
         details["trend"] = detail
-    at_height = f" at height {main.height}" if main.height and main.state is ReplicaState.STALLED else ""
+    has_stuck_head = main.height and main.state is ReplicaState.STALLED and not main.reason
+    at_height = f" at height {main.height}" if has_stuck_head else ""
     text = (
         f"{main.replica} {'was' if after else 'is'} {main.state}{at_height} from {_format_time(main, main.start)}, "
         f"for {'' if has_recovered else 'at least '}{_format(main.duration_s)}"
@@ -160,12 +168,9 @@ def _build_finding(
 
 def _list_reports(history: ReplicaHistory, stall: StateInterval) -> list[Reading]:
     """Return the readings of peers and of the other client during a stall."""
-    reports = (one for one in history.readings if one.peers is not None or one.waits_for)
-    return [
-        one
-        for one in reports
-        if stall.start <= one.time < stall.end + (stall is history.intervals[-1]) * MAX_STARTUP_S
-    ]
+    end = stall.end + (stall is history.intervals[-1]) * MAX_STARTUP_S
+    low, high = (bisect_left(history.readings, time, key=lambda one: one.time) for time in (stall.start, end))
+    return [one for one in history.readings[low:high] if one.peers is not None or one.waits_for]
 
 
 def _has_peers(history: ReplicaHistory, stall: StateInterval) -> bool:
@@ -208,14 +213,14 @@ def _explain_stall(
         series = history.source.series.get("peers")
         change = f": {series} went from {counts[-1]} to 0" if series and counts else ""
         return "chain-no-peers", f"it has no peers{change}", [alone[0].evidence, alone[-1].evidence]
-    others = [one for one in histories if one.source.workload == stall.workload and one is not history]
+    others = [one for one in histories if one.source.shares_network(history.source) and one is not history]
     alike = [
         other.source.name
         for other in others
         for one in other.intervals
         if (one.state, one.height) == (stall.state, stall.height) and _has_peers(other, one)
     ]
-    if not others or len(set(alike)) < len(others):
+    if stall.reason or not others or len(set(alike)) < len(others):
         return "chain-stands", "it has peers, but receives no block", [reports[-1].evidence]
     detail = f"{summarize_names(sorted(set(alike)))} stopped at the same height, and all have peers"
     source = history.source
@@ -228,7 +233,7 @@ def _explain_stall(
 def _describe_lag(
     history: ReplicaHistory, start: float, end: float, is_over: bool, evidence: Evidence
 ) -> str:
-    lags = [point for point in measure_lags(history.readings, history.block_s) if start <= point[0] <= end]
+    lags = [point for point in history.lags if start <= point[0] <= end]
     time, lag_s = lags[-1]
     if not any(lag_s for _, lag_s in lags):
         return "it imports blocks far faster than a chain produces them"

@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple, Protocol
 
@@ -15,6 +16,7 @@ import orjson
 from meshlab.incident.collect.observe.samples import WatchSamples
 from meshlab.incident.detect.chains.nodes import POD_PATTERN, get_host, identify_chain, identify_target_chain
 from meshlab.incident.detect.chains.rewinds import MAX_REORG_BLOCKS
+from meshlab.incident.detect.chains.sync_health import Observation, SyncLogReader, SyncReports
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.parse.timestamps import DAY_S
 from meshlab.incident.store.rows import EvidenceRow
@@ -27,8 +29,10 @@ from meshlab.incident.store.store import (
 )
 from meshlab.incident.store.templates import LogTemplate
 from meshlab.model.chains.replicas import NAMESPACE, list_replicas
+from meshlab.model.chains.service import ChainService, get_max_head_age_s
 from meshlab.model.chains.states import MIN_LIMIT_S, Reading
 from meshlab.model.profiles import CHAINS
+from meshlab.model.profiles.deployment import MAINNET
 from meshlab.model.snapshot import Record
 
 YOUNG_CHAIN_HEIGHT = 1_000_000
@@ -52,10 +56,14 @@ class ReplicaReadings:
 
     Attributes
     ----------
+    service
+        Its Service in the spec, if it is known to be a member.
     heads
         The readings of its head, by source, such as ``metrics`` or ``consensus log``.
     others
         The readings of its peers, and of the times at which it did not run.
+    reports
+        What each of its processes and metrics showed besides its head.
     series
         The selector of its metric for each quantity.
     """
@@ -66,12 +74,25 @@ class ReplicaReadings:
     namespace: str = ""
     workload: str = ""
     network: str = ""
+    service: ChainService | None = None
     is_pod: bool = False
     is_dated: bool = True
     files: set[str] = field(default_factory=set)
     heads: dict[str, list[Reading]] = field(default_factory=lambda: defaultdict(list))
     others: list[Reading] = field(default_factory=list)
+    reports: dict[str, SyncReports] = field(default_factory=lambda: defaultdict(SyncReports))
     series: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def service_name(self) -> str:
+        """The main workload of its Service. Without a spec, each workload counts as a Service."""
+        return self.service.main.name if self.service else self.workload
+
+    def shares_network(self, other: ReplicaReadings) -> bool:
+        """Return whether two replicas are known to follow the same network, so that their heights are comparable."""
+        if self.service and other.service:
+            return self.service.data.shares_network(other.service.data)
+        return (self.workload, self.network or MAINNET) == (other.workload, other.network or MAINNET)
 
 
 class LogOrigin(Protocol):
@@ -127,7 +148,8 @@ class ReadingCollector:
         self._evidence = evidence
         self.replicas: dict[tuple[str, str], ReplicaReadings] = {}
         topology = evidence.topology
-        workloads = [one for one in topology.workloads if one.is_blockchain] if evidence.has_spec else []
+        self._services = topology.platform.chain_services if evidence.has_spec else ()
+        workloads = (workload for service in self._services for workload in service.workloads)
         self._designed = [replica for one in workloads for replica in list_replicas(topology, one)]
 
     def _find(self, role: str, pod: str, machine: str, fallback: str = "") -> ReplicaReadings:
@@ -142,9 +164,32 @@ class ReadingCollector:
         replica.namespace = replica.namespace or (
             NAMESPACE if matches else self._evidence.namespaces.get(pod, "")
         )
-        source = next(iter(matches or designed), None)
-        replica.workload, replica.network = (source.workload.name, source.network) if source else (role, "")
+        if matches or not replica.workload:
+            self._assign(replica, matches[0].workload.name if matches else "")
         return replica
+
+    def _assign(self, replica: ReplicaReadings, workload: str, network: str = "") -> None:
+        """Set a replica's workload, Service and network. What is not given is inferred from its name."""
+        deployment = CHAINS[replica.role].deployment
+        words = re.split(r"[-_.]", replica.name)
+        network = network or next((word for word in words if word in deployment.networks), "")
+        mode = next((word for word in words if word in deployment.modes), "")
+        services = [one for one in self._services if one.role == replica.role]
+        if workload:
+            services = [one for one in services if workload in one.workload_names]
+        else:
+            services = [
+                one for one in services if network in ("", one.data.network) and mode in ("", one.data.mode)
+            ]
+        if len(services) == 1:
+            replica.service = service = services[0]
+            replica.workload, replica.network = workload or service.main.name, network or service.data.network
+            return
+        qualifiers = [word for word in (network, mode) if word not in ("", MAINNET, deployment.mode)]
+        replica.service, replica.network = None, network
+        # A replica that could belong to several Services is a spare in none of them.
+        guess = f"unidentified {replica.role}" if services else "-".join([replica.role, *qualifiers])
+        replica.workload = workload or guess
 
     def add_logs(self, folder: Path, find_log: FindLog) -> None:
         """Read the logs of chain clients."""
@@ -172,7 +217,9 @@ class ReadingCollector:
         """Read the series of chain clients, and the scrapes of their targets."""
         rows = [row for row in self._evidence.rows if "series" in row.keys and row.dated]
         by_target = {}
-        for row in (row for row in rows if "offsets_s" in row.keys):
+        sampled = (row for row in rows if "offsets_s" in row.keys)
+        # The network's height is read last, because it is compared with the replica's.
+        for row in sorted(sampled, key=lambda row: row.keys["quantity"] == "network-height"):
             labels = dict(_LABEL_PATTERN.findall(row.keys["series"]))
             machine = labels.get("node") or (
                 row.component if row.component in self._evidence.machines else ""
@@ -180,10 +227,15 @@ class ReadingCollector:
             name = labels.get("replica") or ("" if machine else labels.get("instance", ""))
             replica = self._find(row.keys["chain"], labels.get("pod", ""), machine, name)
             replica.namespace = labels.get("namespace", replica.namespace)
-            replica.network = labels.get("network", replica.network)
-            replica.workload = labels.get("workload", replica.workload)
+            if labels.keys() & {"workload", "network"}:
+                is_designed = any(one.pod == replica.name for one in self._designed)
+                workload = replica.workload if is_designed else labels.get("workload", "")
+                self._assign(replica, workload, labels.get("network", ""))
             by_target[labels.get("instance"), labels.get("pod"), labels.get("container")] = replica
-            _read_series(replica, row)
+            if row.keys["quantity"] in ("finalized", "verdicts"):
+                _read_sync_series(replica, row, labels)
+            else:
+                _read_series(replica, row)
         for row in (row for row in rows if row.keys.get("metric") == "up" and row.keys.get("high") == 0):
             labels = dict(_LABEL_PATTERN.findall(row.keys["series"]))
             target = by_target.get((labels.get("instance"), labels.get("pod"), labels.get("container")))
@@ -239,6 +291,7 @@ def _name_after_file(file: str) -> str:
 def _iter_lines(folder: Path) -> Iterator[tuple[str, _Line]]:
     """Yield the lines of chain clients that have a kind or a height, and enough others to show that time passes."""
     import numpy as np
+    import pyarrow.compute as compute
 
     names = ("file", "line", "program", "kind", "level", "fields", "seconds")
     for batch in read_joined_batches(folder, names):
@@ -252,7 +305,10 @@ def _iter_lines(folder: Path) -> Iterator[tuple[str, _Line]]:
                 lines["fields"].offset :
             ]
             is_kept = ~is_in(lines["kind"], "", "sample")
-            for indexes in (np.flatnonzero(has_fields[: len(times)]), np.flatnonzero(np.isfinite(times))):
+            has_finality = (
+                compute.match_substring(lines["fields"], '"finalized').fill_null(False).to_numpy(False)
+            )
+            for indexes in map(np.flatnonzero, (has_fields[: len(times)], has_finality, np.isfinite(times))):
                 edges = np.diff(times[indexes] // THINNING_S, prepend=np.nan, append=np.nan) != 0
                 is_kept[indexes[edges[:-1] | edges[1:]]] = True
             values = iter_values(
@@ -277,6 +333,8 @@ def _read_log(replica: ReplicaReadings, file: str, lines: Sequence[_Line], has_e
     time = -math.inf
     last_import: Reading | None = None
     last_height = 0
+    process = SyncLogReader(replica.role)
+    replica.reports[f"{file}:{lines[0].number}"] = process.reports
     for line in lines:
         if math.isfinite(line.time):
             # A time of day starts again at midnight.
@@ -301,20 +359,25 @@ def _read_log(replica: ReplicaReadings, file: str, lines: Sequence[_Line], has_e
             waits_for = "consensus client" if source == "consensus log" else ""
             replica.others.append(reading._replace(is_running=False, waits_for=waits_for))
             last_import = None
+            process = SyncLogReader(replica.role)
+            replica.reports[f"after {reading.evidence}"] = process.reports
         elif line.kind in _PROGRESS_KINDS and (height is not None or age_s):
             if last_import and (height is None or 0 < last_height - height < MAX_REORG_BLOCKS):
                 height = last_import.height
             reading = reading._replace(height=height, head_age_s=age_s)
             is_next = last_import and height and height - (_get_number(line, "blocks") or 1) <= last_height
-            if last_import and is_next and time - last_import.time > MIN_LIMIT_S:
+            if last_import and is_next and time - last_import.time > get_max_head_age_s(replica.role):
                 heads.append(reading._replace(time=time - 1e-3, height=last_import.height, head_age_s=None))
             heads.append(reading)
             last_import = reading if height is not None and "head" not in line.fields else None
             last_height = height or 0
-        elif line.fields.keys() & {"synced", "downloaded"}:  # geth imports no block during a snap sync.
+        elif line.fields.keys() & {"synced", "downloaded", "sync_done"}:  # A state sync imports no block.
             last_import = None
         elif line is lines[-1] and last_import:
             heads.append(reading._replace(height=last_import.height))
+        process.read(line.kind, line.fields, reading)
+        if line is lines[-1]:
+            process.finish(reading)
 
 
 def _measure_head_age(line: _Line, height: int | None, block_s: float) -> float | None:
@@ -327,6 +390,23 @@ def _measure_head_age(line: _Line, height: int | None, block_s: float) -> float 
     if blocks:
         return blocks * block_s
     return 0.0 if "at_head" in line.fields else None
+
+
+def _read_sync_series(replica: ReplicaReadings, row: EvidenceRow, labels: Mapping[str, str]) -> None:
+    """Add a series of the finalized height, or one that counts the execution client's verdicts on new heads."""
+    samples = [
+        Observation(row.time + offset_s, value, row.evidence)
+        for offset_s, value in zip(row.keys["offsets_s"], row.keys["values"], strict=True)
+    ]
+    if row.keys["quantity"] == "finalized":
+        series = replica.reports[row.keys["series"]].finalized
+        series += samples
+    else:
+        series = replica.reports["verdicts"].unverified
+        is_unverified = labels.get("status") != "valid"
+        rises = (later for earlier, later in pairwise(samples) if later.value > earlier.value)
+        series += [one._replace(value=is_unverified) for one in rises]
+    series.sort()
 
 
 def _read_series(replica: ReplicaReadings, row: EvidenceRow) -> None:
@@ -342,6 +422,9 @@ def _read_series(replica: ReplicaReadings, row: EvidenceRow) -> None:
             replica.others.append(Reading(time, peers=int(value), evidence=row.evidence))
         elif quantity == "lag":
             by_time[time] = reading._replace(head_age_s=value * block_s)
+        elif quantity == "network-height":
+            if reading.height:
+                by_time[time] = reading._replace(head_age_s=max(value - reading.height, 0) * block_s)
         elif value and quantity == "head-time":
             by_time[time] = reading._replace(head_age_s=max(time - value, 0.0))
         elif value:  # A client reports height 0 while it starts.

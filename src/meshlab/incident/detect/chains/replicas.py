@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from bisect import bisect_right
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -11,12 +12,16 @@ from typing import Any
 
 from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.chains.readings import YOUNG_CHAIN_HEIGHT, ReplicaReadings
+from meshlab.incident.detect.chains.sync_health import correct_states, list_report_bounds
+from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.model.chains import states as replica_states
+from meshlab.model.chains.service import get_max_head_age_s
 from meshlab.model.chains.states import MIN_LIMIT_S, Reading, ReplicaState, StateInterval
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import MAINNET
 
 MAX_LAG_POINTS = 500
+MIN_LIMIT_BLOCKS = 3
 MAX_SILENCE_S = 3600.0
 """A log that ends longer than this before the others was probably saved at another time."""
 _SOURCES = ("probe", "metrics", "log", "events", "consensus metrics", "consensus log")
@@ -49,6 +54,11 @@ class ReplicaHistory:
             (time for time in times[::-1] if any(low <= time <= high for low, high in periods)), -math.inf
         )
 
+    @cached_property
+    def lags(self) -> list[tuple[float, float]]:
+        """The time and the lag in seconds of each reading that shows a head."""
+        return replica_states.measure_lags(self.readings, self.block_s, _get_limit(self.source, self.block_s))
+
     def locate(self, file: str, lines: Collection[int]) -> tuple[float, float]:
         """Return the earliest and latest time of some lines of a log without dates, by the readings around them."""
         places = ((one.evidence.rpartition(":"), one.time) for one in self.readings)
@@ -62,11 +72,12 @@ class ReplicaHistory:
         return first, last
 
     def to_dict(self) -> dict[str, Any]:
-        lags = replica_states.measure_lags(self.readings, self.block_s)
+        lags = self.lags
         step = len(lags) // MAX_LAG_POINTS + 1
         points = [max(lags[n : n + step], key=lambda point: point[1]) for n in range(0, len(lags), step)]
         return {
             "workload": self.source.workload,
+            "service": self.source.service_name,
             "replica": self.source.name,
             "machine": self.source.machine,
             "role": self.source.role,
@@ -95,38 +106,72 @@ def build_histories(
         siblings = [
             (other, its_readings)
             for other, its_readings in zip(replicas, all_readings, strict=True)
-            if (other.workload, other.is_dated) == (replica.workload, replica.is_dated) and its_readings
+            if other.shares_network(replica) and other.is_dated == replica.is_dated and its_readings
         ]
         if replica.heads["metrics"]:
-            readings = replica_states.compare_heights(readings, (one.heads["metrics"] for one, _ in siblings))
+            heads = (one.heads["metrics"] for one, _ in siblings)
+            readings = replica_states.compare_heights(readings, heads, get_max_head_age_s(replica.role))
         end = max((its_readings[-1].time for _, its_readings in siblings), default=-math.inf)
         last, is_silent = _read_capture(replica, readings, capture, end)
-        readings = [
-            one for one in (*readings, *last) if not replica.is_dated or within[0] <= one.time <= within[1]
-        ]
+        period = within if replica.is_dated else UNBOUNDED_WINDOW
+        bounds = list_report_bounds(list(replica.reports.values()), period)
+        readings = [one for one in (*readings, *last) if period[0] <= one.time <= period[1]] or bounds
+        readings.sort(key=lambda one: one.time)
         if not readings:
             continue
         block_s = _get_block_time(replica, readings, [its_readings for _, its_readings in siblings])
-        intervals = [
-            replace(interval, is_dated=replica.is_dated)
-            for interval in replica_states.derive_states(
-                readings, block_s, workload=replica.workload, replica=replica.name, machine=replica.machine
-            )
-        ]
+        intervals = _derive_intervals(replica, readings, bounds, block_s)
         until = min(max(end, capture.at) if replica.is_dated else end, within[1])
-        if until - readings[-1].time > MIN_LIMIT_S:
-            unknown = replace(intervals[-1], state=ReplicaState.UNKNOWN, evidence=(), height=None)
+        if until - max(readings[-1].time, intervals[-1].end) > MIN_LIMIT_S:
+            unknown = replace(intervals[-1], state=ReplicaState.UNKNOWN, evidence=(), height=None, reason="")
             intervals.append(replace(unknown, start=unknown.end, end=until))
         # Silence adds no doubt to a stall that the replica's own lines show.
+        is_silent = is_silent and not intervals[-1].reason
         is_silent = is_silent and len(readings) > 1 and readings[-2].time - intervals[-1].start < MIN_LIMIT_S
         histories.append(ReplicaHistory(replica, readings, intervals, block_s, is_silent))
     return histories
+
+
+def _get_limit(replica: ReplicaReadings, block_s: float) -> float:
+    """Return the head age at which a replica stops serving. It is longer only on a network with very slow blocks."""
+    return max(get_max_head_age_s(replica.role), MIN_LIMIT_BLOCKS * block_s)
+
+
+def _derive_intervals(
+    replica: ReplicaReadings, readings: Sequence[Reading], bounds: Sequence[Reading], block_s: float
+) -> list[StateInterval]:
+    """Return the states that the heights and the other reports show. Those reports reach as far as `bounds`."""
+    limit_s = _get_limit(replica, block_s)
+    intervals = list(
+        replica_states.derive_states(
+            readings,
+            block_s,
+            limit_s=limit_s,
+            workload=replica.workload,
+            replica=replica.name,
+            machine=replica.machine,
+        )
+    )
+    first, last = intervals[0], intervals[-1]
+    unknown = replace(first, state=ReplicaState.UNKNOWN, evidence=(), height=None)
+    if bounds and first.start - bounds[0].time >= MIN_LIMIT_S:
+        intervals.insert(0, replace(unknown, start=bounds[0].time, end=first.start))
+    if bounds and bounds[-1].time - last.end >= MIN_LIMIT_S:
+        # A client that has exited stays down, whatever the other client reports.
+        later = last if last.state is ReplicaState.DOWN else replace(unknown, start=last.end)
+        intervals = [*(one for one in intervals if one is not later), replace(later, end=bounds[-1].time)]
+    intervals = correct_states(intervals, list(replica.reports.values()), replica.role, limit_s)
+    return [replace(interval, is_dated=replica.is_dated) for interval in intervals]
 
 
 def _select_readings(replica: ReplicaReadings) -> list[Reading]:
     """Return the heads of the best source, those that others add outside its period, and the other readings."""
     source = next((name for name in _SOURCES if replica.heads[name]), "consensus log")
     heads = list(replica.heads[source])
+    if source == "metrics":
+        heads = _add_consensus_ages(
+            heads, replica.heads["consensus metrics"], get_max_head_age_s(replica.role)
+        )
     for name in ("log", "events") if source in ("metrics", "log") else ():
         first, last = min(one.time for one in heads), max(one.time for one in heads)
         heads += [one for one in replica.heads[name] if not first <= one.time <= last]
@@ -135,6 +180,20 @@ def _select_readings(replica: ReplicaReadings) -> list[Reading]:
         # An execution client keeps running without its consensus client.
         others = [one._replace(is_running=True) if one.waits_for else one for one in others]
     return sorted((*heads, *others), key=lambda one: one.time)
+
+
+def _add_consensus_ages(
+    heads: Sequence[Reading], consensus: Sequence[Reading], limit_s: float
+) -> list[Reading]:
+    """Give each head the age of the consensus client's, if that is too old. Execution never runs ahead of it."""
+    consensus = sorted(consensus, key=lambda one: one.time)
+    aged = list(heads)
+    for index, head in enumerate(heads):
+        if position := bisect_right(consensus, head.time, key=lambda one: one.time):
+            latest = consensus[position - 1]
+            if head.time - latest.time < limit_s <= (latest.head_age_s or 0.0):
+                aged[index] = head._replace(head_age_s=latest.head_age_s)
+    return aged
 
 
 def _read_capture(

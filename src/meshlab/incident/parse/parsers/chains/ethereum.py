@@ -401,7 +401,9 @@ def _parse_beacon_response(data: Mapping[str, Any]) -> LogRecord | None:
         text = f"the beacon node is at slot {slot}, {slots_behind} behind" + (
             "; its execution client is offline" if offline else ""
         )
-        kind = "chain-behind" if data.get("is_syncing") else "state"
+        is_optimistic = data.get("is_optimistic") is True
+        text += "; its head is optimistic" if is_optimistic else ""
+        kind = "chain-behind" if data.get("is_syncing") or is_optimistic else "state"
         if offline:
             kind = "chain-stands"
         return LogRecord(text, None, "info" if kind == "state" else "warning", "", "", kind, fields)
