@@ -157,7 +157,11 @@ def _select_alerted(
 ) -> list[Signal]:
     """Leave out the findings of the other replicas, if the evidence has the replica or chain of an alert."""
     named = {one.source.name for one in replicas if one.source.name == alert.get("replica")}
-    named = named or {one.source.name for one in replicas if one.source.workload == alert.get("workload")}
+    named = named or {
+        one.source.name
+        for one in replicas
+        if alert.get("workload") in (one.source.workload, one.source.service_name)
+    }
     return [
         signal
         for signal in all_signals

@@ -206,7 +206,8 @@ def _retarget(
         if component not in chains:
             raise NoScenarioError(f"the cluster has no chain node {component}")
         machines = chains[component].machines
-        if chains[component].replicas > 1 and (node := finding.details.get("node")) in machines:
+        is_replicated = topology.platform.get_service(component).replica_count > 1
+        if is_replicated and (node := finding.details.get("node")) in machines:
             # One replica that stalls is out of service, but its chain goes on.
             return replace(example, kind="fail", targets=(component,), machine=node)
         if chains[component].replicas > 1 and (example.machine or "replica" in finding.details):

@@ -39,6 +39,7 @@ from meshlab.incident.collect.observe.segments import (
     merge_short_segments,
 )
 from meshlab.model import Interval, RaftGroup, Series, State, Timeline, Topology
+from meshlab.model.chains.service import ChainService
 
 V = TypeVar("V")
 UNRESPONSIVE_SYMPTOM_S = 20.0
@@ -191,28 +192,36 @@ class _ObservedTimelineBuilder:
                 yield from self._build_intervals(name, self._build_segments(build_marks(history)))
 
     def build_chain_intervals(self) -> Iterator[Interval]:
-        """Yield the intervals of each chain, which combine the probes of its replicas."""
+        """Yield the intervals of each chain workload, which combine the probes of all replicas of its Service."""
         for name, histories in self._group_replica_samples().items():
             replicas = {
                 replica: self._build_segments(readings.build_chain_marks(history))
                 for replica, history in histories.items()
             }
             yield from self._build_intervals(
-                name, replicas[name] if name in replicas else self._combine_replicas(name, replicas)
+                name, replicas[name] if list(replicas) == [name] else self._combine_replicas(name, replicas)
             )
 
     def _combine_replicas(
         self, name: str, replicas: Mapping[str, Sequence[ObservedSegment[State]]]
     ) -> list[ObservedSegment[State]]:
-        min_ready = self.topology.workload(name).min_ready if name in self.topology else 1
-        segments = combine_segments(replicas, lambda _, states: evaluate_chain(states, min_ready))
+        service = self._find_service(name)
+        needed = service.needed if service else 1
+        segments = combine_segments(replicas, lambda _, states: evaluate_chain(states, needed))
         return merge_short_segments(segments, self.samples.interval / 2)
 
+    def _find_service(self, workload: str) -> ChainService | None:
+        services = self.topology.platform.chain_services
+        return next((service for service in services if workload in service.workload_names), None)
+
     def _group_replica_samples(self) -> dict[str, dict[str, list[ProbeSample]]]:
-        """Return the samples of chain replicas by workload and replica."""
+        """Return, for each chain workload, the samples of each replica of its Service."""
         groups: dict[str, dict[str, list[ProbeSample]]] = {}
         for replica, history in self.samples.group_by_component("chain").items():
-            groups.setdefault(replica.partition("@")[0], {})[replica] = history
+            workload = replica.partition("@")[0]
+            service = self._find_service(workload)
+            for name in service.workload_names if service else (workload,):
+                groups.setdefault(name, {})[replica] = history
         return groups
 
     def build_group_intervals(self) -> Iterator[Interval]:

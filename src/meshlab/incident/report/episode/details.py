@@ -19,7 +19,7 @@ from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.changes import describe_changes, describe_trigger
 from meshlab.incident.report.from_logs.content import Entry, limited
 from meshlab.incident.report.from_logs.lanes import Lane
-from meshlab.incident.report.from_logs.replicas import format_time, list_outages
+from meshlab.incident.report.from_logs.replicas import format_time, list_outages, map_services
 from meshlab.incident.report.from_logs.summary import (
     Summary,
     Times,
@@ -94,11 +94,12 @@ def list_detail_sections(
 def select_plotted_replicas(summary: Summary) -> tuple[Summary, ...]:
     """Return the replicas of the chains that had an outage, those that were out first."""
     outages = [outage.states[0] for outage in list_outages(summary)]
-    chains = {(one.workload, outages[0].is_dated) for one in outages}
+    services = map_services(summary)
+    chains = {(services[one.workload], outages[0].is_dated) for one in outages}
     replicas = (
         one
         for one in summary.get("replicas", ())
-        if (one["workload"], one["intervals"][0]["is_dated"]) in chains
+        if (services[one["workload"]], one["intervals"][0]["is_dated"]) in chains
     )
     return tuple(sorted(replicas, key=lambda one: all(one["replica"] != out.replica for out in outages)))
 

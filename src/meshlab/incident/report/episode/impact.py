@@ -26,10 +26,13 @@ from meshlab.incident.report.from_logs.client_failures import (
     select_client_failures,
 )
 from meshlab.incident.report.from_logs.replicas import (
+    History,
+    ReplicaOutage,
     iter_chain_states,
     list_chain_pods,
     list_histories,
     list_outages,
+    map_services,
 )
 from meshlab.incident.report.from_logs.summary import Summary, in_scope, seconds, selected
 from meshlab.incident.store.rows import EvidenceRow
@@ -184,25 +187,42 @@ def assess_episode_impact(incident: Incident, summary: Summary) -> tuple[Impact,
 
 
 def _assess_chains(incident: Incident, summary: Summary) -> Iterator[Impact]:
-    """Yield the impact on each chain with an outage of a replica. It is unavailable only while all of them are out."""
-    histories = group_by(list_histories(summary), lambda history: history[0].workload)
-    designed = {one.name: one.replicas for one in incident.topology.workloads if has_spec(incident)}
+    """Yield the impact on each workload whose Service had an outage of a replica."""
+    names = map_services(summary)
+    histories = group_by(list_histories(summary), lambda history: names[history[0].workload])
+    designed = incident.topology.platform.chain_services if has_spec(incident) else ()
+    services = {name: service for service in designed for name in service.workload_names}
     pods = group_by(list_chain_pods(summary), identify_chain)
-    for name, outages in group_by(list_outages(summary), lambda outage: outage.states[0].workload).items():
-        known = [one for one in histories[name] if one[0].is_dated == outages[0].states[0].is_dated]
-        is_complete = len(known) >= max(len(histories[name]), designed.get(name) or len(pods[name]))
-        periods, is_served = [], True
-        for states, recovery in outages:
-            parts = list(iter_chain_states(known, states[0].start, states[-1].end))
-            is_served &= all(ReplicaState.FOLLOWING in part[2] for part in parts)
-            proof = (*states[0].evidence[:1], *(recovery or states[-1]).evidence[:1])
-            for are_all_out, run in groupby(parts, lambda part: part[2].issubset(FAULT_BY_STATE)):
-                starts, ends, _ = zip(*run, strict=True)
-                start, end = starts[0], ends[-1]
-                if are_all_out and is_complete:
-                    has_ended = bool(recovery) or end < states[-1].end
-                    periods.append(OutagePeriod((start, start), (end, end), end - start, has_ended, proof))
-        yield Impact(name, tuple(periods), serving=SERVED if is_served else SERVING_UNKNOWN)
+    for name, outages in group_by(list_outages(summary), lambda one: names[one.states[0].workload]).items():
+        service = services.get(name)
+        count = max(len(histories[name]), service.replica_count if service else len(pods[name]))
+        impact = _assess_service(name, outages, histories[name], count, service.needed if service else 1)
+        for member in service.workload_names if service else (name,):
+            yield replace(impact, service=member)
+
+
+def _assess_service(
+    name: str, outages: Sequence[ReplicaOutage], histories: Sequence[History], count: int, needed: int
+) -> Impact:
+    """Return the impact on a Service of `count` replicas. It is down while fewer than `needed` can be following."""
+    known = [one for one in histories if one[0].is_dated == outages[0].states[0].is_dated]
+
+    def is_down(part: tuple[float, float, list[ReplicaState]]) -> bool:
+        return count - sum(state in FAULT_BY_STATE for state in part[2]) < needed
+
+    periods, is_served = [], True
+    # One outage of the Service can outlast that of each replica.
+    for group in group_overlapping(outages, lambda one: (one.states[0].start, one.states[-1].end)):
+        first = min((one.states[0] for one in group), key=lambda state: state.start)
+        states, recovery = max(group, key=lambda one: one.states[-1].end)
+        parts = list(iter_chain_states(known, first.start, states[-1].end))
+        is_served &= all(part[2].count(ReplicaState.FOLLOWING) >= needed for part in parts)
+        proof = (*first.evidence[:1], *(recovery or states[-1]).evidence[:1])
+        for run in (list(run) for is_outage, run in groupby(parts, is_down) if is_outage):
+            start, end = run[0][0], run[-1][1]
+            has_ended = bool(recovery) or end < states[-1].end
+            periods.append(OutagePeriod((start, start), (end, end), end - start, has_ended, proof))
+    return Impact(name, tuple(periods), serving=SERVED if is_served else SERVING_UNKNOWN)
 
 
 def _ends_with_the_evidence(finding: IncidentFinding, episode: Summary) -> bool:
@@ -269,8 +289,9 @@ def _classify_findings(
     topology = incident.topology
     rows = {row.evidence: row for row in incident.rows if row.dated}
     services = {*SERVICES, *(topology.service_names if has_topology(incident) else ())}
+    chains = topology.platform.chain_services
     replicated = {
-        workload.name for workload in topology.workloads if workload.replicas > 1 and workload.is_blockchain
+        name for chain in chains if chain.replica_count > chain.needed for name in chain.workload_names
     }
     periods: dict[str, list[OutagePeriod]] = defaultdict(list)
     symptoms: dict[str, list[IncidentFinding]] = defaultdict(list)
@@ -344,10 +365,14 @@ def _derive_from_machines(
         (item.name, item.voters, item.quorum, powered_off if item.engine == "etcd" else powered_off + sealed)
         for item in topology.raft_groups
     ]
-    needs += [(item.name, item.machines, 1, powered_off) for item in topology.workloads if item.is_blockchain]
+    needs += [
+        (name, service.machines, service.needed, powered_off)
+        for service in topology.platform.chain_services
+        for name in service.workload_names
+    ]
     for name, machines, needed, losses in needs:
         relevant = [item for item in losses if item.component in machines and item.start != UNKNOWN_TIME]
-        for subset in combinations(relevant, len(machines) - needed + 1):
+        for subset in combinations(relevant, max(len(machines) - needed + 1, 1)):
             start = max(item.start[0] for item in subset), max(item.start[1] for item in subset)
             ends = [item.end for item in subset if item.end]
             end = (min(item[0] for item in ends), min(item[1] for item in ends)) if ends else start

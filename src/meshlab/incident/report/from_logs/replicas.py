@@ -43,6 +43,11 @@ def list_histories(summary: Summary) -> list[History]:
     return list(group_by(read_intervals(summary), lambda one: (one.workload, one.replica)).values())
 
 
+def map_services(summary: Summary) -> dict[str, str]:
+    """Return the main workload of each workload's Service. In a summary of 0.5.0, each workload is its own."""
+    return {one["workload"]: one.get("service", one["workload"]) for one in summary.get("replicas", ())}
+
+
 def list_outages(summary: Summary) -> list[ReplicaOutage]:
     """Return the outages that overlap the selected episode, the longest first."""
     start, end = period(summary, 1.0)
@@ -58,7 +63,7 @@ def list_outages(summary: Summary) -> list[ReplicaOutage]:
 
 def iter_chain_states(
     histories: Sequence[History], start: float, end: float
-) -> Iterator[tuple[float, float, set[ReplicaState]]]:
+) -> Iterator[tuple[float, float, list[ReplicaState]]]:
     """Split a period at each change of state, and yield the start, the end and the replicas' states of each part."""
 
     def get_state(history: History, time: float) -> ReplicaState:
@@ -70,7 +75,7 @@ def iter_chain_states(
 
     changes = {one.start for history in histories for one in history if start < one.start < end}
     for low, high in pairwise([start, *sorted(changes), end]):
-        yield low, high, {get_state(history, (low + high) / 2) for history in histories}
+        yield low, high, [get_state(history, (low + high) / 2) for history in histories]
 
 
 def list_chain_pods(summary: Summary) -> dict[str, Summary]:
