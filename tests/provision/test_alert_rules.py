@@ -11,9 +11,12 @@ import pytest
 import meshlab
 from meshlab.live import yaml_text
 from meshlab.live.target import Target
+from meshlab.model.chains.service import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
+from meshlab.model.profiles.deployment import build_readiness_script
 from meshlab.provision.export.files import export_files
 from support import needs
+from support.chain_evidence import START, add_ethereum_workload, load_files, write_series
 
 MINUTE, HOUR, DAY = 60, 3600, 86400
 FAULT = 5 * MINUTE
@@ -24,10 +27,10 @@ TURN_S = {"ethereum": 12 * MINUTE, "tron": 15 * MINUTE, "solana": 30 * MINUTE}
 
 
 @cache
-def export():
-    cluster = meshlab.load("hardened").update(
-        "hardened", monitoring={"namespace": "monitoring", "exporters": ["solana"]}
-    )
+def export(**extra):
+    """Export `hardened`, with a further Ethereum workload if `extra` has arguments for one."""
+    cluster = add_ethereum_workload(**extra) if extra else meshlab.load("hardened")
+    cluster = cluster.update("hardened", monitoring={"namespace": "monitoring", "exporters": ["solana"]})
     return export_files(cluster.topology, Target.live())
 
 
@@ -40,15 +43,26 @@ def run_promtool(folder, *arguments):
 def read_metrics(program, labels, now, state):
     """Return what a program serves. `state` may have the `age` of its head, or say what it lacks."""
     age = state.get("age", 1)
-    block_s = CHAINS[labels["workload"]].block_interval if "workload" in labels else 1
+    block_s = CHAINS[labels["job"].removeprefix("meshlab-")].block_interval if "workload" in labels else 1
     height, latest = ((1e8 + at) // block_s for at in (now - age, now))
     height = state.get("height", height)
     is_unsealed = not state.get("sealed")
+    epoch = state.get("epoch", latest // 32)
+    optimistic_s = state.get("optimistic_s", 0)
     return {
-        "geth": {"chain_head_block": height},
-        "lighthouse": {"beacon_head_slot": latest - state.get("slots", 0), "slotclock_present_slot": latest},
+        "geth": {"chain_head_block": height, "chain_head_finalized": 32 * epoch},
+        "lighthouse": {
+            "beacon_head_slot": latest - state.get("slots", 0),
+            "slotclock_present_slot": latest,
+            "beacon_finalized_epoch": epoch,
+            'execution_layer_payload_status|status="valid"': (now - optimistic_s) // 12,
+            'execution_layer_payload_status|status="syncing"': optimistic_s // 12,
+        },
         "java-tron": {"tron:header_height": height, "tron:header_time": (now - age) * 1000},
-        "solana-exporter": {"solana_node_slot_height": height, "solana_node_num_slots_behind": 0},
+        "solana-exporter": {
+            "solana_node_slot_height": height,
+            "solana_node_num_slots_behind": state.get("slots", 0),
+        },
         "vault": {
             'vault_core_unsealed|cluster=""': 0,
             'vault_core_unsealed|cluster="vault"': int(is_unsealed),
@@ -58,9 +72,9 @@ def read_metrics(program, labels, now, state):
     }[program]
 
 
-def iter_series(times, get_state):
+def iter_series(files, times, get_state):
     """Yield each target's series. `get_state` gets its instance and the time, and returns None while it is down."""
-    for job in yaml_text.load(export()["prometheus/scrape.yaml"])["scrape_configs"]:
+    for job in yaml_text.load(files["prometheus/scrape.yaml"])["scrape_configs"]:
         program = job["job_name"].removeprefix("meshlab-").partition("-solana-")[0]
         for labels in (target["labels"] for target in job["static_configs"]):
             states = [get_state(labels["instance"], now) for now in times]
@@ -75,15 +89,18 @@ def iter_series(times, get_state):
                 yield {"series": f"{name}{{{','.join(pairs)}}}", "values": " ".join(values)}
 
 
-def assert_fired(folder, expected, get_state, span_s, *, groups="", step_s=15, volumes=None, start=TODAY):
+def assert_fired(
+    folder, expected, get_state, span_s, *, groups="", step_s=15, volumes=None, start=TODAY, files=None
+):
     """Assert which alerts fire at any time. Each is a name, and the instance, workload or site that it is about.
 
     `volumes` has a function of time for the free fraction of each claim of 1 TB.
     """
-    rules = yaml_text.load(export()["prometheus/rules.yaml"].replace("- time()", f"- time() - {start:.0f}"))
+    files = files or export()
+    rules = yaml_text.load(files["prometheus/rules.yaml"].replace("- time()", f"- time() - {start:.0f}"))
     rules["groups"] = [group for group in rules["groups"] if groups in group["name"]]
     times = range(0, span_s + 1, step_s)
-    series = list(iter_series(times, get_state))
+    series = list(iter_series(files, times, get_state))
     for claim, get_free in (volumes or {}).items():
         labels = f'{{namespace="chains",persistentvolumeclaim="{claim}"}}'
         free = " ".join(f"{get_free(now) * 1e12:.0f}" for now in times)
@@ -125,9 +142,10 @@ def down(elapsed):
     return None
 
 
-def test_promtool_accepts_the_configuration(tmp_path):
+@pytest.mark.parametrize("extra", [{}, {"needed": 2}])
+def test_promtool_accepts_the_configuration(tmp_path, extra):
     for name in ("scrape.yaml", "rules.yaml"):
-        (tmp_path / name).write_text(export()[f"prometheus/{name}"])
+        (tmp_path / name).write_text(export(**extra)[f"prometheus/{name}"])
     run_promtool(tmp_path, "check", "config", "--lint-fatal", "scrape.yaml")
 
 
@@ -241,6 +259,80 @@ SCENARIOS = {
 @pytest.mark.parametrize(("get_state", "groups", "minutes", "expected"), SCENARIOS.values(), ids=SCENARIOS)
 def test_a_fault_fires_its_alerts(tmp_path, get_state, groups, minutes, expected):
     assert_fired(tmp_path, expected, get_state, minutes * MINUTE, groups=groups)
+
+
+@pytest.mark.parametrize(
+    ("state", "minutes", "is_down"),
+    [
+        (lambda elapsed: {"age": elapsed / 2}, 14, True),
+        (lambda elapsed: {"optimistic_s": elapsed}, 11, True),
+        (lambda elapsed: {"epoch": 7}, 23, True),
+        (lambda elapsed: {"epoch": 0}, 23, False),
+        (lambda elapsed: {"epoch": 7 + elapsed // 768}, 35, False),
+        (lambda elapsed: {"age": elapsed / 10}, 20, False),
+    ],
+    ids=["half speed", "optimistic", "no finality", "never final", "late finality", "missed slots"],
+)
+def test_a_current_slot_does_not_hide_a_fault_of_all_replicas(tmp_path, state, minutes, is_down):
+    pods = ("ethereum-0-0", "ethereum-1-0")
+    expected = [("ChainDown", "ethereum"), *(("ReplicaBehind", pod) for pod in pods)] if is_down else []
+    assert_fired(tmp_path, expected, fault(state, *pods), minutes * MINUTE, groups="chain-ethereum")
+
+
+@pytest.mark.parametrize(
+    ("extra", "lost", "expected"),
+    [
+        ({"needed": 1}, ["extra"], []),
+        ({"needed": 1}, [0, 1], [("ChainOneReplica", "ethereum")]),
+        ({"needed": 2}, ["extra"], [("ChainOneReplica", "ethereum")]),
+        ({"needed": 2}, [0, "extra"], [("ChainDown", "ethereum")]),
+        ({"mode": "archive"}, [0, 1], [("ChainDown", "ethereum")]),
+        ({"mode": "archive"}, ["extra"], [("ChainDown", "ethereum-extra")]),
+        ({"chain_network": "sepolia"}, [0, 1], [("ChainDown", "ethereum")]),
+    ],
+)
+def test_alerts_count_the_replicas_of_a_service(tmp_path, extra, lost, expected):
+    pods = [f"ethereum-{name}-0" for name in lost]
+    expected = [*expected, *(("ReplicaBehind", pod) for pod in pods)]
+    assert_fired(
+        tmp_path, expected, fault(stalled, *pods), 23 * MINUTE, groups="chain-ethereum", files=export(**extra)
+    )
+
+
+@pytest.mark.parametrize(
+    ("network", "expected"), [("mainnet", [("ReplicaBehind", "ethereum-extra-0")]), ("sepolia", [])]
+)
+def test_heights_are_compared_only_within_a_service(tmp_path, network, expected):
+    get_state = fault(lambda elapsed: {"age": HOUR}, "ethereum-extra-0", start=0)
+    files = export(chain_network=network)
+    assert_fired(tmp_path, expected, get_state, 10 * MINUTE, groups="chain-ethereum", files=files)
+
+
+@pytest.mark.parametrize("role", ["ethereum", "solana", "tron"])
+@pytest.mark.parametrize("excess_s", [-12, -1, 0, 18])
+def test_probe_alerts_and_triage_agree_on_the_head_age(tmp_path, role, excess_s):
+    limit_s, block_s = get_max_head_age_s(role), CHAINS[role].block_interval
+    age_s = limit_s + excess_s
+    script = build_readiness_script(f"echo 500 {age_s}", limit_s)
+    serves = subprocess.run(["sh", "-c", script], capture_output=True, check=False).returncode == 0
+    assert serves == (excess_s < 0)
+
+    state = {"age": age_s, "slots": age_s // block_s}
+    get_state = fault(lambda elapsed: state, f"{role}-0-0", f"{role}-1-0")
+    expected = [] if serves else [("ChainDown", role)]
+    assert_fired(tmp_path, expected, get_state, FAULT + 150, groups=f"chain-{role}")
+
+    program = {"ethereum": "lighthouse", "solana": "solana-exporter", "tron": "java-tron"}[role]
+    labels = {"job": f"meshlab-{role}", "workload": role, "pod": f"{role}-0-0", "instance": f"{role}-0-0"}
+
+    def scrape(seconds):
+        metrics = read_metrics(program, labels, START.timestamp() + seconds, state)
+        return metrics | (read_metrics("geth", labels, seconds, state) if program == "lighthouse" else {})
+
+    names = (name for name in scrape(0) if "|" not in name)
+    series = "".join(write_series(name, lambda s, name=name: scrape(s)[name], **labels) for name in names)
+    states = load_files(tmp_path, {"range.json": series}).replicas()["state"]
+    assert set(states) == {"following" if serves else "falling behind"}
 
 
 @pytest.mark.parametrize(("hours", "expected"), [(23, []), (25, [("FirstSyncOverdue", "ethereum-1-0")])])

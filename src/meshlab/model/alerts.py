@@ -12,10 +12,13 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC
+from functools import partial
 from typing import Any
 
 from meshlab.model.chains.fork_readiness import RELEASE_DUE_DAYS, assess_workloads
 from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
+from meshlab.model.chains.service import ChainService
+from meshlab.model.chains.states import get_finality_limit
 from meshlab.model.components import Machine
 from meshlab.model.data_files import read_bundled_csv
 from meshlab.model.distribution import Distribution
@@ -38,6 +41,7 @@ _REBOOT_S = 300
 _CONTROL_PLANE_TURN_S = 900
 """A drain, an upgrade and a boot of one control-plane node."""
 _UNSEAL_S = 300
+_PACE_WINDOW_S = 300
 _GROWTH_WINDOW_S = 3 * _DAY_S
 """It spans several compactions of a chain's database."""
 _TRIAGE = "meshlab triage --from-cluster"
@@ -59,17 +63,11 @@ def build_rule_groups(
     topology: Topology, replicas: Sequence[ChainReplica], vault_pods: Sequence[str], etcd: Sequence[Machine]
 ) -> list[dict[str, Any]]:
     """Return the groups of a Prometheus rule file. `vault_pods` are ``namespace/name``, and `etcd` the members."""
-    chains: dict[str, list[ChainReplica]] = {}
-    for replica in replicas:
-        chains.setdefault(replica.workload.name, []).append(replica)
-    groups = []
-    for name, members in chains.items():
-        progress = _iter_progress_rules(topology, members) if has_metrics(members[0]) else ()
-        disks = _iter_disk_rules(topology, members)
-        groups += [
-            (f"chain-{name}", SCRAPE_INTERVAL_S, _add_label(progress, "workload", name)),
-            (f"disks-{name}", _MINUTE_S, _add_label(disks, "workload", name)),
-        ]
+    groups = [
+        group
+        for service in topology.platform.chain_services
+        for group in _iter_chain_groups(topology, service, replicas)
+    ]
     groups += [
         ("forks", _MINUTE_S, _iter_fork_rules(topology)),
         ("vault", SCRAPE_INTERVAL_S, _iter_vault_rules(topology, vault_pods)),
@@ -81,6 +79,22 @@ def build_rule_groups(
         for name, interval_s, rules in groups
         if (labelled := list(_add_label(rules, CLUSTER_LABEL, topology.name)))
     ]
+
+
+def _iter_chain_groups(
+    topology: Topology, service: ChainService, replicas: Sequence[ChainReplica]
+) -> Iterator[tuple[str, int, Iterator[Rule]]]:
+    """Yield the name, interval and rules of each group. The alerts on the whole Service go with its main workload."""
+    for name in service.workload_names:
+        own = [replica for replica in replicas if replica.workload.name == name]
+        if not own:
+            continue
+        if has_metrics(own[0]):
+            rules = [*_iter_records(topology, service, own), *_iter_replica_alerts(topology, own[0])]
+            if name == service.main.name:
+                rules += _iter_service_alerts(topology, service)
+            yield f"chain-{name}", SCRAPE_INTERVAL_S, _add_label(rules, "workload", name)
+        yield f"disks-{name}", _MINUTE_S, _add_label(_iter_disk_rules(topology, own), "workload", name)
 
 
 def _add_label(rules: Iterable[Rule], label: str, value: str) -> Iterator[Rule]:
@@ -105,6 +119,23 @@ def _build_alert(
 
 def _format_selector(labels: Mapping[str, str], *matchers: str) -> str:
     return "{" + ",".join([*(f"{key}={json.dumps(value)}" for key, value in labels.items()), *matchers]) + "}"
+
+
+def _select_scraped(topology: Topology, replica: ChainReplica, *matchers: str) -> str:
+    """Return the selector of the series that are scraped from a replica's workload."""
+    labels = {
+        CLUSTER_LABEL: topology.name,
+        "job": format_job(replica.role),
+        "workload": replica.workload.name,
+    }
+    return _format_selector(labels, *matchers)
+
+
+def _list_recorded(topology: Topology, *workloads: str) -> list[str]:
+    """Return the recorded series of some workloads: info, height, synced and has_synced."""
+    names = "|".join(name.replace(".", "[.]") for name in workloads)
+    selector = _format_selector({CLUSTER_LABEL: topology.name}, f"workload=~{json.dumps(names)}")
+    return [f"meshlab:replica_{series}{selector}" for series in ("info", "height", "synced", "has_synced")]
 
 
 def _read_parameter(role: str, name: str) -> tuple[float, float]:
@@ -160,20 +191,47 @@ def _iter_head_ages(replica: ChainReplica, selector: str) -> Iterator[str]:
             yield f"({metric.name}{selector} - {_get_name(program, 'height')}{selector}) * {block_s:g}"
 
 
-def _iter_progress_rules(topology: Topology, replicas: Sequence[ChainReplica]) -> Iterator[Rule]:
-    """Yield the recorded series of one chain workload, and the alerts that use them.
+def _iter_faults(topology: Topology, replica: ChainReplica) -> Iterator[str]:
+    """Yield an expression for each sign that a replica does not follow its chain although its height advances."""
+    role, limit_s = replica.role, replica.max_head_age_s
+    select = partial(_select_scraped, topology, replica)
+    scraped = select()
+    programs = _list_programs(replica)
+    for age in _iter_head_ages(replica, scraped):
+        yield f"{age} >= {limit_s}"
+    for program in programs:
+        if metric := find_metric(program, "finalized"):
+            # A network that has never finalized reports 0.
+            finalized = metric.name + scraped
+            yield f"({finalized} > 0) == {finalized} offset {get_finality_limit(role)}s"
+        if metric := find_metric(program, "verdicts"):
+            # Lighthouse has no gauge for an optimistic head, but counts the execution client's answers.
+            others, valid = (
+                f"increase({metric.name}{select(status)}[{limit_s + SCRAPE_INTERVAL_S}s]) > 0"
+                for status in ('status!="valid"', 'status="valid"')
+            )
+            yield f"{others} unless on (replica) {valid}"
+    height = _get_name(programs[0], "height") + scraped
+    for consensus in programs[1:]:
+        # Each change of the consensus client's head is at least one block, however many slots were missed.
+        offered = f"max by (replica) (changes({_get_name(consensus, 'height')}{scraped}[{_PACE_WINDOW_S}s]))"
+        imported = f"max by (replica) ({height} - {height} offset {_PACE_WINDOW_S}s)"
+        yield f"({offered} - {imported}) * {CHAINS[role].block_interval:g} > {limit_s}"
 
-    A replica is synced if it is past the height that any replica had one head age limit ago, and none of its programs
-    reports an older head. That needs no head time, which geth lacks. A replica's first sync lasts until it has
+
+def _iter_records(
+    topology: Topology, service: ChainService, replicas: Sequence[ChainReplica]
+) -> Iterator[Rule]:
+    """Yield the recorded series of one workload's replicas.
+
+    A replica is synced if it is past the height that any of its Service had one head age limit ago, and shows none of
+    `_iter_faults`. That needs no head time, which geth lacks. A replica's first sync lasts until it has
     been synced once, which a series remembers by referring to its own last value.
     """
-    first = replicas[0]
-    name, role, limit_s = first.workload.name, first.role, first.max_head_age_s
-    chain = _format_selector({CLUSTER_LABEL: topology.name, "workload": name})
-    scraped = _format_selector({CLUSTER_LABEL: topology.name, "job": format_job(role), "workload": name})
-    info, height, synced, has_synced = (
-        f"meshlab:replica_{series}{chain}" for series in ("info", "height", "synced", "has_synced")
-    )
+    first, limit_s = replicas[0], service.max_head_age_s
+    scraped = _select_scraped(topology, first)
+    info, height, synced, has_synced = _list_recorded(topology, first.workload.name)
+    _, service_heights, _, _ = _list_recorded(topology, *service.workload_names)
     programs = _list_programs(first)
     for replica in replicas:
         labels = _get_replica_labels(topology, replica)
@@ -182,16 +240,50 @@ def _iter_progress_rules(topology: Topology, replicas: Sequence[ChainReplica]) -
         "record": "meshlab:replica_height",
         "expr": f"max by (workload, replica) ({_get_name(programs[0], 'height')}{scraped})",
     }
-    advances = f"{height} > on () group_left () max({height} offset {limit_s + SCRAPE_INTERVAL_S}s)"
-    is_old = "".join(f" unless on (replica) ({age} > {limit_s})" for age in _iter_head_ages(first, scraped))
+    advances = f"{height} > on () group_left () max({service_heights} offset {limit_s + SCRAPE_INTERVAL_S}s)"
+    exceptions = "".join(f" unless on (replica) ({fault})" for fault in _iter_faults(topology, first))
     yield {
         "record": "meshlab:replica_synced",
-        "expr": f"({info} and on (replica) ({advances}){is_old}) or 0 * {info}",
+        "expr": f"({info} and on (replica) ({advances}){exceptions}) or 0 * {info}",
     }
     yield {
         "record": "meshlab:replica_has_synced",
         "expr": f"{info} and on (replica) ({synced} == 1 or on (replica) last_over_time({has_synced}[1d]))",
     }
+
+
+def _iter_service_alerts(topology: Topology, service: ChainService) -> Iterator[Rule]:
+    """Yield the alerts on too few synced replicas. One must have been lost, so a first sync fires neither."""
+    _, _, synced, has_synced = _list_recorded(topology, *service.workload_names)
+    name, needed, turn_s = service.main.name, service.needed, _get_turn_s(service.role)
+    about_chain = f"{_TRIAGE} --about {NAMESPACE}"
+    yield _build_alert(
+        "MeshlabChainDown",
+        f"sum by (namespace) ({synced}) < {needed} and on () ({synced} == 0 and {has_synced})",
+        _OUTAGE_S,
+        f"{name} has no synced replica" if needed == 1 else f"{name} has fewer than {needed} synced replicas",
+        "Its Service cannot answer all requests with current blocks, or Prometheus cannot reach its replicas.",
+        about_chain,
+        severity="critical",
+    )
+    if service.replica_count > needed:
+        yield _build_alert(
+            "MeshlabChainOneReplica",
+            f"sum by (namespace) ({synced}) == {needed}"
+            f" and on () (max_over_time({synced}[{turn_s}s]) == 0 and {has_synced})",
+            _MINUTE_S,
+            f"{name} has only one synced replica" if needed == 1 else f"{name} has no spare synced replica",
+            f"Another has been out for more than {humanize_duration(turn_s)}, which is longer than a rollout needs.",
+            about_chain,
+        )
+
+
+def _iter_replica_alerts(topology: Topology, first: ChainReplica) -> Iterator[Rule]:
+    """Yield the alerts on each replica of the workload that has the replica `first`."""
+    role, limit_s = first.role, first.max_head_age_s
+    scraped = _select_scraped(topology, first)
+    info, height, synced, has_synced = _list_recorded(topology, first.workload.name)
+    programs = _list_programs(first)
     # The margin of 5 % is for the jitter of scrapes.
     catches_up = f"(deriv({height}[2m]) > {1.05 / CHAINS[role].block_interval:.4g})"
     turn_s = _get_turn_s(role)
@@ -200,29 +292,9 @@ def _iter_progress_rules(topology: Topology, replicas: Sequence[ChainReplica]) -
         f"{synced} == 0 and on (replica) {height} > 0 unless on (replica) {catches_up}",
         _read_parameter(role, "warm-restart")[0],
         "{{ $labels.replica }} on {{ $labels.node }} does not follow its chain",
-        f"Its head is more than {limit_s} s old, and it is not catching up.",
+        f"Its head is unverified or {limit_s} s old, or its finalized height stands still. It is not catching up.",
         _ABOUT_POD,
     )
-    about_chain = f"{_TRIAGE} --about {NAMESPACE}"
-    yield _build_alert(
-        "MeshlabChainDown",
-        f"max by (workload, namespace) ({synced}) == 0 and on () {has_synced}",
-        _OUTAGE_S,
-        f"{name} has no synced replica",
-        "Its Service cannot answer with current blocks, or Prometheus reaches none of its replicas.",
-        about_chain,
-        severity="critical",
-    )
-    if len(replicas) > 1:
-        yield _build_alert(
-            "MeshlabChainOneReplica",
-            f"sum by (workload, namespace) ({synced}) == 1"
-            f" and on () (max_over_time({synced}[{turn_s}s]) == 0 and {has_synced})",
-            _MINUTE_S,
-            f"{name} has only one synced replica",
-            f"Another has been out for more than {humanize_duration(turn_s)}, which is longer than a rollout needs.",
-            about_chain,
-        )
     answers = f"(count by (replica) (up{scraped} == 1) >= {len(programs)} and on (replica) {height})"
     # Such a client starts only after a download of hours.
     starts_late = first.workload.initial_data or first.deployment.exporter
@@ -397,7 +469,10 @@ def _iter_site_rules(
     topology: Topology, replicas: Sequence[ChainReplica], etcd: Sequence[Machine]
 ) -> Iterator[Rule]:
     """Yield an alert for each site whose targets have all stopped answering while others still do."""
-    targets = [(topology.machine(replica.machine), replica.workload.name) for replica in replicas]
+    targets = [
+        (topology.machine(replica.machine), topology.platform.get_service(replica.workload).name)
+        for replica in replicas
+    ]
     targets += [(member, format_job("etcd")) for member in etcd]
     sites = sorted({machine.site for machine, _ in targets})
     cluster = {CLUSTER_LABEL: topology.name}
