@@ -11,7 +11,7 @@ import pytest
 from fakes.manifests import build_chain_affinity
 from meshlab.live.chains import ChainHead, find_replica_pods, read_head
 from meshlab.live.kubernetes import KubernetesError
-from meshlab.model.chains.service import get_max_head_age_s
+from meshlab.model.platform.chain_service import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.manifests.chains import build_labels
 

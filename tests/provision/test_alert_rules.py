@@ -11,7 +11,7 @@ import pytest
 import meshlab
 from meshlab.live import yaml_text
 from meshlab.live.target import Target
-from meshlab.model.chains.service import get_max_head_age_s
+from meshlab.model.platform.chain_service import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import build_readiness_script
 from meshlab.provision.export.files import export_files

@@ -23,10 +23,10 @@ from meshlab.api.spec_values import keep_spreads
 from meshlab.api.spec_values import to_yaml_value as to_yaml_value
 from meshlab.model import InputError, Link, Machine, Topology, UnknownComponent, Zone
 from meshlab.model.assumptions.gaps import get_gap_value, record_assumed_values
-from meshlab.model.chains.data import find_files_folder
 from meshlab.model.components import Application, Uplink
 from meshlab.model.errors import Problem
 from meshlab.model.hardware.instances import get_instance_size
+from meshlab.model.platform.chain_data import find_files_folder
 from meshlab.model.spec import build
 from meshlab.model.spec.profile_file import read_profiles
 from meshlab.model.spec.schemas.cluster import ApplicationSpec, WorkloadSpec

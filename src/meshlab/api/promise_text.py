@@ -10,8 +10,8 @@ from meshlab.availability.exact.promise import Promise, compute_budget
 from meshlab.availability.exact.services import ServiceAvailability
 from meshlab.model import Topology
 from meshlab.model.chains.load import build_chain_load
-from meshlab.model.chains.service import ChainService
 from meshlab.model.chains.serving import count_serving, is_always_overloaded
+from meshlab.model.platform.chain_service import ChainService
 
 SMALLEST_SHOWN = 1e-5
 

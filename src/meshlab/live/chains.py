@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.chains.service import get_max_head_age_s
 from meshlab.model.errors import LiveError
+from meshlab.model.platform.chain_service import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import KIND_LABELS, ROLE_LABEL
 from meshlab.model.profiles.interface import RpcCall

@@ -17,11 +17,11 @@ from typing import Any
 
 from meshlab.model.chains.fork_readiness import RELEASE_DUE_DAYS, assess_workloads
 from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
-from meshlab.model.chains.service import ChainService
 from meshlab.model.chains.states import get_finality_limit
 from meshlab.model.components import Machine
 from meshlab.model.data_files import read_bundled_csv
 from meshlab.model.distribution import Distribution
+from meshlab.model.platform.chain_service import ChainService
 from meshlab.model.profiles import CHAINS
 from meshlab.model.tables.loading import load_prices
 from meshlab.model.tables.metrics import MIN_FREE_FRACTION, find_metric

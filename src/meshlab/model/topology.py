@@ -8,7 +8,6 @@ from difflib import get_close_matches
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from meshlab.model.chains.data import find_files_folder
 from meshlab.model.components import (
     Application,
     Component,
@@ -36,6 +35,7 @@ from meshlab.model.components import (
 from meshlab.model.components.settings import AcceptedRisk, DemandStep, Monitoring
 from meshlab.model.errors import MeshlabError
 from meshlab.model.inputs import Inputs
+from meshlab.model.platform.chain_data import find_files_folder
 from meshlab.model.platform.platform import Platform
 from meshlab.model.platform.profiles import PlatformProfile
 

@@ -8,7 +8,6 @@ from dataclasses import replace
 
 from meshlab.live.talos.patch import parse_documents
 from meshlab.model import Firewall, FirewallRule, Machine, Topology
-from meshlab.model.chains.service import list_apis
 from meshlab.model.firewall.rules import (
     TALOS_API_PORTS,
     find_firewalls,
@@ -26,6 +25,7 @@ from meshlab.model.firewall.talos import read_allowed_traffic
 from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.network.ranges import is_internet, subtract_networks
 from meshlab.model.network.reachability import API_PORT, find_closed_port, find_pairs, lacks_route
+from meshlab.model.platform.chain_service import list_apis
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan

@@ -21,7 +21,7 @@ from meshlab.emulate.pods.command_validation import (
     require_program,
 )
 from meshlab.emulate.pods.exec_probes import run_exec_probe
-from meshlab.model.chains.service import get_max_head_age_s
+from meshlab.model.platform.chain_service import get_max_head_age_s
 from meshlab.model.spec import reference
 from meshlab.provision.manifests.chains import CHAINS
 from support import needs

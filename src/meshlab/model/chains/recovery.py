@@ -13,13 +13,13 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model.chains.data import get_network
 from meshlab.model.components.workload import Workload
 from meshlab.model.data_files import read_bundled_csv
 from meshlab.model.distribution import Distribution
 from meshlab.model.errors import InputError
 from meshlab.model.inputs import ParameterValues
 from meshlab.model.network.internet import get_internet_routes
+from meshlab.model.platform.chain_data import get_network
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import MAINNET
 from meshlab.model.tables.clients import build_row_selector

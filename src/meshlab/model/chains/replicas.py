@@ -6,29 +6,26 @@ and machine identify it. Its "head" is its latest block.
 
 from __future__ import annotations
 
-import hashlib
-import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Any
 
-from meshlab.model.chains.data import ChainData, describe_data, find_files_folder, get_network
-from meshlab.model.chains.service import get_max_head_age_s
 from meshlab.model.chains.settings import NodeConfiguration, configure_node
 from meshlab.model.components import Disk, Versions, Workload, is_specified
 from meshlab.model.components.settings import Monitoring
 from meshlab.model.constraints import Container
 from meshlab.model.hardware.volume_layout import DATA_VOLUME, place_volumes
+from meshlab.model.platform.chain_data import ChainData, describe_data, find_files_folder, get_network
+from meshlab.model.platform.chain_names import get_pod_name, name_replicas
+from meshlab.model.platform.chain_service import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import CHAIN_NAMESPACE, PRIVATE_NETWORK, ApiPort, ChainDeployment
 from meshlab.model.topology import Topology
 
 NAMESPACE = CHAIN_NAMESPACE
-MAX_NAME_LENGTH = 52
-"""A StatefulSet with a longer name cannot create pods, because their revision label would exceed 63 characters."""
 _MIB = 2**20
 _DEFAULT_CORES = 0.1
 _DEFAULT_MEMORY_MIB = 256
@@ -165,11 +162,6 @@ class ChainReplica:
         return f"{volume.name}-{self.pod}"
 
 
-def get_pod_name(replica: str) -> str:
-    """Return the name of the only pod of a replica's StatefulSet."""
-    return f"{replica}-0"
-
-
 def as_designed(workload: Workload) -> Workload:
     """Return a chain as meshlab deploys it, even if it was imported with other pods."""
     return replace(workload, object="")
@@ -269,40 +261,3 @@ def resize_pod(workload: Workload, resource: str, amount: float) -> Workload:
 def get_grace_s(workload: Workload) -> int:
     """Return the termination grace period of a chain's pods."""
     return int(workload.grace_period) or CHAINS[workload.role].deployment.grace_s
-
-
-def name_replicas(
-    workload: Workload, deployed: Mapping[str, str] | None = None, taken: Collection[str] = ()
-) -> dict[str, str]:
-    """Return the name of each replica by machine.
-
-    Parameters
-    ----------
-    deployed
-        The names of the replicas that exist, by machine. They are kept, whatever the spec says.
-    taken
-        The names of all replicas that exist, of any chain. A new replica gets none of them.
-    """
-    deployed = deployed or {}
-    stated = dict(workload.replica_names)
-    machines = list(dict.fromkeys(workload.machines))
-    if not stated:
-        numbered = {machine: f"{workload.name}-{number}" for number, machine in enumerate(machines)}
-        stated = numbered if len(machines) > 1 else dict.fromkeys(machines, workload.name)
-    used = {*taken, *deployed.values()}
-    names = {}
-    for machine in machines:
-        name = deployed.get(machine) or stated.get(machine)
-        if name is None or (machine not in deployed and name in used):
-            name = _name_after_machine(workload, machine, {*used, *stated.values()})
-        names[machine] = name
-        used.add(name)
-    return names
-
-
-def _name_after_machine(workload: Workload, machine: str, used: Collection[str]) -> str:
-    name = f"{workload.name}-{machine}"
-    if name not in used and len(name) <= MAX_NAME_LENGTH and re.fullmatch(r"[a-z0-9-]+", name):
-        return name
-    digest = hashlib.sha256(name.encode()).hexdigest()[:6]
-    return f"{re.sub(r'[^a-z0-9]+', '-', name.lower())[: MAX_NAME_LENGTH - 7].strip('-')}-{digest}"

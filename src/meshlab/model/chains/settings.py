@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from meshlab.model.chains.data import read_settings
 from meshlab.model.components.workload import Workload
 from meshlab.model.errors import MeshlabError
 from meshlab.model.messages.sanitize import join_names
 from meshlab.model.messages.suggestions import suggest_names
+from meshlab.model.platform.chain_data import read_settings
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import (
     FILES_PATH,

@@ -24,7 +24,7 @@ from itertools import groupby, pairwise
 from statistics import median_low
 from typing import Any, NamedTuple
 
-from meshlab.model.chains.service import get_max_head_age_s
+from meshlab.model.platform.chain_service import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
 
 MIN_LIMIT_S = 60.0

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-from meshlab.model.chains.service import ChainService, group_workloads
 from meshlab.model.components import Machine, Workload
 from meshlab.model.constraints import DisruptionBudget, Volume
+from meshlab.model.platform.chain_service import ChainService, group_workloads
 from meshlab.model.platform.profiles import UNKNOWN_STATEFUL, PlatformProfile, ProfileRegistry
 
 WORKERS = "workers"

@@ -7,9 +7,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from meshlab.model import InputError, Topology, Workload
-from meshlab.model.chains.replicas import name_replicas
 from meshlab.model.parsing import read_text
 from meshlab.model.parsing.yaml_text import parse_yaml_documents
+from meshlab.model.platform.chain_names import name_replicas
 from meshlab.provision.systems.chains.running import DeployedChains, parse_chains
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from meshlab.model import Machine, State
-from meshlab.model.chains.replicas import name_replicas
+from meshlab.model.platform.chain_names import name_replicas
 from meshlab.provision.manifests import vault
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import PlanBuilder

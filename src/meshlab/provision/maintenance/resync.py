@@ -8,8 +8,8 @@ from meshlab.live.target import Target
 from meshlab.model import InputError, Topology, Workload
 from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.chains.service import EXTERNAL_SUFFIX
 from meshlab.model.messages.sanitize import join_truncated
+from meshlab.model.platform.chain_service import EXTERNAL_SUFFIX
 from meshlab.model.units import humanize_duration
 from meshlab.provision.manifests.endpoints import build_external_service
 from meshlab.provision.observed_state import ObservedState

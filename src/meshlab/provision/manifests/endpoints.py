@@ -10,8 +10,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
-from meshlab.model.chains.service import EXTERNAL_SUFFIX, ChainService, get_node_port, list_apis, list_sources
 from meshlab.model.components.workload import Exposure
+from meshlab.model.platform.chain_service import (
+    EXTERNAL_SUFFIX,
+    ChainService,
+    get_node_port,
+    list_apis,
+    list_sources,
+)
 from meshlab.model.profiles.deployment import ApiPort
 from meshlab.provision.manifests.chains import build_labels, build_service
 from meshlab.provision.manifests.vault import Manifest

@@ -12,8 +12,8 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from meshlab.model.chains import replicas as chain_replicas
-from meshlab.model.chains.service import list_sources
 from meshlab.model.components.settings import Monitoring
+from meshlab.model.platform.chain_service import list_sources
 from meshlab.provision.manifests import chains, endpoints, vault
 from meshlab.provision.manifests.vault import Manifest
 

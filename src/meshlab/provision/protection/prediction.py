@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 
 from meshlab.model import Topology, Workload
 from meshlab.model.chains.recovery import estimate_recovery
-from meshlab.model.chains.service import ChainService
 from meshlab.model.components import Orchestrator
+from meshlab.model.platform.chain_service import ChainService
 from meshlab.model.platform.platform import ServingGroup
 from meshlab.model.units import humanize_duration
 from meshlab.parameters import Parameters

@@ -10,8 +10,8 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from meshlab.model import Topology, Workload
-from meshlab.model.chains.data import ChainData
 from meshlab.model.chains.replicas import NAMESPACE, as_designed
+from meshlab.model.platform.chain_data import ChainData
 from meshlab.model.snapshot import Snapshot
 from meshlab.provision.systems.chains.head_watch import FreshBlocks
 from meshlab.provision.systems.chains.running import DeployedReplica, parse_snapshot

@@ -30,8 +30,8 @@ from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import union_tracks
 
 if TYPE_CHECKING:
-    from meshlab.model.chains.service import ChainService
     from meshlab.model.components import Workload
+    from meshlab.model.platform.chain_service import ChainService
     from meshlab.model.topology import Topology
     from meshlab.parameters import Parameters
     from meshlab.simulate.streams import RandomStreams

@@ -39,7 +39,7 @@ from meshlab.incident.collect.observe.segments import (
     merge_short_segments,
 )
 from meshlab.model import Interval, RaftGroup, Series, State, Timeline, Topology
-from meshlab.model.chains.service import ChainService
+from meshlab.model.platform.chain_service import ChainService
 
 V = TypeVar("V")
 UNRESPONSIVE_SYMPTOM_S = 20.0

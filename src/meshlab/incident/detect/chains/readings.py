@@ -29,8 +29,8 @@ from meshlab.incident.store.store import (
 )
 from meshlab.incident.store.templates import LogTemplate
 from meshlab.model.chains.replicas import NAMESPACE, list_replicas
-from meshlab.model.chains.service import ChainService, get_max_head_age_s
 from meshlab.model.chains.states import MIN_LIMIT_S, Reading
+from meshlab.model.platform.chain_service import ChainService, get_max_head_age_s
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import MAINNET
 from meshlab.model.snapshot import Record

@@ -15,8 +15,8 @@ from meshlab.incident.detect.chains.readings import YOUNG_CHAIN_HEIGHT, ReplicaR
 from meshlab.incident.detect.chains.sync_health import correct_states, list_report_bounds
 from meshlab.incident.store.rows import UNBOUNDED_WINDOW
 from meshlab.model.chains import states as replica_states
-from meshlab.model.chains.service import get_max_head_age_s
 from meshlab.model.chains.states import MIN_LIMIT_S, Reading, ReplicaState, StateInterval
+from meshlab.model.platform.chain_service import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import MAINNET
 

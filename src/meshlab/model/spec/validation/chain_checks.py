@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from meshlab.model.chains.data import find_files_folder
-from meshlab.model.chains.replicas import MAX_NAME_LENGTH, get_pod_name, name_replicas
-from meshlab.model.chains.service import EXTERNAL_SUFFIX, ChainService, group_workloads
 from meshlab.model.components import Workload
+from meshlab.model.platform.chain_data import find_files_folder
+from meshlab.model.platform.chain_names import MAX_NAME_LENGTH, get_pod_name, name_replicas
+from meshlab.model.platform.chain_service import EXTERNAL_SUFFIX, ChainService, group_workloads
 from meshlab.model.spec.schemas.cluster import Spec
 from meshlab.model.spec.validation.violation import SpecViolation
 from meshlab.model.topology import Topology

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.model.chains.service import ChainService, build_service
+from meshlab.model.platform.chain_service import ChainService, build_service
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration

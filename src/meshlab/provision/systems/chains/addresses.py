@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live.chains import get_chain_role
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.chains.service import EXTERNAL_SUFFIX, list_apis
 from meshlab.model.parsing.coercion import dig
+from meshlab.model.platform.chain_service import EXTERNAL_SUFFIX, list_apis
 from meshlab.provision.manifests.endpoints import SOURCES_ANNOTATION
 from meshlab.provision.systems.permissions import allow_kubernetes
 

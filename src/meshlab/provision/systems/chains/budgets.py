@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from meshlab.model import Workload
-from meshlab.model.chains.data import find_files_folder
 from meshlab.model.chains.replicas import NAMESPACE, as_designed
-from meshlab.model.chains.service import ChainService, group_workloads
+from meshlab.model.platform.chain_data import find_files_folder
+from meshlab.model.platform.chain_service import ChainService, group_workloads
 from meshlab.model.profiles.deployment import WORKLOAD_LABEL
 from meshlab.provision.manifests import endpoints
 from meshlab.provision.manifests.chains import build_labels

@@ -11,9 +11,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from meshlab.model.chains.replicas import NAMESPACE, get_pod_name
+from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.messages.sanitize import join_names
 from meshlab.model.parsing.coercion import dig
+from meshlab.model.platform.chain_names import get_pod_name
 from meshlab.model.units import parse_kubernetes_quantity
 from meshlab.provision.plan.data_loss import format_consent
 from meshlab.provision.plan.field_diff import FieldDiff

@@ -15,9 +15,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from itertools import count
 
-from meshlab.model.chains.data import ChainData, find_files_folder
 from meshlab.model.chains.replicas import as_designed
-from meshlab.model.chains.service import ChainService, group_workloads
+from meshlab.model.platform.chain_data import ChainData, find_files_folder
+from meshlab.model.platform.chain_service import ChainService, group_workloads
 from meshlab.model.profiles.deployment import SERVICE_LABEL, WORKLOAD_LABEL
 from meshlab.provision.manifests.chains import NETWORK_LABEL
 from meshlab.provision.manifests.endpoints import ServiceSelection

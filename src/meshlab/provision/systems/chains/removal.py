@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from meshlab.model.chains.data import ChainData
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.chains.service import ChainService, build_service
 from meshlab.model.parsing.coercion import dig
+from meshlab.model.platform.chain_data import ChainData
+from meshlab.model.platform.chain_service import ChainService, build_service
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.manifests import chain_files
 from meshlab.provision.plan.builder import PlanBuilder

@@ -7,8 +7,9 @@ from typing import Any
 
 from meshlab.model import State
 from meshlab.model.chains.recovery import SyncTime
-from meshlab.model.chains.replicas import NAMESPACE, get_pod_name
-from meshlab.model.chains.service import ChainService
+from meshlab.model.chains.replicas import NAMESPACE
+from meshlab.model.platform.chain_names import get_pod_name
+from meshlab.model.platform.chain_service import ChainService
 from meshlab.model.profiles import CHAINS
 from meshlab.parameters import Parameters
 from meshlab.provision.manifests import chains, probe

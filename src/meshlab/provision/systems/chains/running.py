@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live.chains import get_chain_role, get_pinned_machine
 from meshlab.model import Workload
-from meshlab.model.chains.data import ChainData, detect_mode
-from meshlab.model.chains.replicas import NAMESPACE, get_pod_name, name_replicas
+from meshlab.model.chains.replicas import NAMESPACE
 from meshlab.model.hardware.volume_layout import DATA_VOLUME
 from meshlab.model.parsing.coercion import dig
+from meshlab.model.platform.chain_data import ChainData, detect_mode
+from meshlab.model.platform.chain_names import get_pod_name, name_replicas
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import MAINNET, ROLE_LABEL, WORKLOAD_LABEL
 from meshlab.model.snapshot import Snapshot

@@ -8,8 +8,8 @@ from typing import Any
 
 from meshlab.model.chains.recovery import estimate_recovery
 from meshlab.model.chains.replicas import NAMESPACE
-from meshlab.model.chains.service import EXTERNAL_SUFFIX, ChainService, list_sources
 from meshlab.model.messages.sanitize import join_names
+from meshlab.model.platform.chain_service import EXTERNAL_SUFFIX, ChainService, list_sources
 from meshlab.model.units import humanize_duration
 from meshlab.provision.manifests import endpoints, policies
 from meshlab.provision.manifests.vault import Manifest

@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from meshlab.model import Workload
 from meshlab.model.chains import files as chain_files
 from meshlab.model.chains.replicas import NAMESPACE, ChainReplica
-from meshlab.model.chains.service import EXTERNAL_SUFFIX
 from meshlab.model.chains.settings import UnsupportedChainSettings
 from meshlab.model.hardware.volume_layout import DATA_VOLUME
 from meshlab.model.messages.sanitize import join_names
+from meshlab.model.platform.chain_service import EXTERNAL_SUFFIX
 from meshlab.model.profiles import CHAINS
 from meshlab.provision.manifests import chains
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder

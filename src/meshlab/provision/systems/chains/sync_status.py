@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from meshlab.live.chains import ChainHead, read_head
 from meshlab.live.initial_data import ArchiveDownload
-from meshlab.model.chains.service import get_max_head_age_s
 from meshlab.model.chains.states import Reading, ReplicaState, derive_states
+from meshlab.model.platform.chain_service import get_max_head_age_s
 from meshlab.model.profiles import CHAINS
 from meshlab.model.units import humanize_duration
 

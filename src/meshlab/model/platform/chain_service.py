@@ -18,10 +18,10 @@ from functools import cache
 from ipaddress import ip_network
 from pathlib import Path
 
-from meshlab.model.chains.data import ChainData, describe_data
 from meshlab.model.components.workload import Exposure, Workload
 from meshlab.model.constraints import DisruptionBudget
 from meshlab.model.data_files import read_bundled_csv
+from meshlab.model.platform.chain_data import ChainData, describe_data
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import MAINNET, ApiPort
 

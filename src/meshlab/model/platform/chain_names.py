@@ -1,0 +1,54 @@
+"""The names of a chain's replicas and of their pods."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Collection, Mapping
+
+from meshlab.model.components.workload import Workload
+
+MAX_NAME_LENGTH = 52
+"""A StatefulSet with a longer name cannot create pods, because their revision label would exceed 63 characters."""
+
+
+def get_pod_name(replica: str) -> str:
+    """Return the name of the only pod of a replica's StatefulSet."""
+    return f"{replica}-0"
+
+
+def name_replicas(
+    workload: Workload, deployed: Mapping[str, str] | None = None, taken: Collection[str] = ()
+) -> dict[str, str]:
+    """Return the name of each replica by machine.
+
+    Parameters
+    ----------
+    deployed
+        The names of the replicas that exist, by machine. They are kept, whatever the spec says.
+    taken
+        The names of all replicas that exist, of any chain. A new replica gets none of them.
+    """
+    deployed = deployed or {}
+    stated = dict(workload.replica_names)
+    machines = list(dict.fromkeys(workload.machines))
+    if not stated:
+        numbered = {machine: f"{workload.name}-{number}" for number, machine in enumerate(machines)}
+        stated = numbered if len(machines) > 1 else dict.fromkeys(machines, workload.name)
+    used = {*taken, *deployed.values()}
+    names = {}
+    for machine in machines:
+        name = deployed.get(machine) or stated.get(machine)
+        if name is None or (machine not in deployed and name in used):
+            name = _name_after_machine(workload, machine, {*used, *stated.values()})
+        names[machine] = name
+        used.add(name)
+    return names
+
+
+def _name_after_machine(workload: Workload, machine: str, used: Collection[str]) -> str:
+    name = f"{workload.name}-{machine}"
+    if name not in used and len(name) <= MAX_NAME_LENGTH and re.fullmatch(r"[a-z0-9-]+", name):
+        return name
+    digest = hashlib.sha256(name.encode()).hexdigest()[:6]
+    return f"{re.sub(r'[^a-z0-9]+', '-', name.lower())[: MAX_NAME_LENGTH - 7].strip('-')}-{digest}"
