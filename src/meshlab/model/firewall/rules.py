@@ -6,7 +6,6 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from ipaddress import ip_network
 
-from meshlab.model.chains import service
 from meshlab.model.chains.replicas import list_replicas
 from meshlab.model.chains.settings import UnsupportedChainSettings
 from meshlab.model.components import Firewall, FirewallRule, Machine, Site, Workload, Zone
@@ -15,6 +14,7 @@ from meshlab.model.dependencies.firewalls import opens_port
 from meshlab.model.errors import InputError
 from meshlab.model.network.ranges import ANYWHERE, select_internet, subtract_networks
 from meshlab.model.network.reachability import API_PORT
+from meshlab.model.platform import chain_service
 from meshlab.model.profiles import CHAINS
 from meshlab.model.profiles.deployment import ApiPort
 from meshlab.model.topology import Topology
@@ -106,10 +106,10 @@ def list_exposure_rules(topology: Topology, workloads: Iterable[Workload]) -> li
         apis = _list_served_apis(topology, workload)
         ports = []
         if exposure.type == "NodePort":
-            ports += [service.get_node_port(workload.role, exposure, api) for api in apis]
+            ports += [chain_service.get_node_port(workload.role, exposure, api) for api in apis]
         if exposure.type == "LoadBalancer" or uses_host_network(workload):
             ports += [api.port for api in apis]
-        sources = service.list_sources(exposure)
+        sources = chain_service.list_sources(exposure)
         rules += [FirewallRule("tcp", (port, port), sources, f"{workload.name} APIs") for port in ports]
     return rules
 
@@ -118,7 +118,7 @@ def list_api_ports(topology: Topology, workload: Workload) -> list[int]:
     """Return the TCP ports at which a chain's APIs answer on the addresses of its machines."""
     if workload.machines and workload.expose and workload.expose.type == "NodePort":
         return [rule.ports[0] for rule in list_exposure_rules(topology, [workload])]
-    return [api.port for api in service.list_apis(workload.role)] if uses_host_network(workload) else []
+    return [api.port for api in chain_service.list_apis(workload.role)] if uses_host_network(workload) else []
 
 
 def _list_served_apis(topology: Topology, workload: Workload) -> Sequence[ApiPort]:
@@ -128,7 +128,7 @@ def _list_served_apis(topology: Topology, workload: Workload) -> Sequence[ApiPor
         UnsupportedChainSettings,
         InputError,
     ):  # A plan refuses these settings. A review assumes every API.
-        return service.list_apis(workload.role)
+        return chain_service.list_apis(workload.role)
 
 
 def uses_host_network(workload: Workload) -> bool:
@@ -138,7 +138,7 @@ def uses_host_network(workload: Workload) -> bool:
 def list_host_api_ports(topology: Topology, machine: Machine) -> list[int]:
     """Return the API ports on which chain clients listen at a machine's own address."""
     workloads = filter(uses_host_network, list_chain_nodes(topology, machine))
-    return [api.port for workload in workloads for api in service.list_apis(workload.role)]
+    return [api.port for workload in workloads for api in chain_service.list_apis(workload.role)]
 
 
 def list_source_limits(topology: Topology, machine: Machine) -> list[FirewallRule]:
