@@ -65,9 +65,9 @@ def measure_batch(design: Topology, usage: Usage, progress: Progress | None = No
     notes = (*usage.notes, *unused_series_notes, *rate_notes)
     if not measurements and SAMPLE_USAGE_NOTE in notes:  # the starter's applications were replaced
         notes = (f"{SAMPLE_USAGE_FILE} matches nothing in the spec and is not used; supply your own usage",)
-    measurements = [item for item in measurements if not _is_replaced_sample(design, item)]
+    measurements = tuple(item for item in measurements if not _is_replaced_sample(design, item))
     tables = (("growth", rates),) if rates else ()
-    return UsageBatch(usage, design, Inputs(tables, tuple(measurements), notes))
+    return UsageBatch(usage, design, Inputs(tables, measurements, notes))
 
 
 def _is_replaced_sample(design: Topology, measurement: Measurement) -> bool:
