@@ -280,7 +280,10 @@ class Target:
         directory = Path(state_dir) if state_dir else state_root() / "embedded"
         path = directory / "target.json"
         if not path.exists():
-            raise NoTarget(f"no embedded cluster is up in {directory}: start one with `meshlab emulate up`")
+            raise NoTarget(
+                f"no embedded cluster is up in {directory}: start one with `meshlab emulate up`. This needs a running"
+                " cluster; select a real one with --target"
+            )
         return cls.load(path)
 
     @classmethod

@@ -10,11 +10,13 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import date
+from itertools import product
 
 from meshlab.availability import availability, tolerance
 from meshlab.model import Topology
 from meshlab.model.components import LoadBalancer
-from meshlab.model.messages.sanitize import format_count
+from meshlab.model.messages.sanitize import format_count, join_names, join_truncated
+from meshlab.model.platform.chain_service import ChainService
 from meshlab.planning.capacity import fits
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.dated_demand import without_planned
@@ -86,13 +88,16 @@ def compare_results(
         return Answer(question, previous, describe(after), tuple(dict.fromkeys(problems)))
 
     compared = list_compared_services(before, after)
+    old_names = [_find_old_name(name, before, after) for name in compared] if before else []
     return (
         answer("review", _describe_review, _check_review(before, after)),
         answer("quorum", _describe_quorum, _check_quorum(before, after)),
         answer("N+1", lambda results: _describe_headroom(results.headroom), _check_n_plus_one(before, after)),
         answer("capacity", _describe_capacity, _check_capacity(before, after)),
         answer(
-            "downtime", lambda results: _describe_downtime(results, compared), _check_downtime(before, after)
+            "downtime",
+            lambda results: _describe_downtime(results, old_names if results is before else compared),
+            _check_downtime(before, after),
         ),
         answer("cost", _describe_cost, _check_budget(after, budget)),
     )
@@ -255,14 +260,37 @@ def list_slower_links(before: DesignResults, after: DesignResults) -> list[str]:
 def list_compared_services(before: DesignResults | None, after: DesignResults) -> list[str]:
     """Return the services whose downtime is summed: the workloads of both designs, or else their internal services."""
     names = [name for name in list_summed_services(after.topology) if name in after.services]
-    shared = [old for name in names if (old := _find_old_name(name, before, after))] if before else names
+    shared = [name for name in names if _find_old_name(name, before, after)] if before else names
     return [name for name in shared if name in after.workloads] or shared
 
 
 def _find_old_name(name: str, before: DesignResults, after: DesignResults) -> str:
-    """Return a name under which both designs have a service, even if a chain has a new main workload; or ""."""
+    """Return the base's name for a service; empty if it is new. A chain's Service outlasts its workloads."""
     members = after.topology.platform.list_service_members(name)
-    return next((member for member in members if member in before.services), "")
+    predecessors = [old.main.name for old, new in _pair_chains(before, after) if name in new.workload_names]
+    return next((old for old in (name, *members, *predecessors) if old in before.services), "")
+
+
+def _pair_chains(before: DesignResults, after: DesignResults) -> list[tuple[ChainService, ChainService]]:
+    """Return the Services that both designs have, with the same address and data."""
+    pairs = product(before.topology.platform.chain_services, after.topology.platform.chain_services)
+    return [(old, new) for old, new in pairs if (old.name, old.data) == (new.name, new.data)]
+
+
+def describe_service_changes(before: DesignResults, after: DesignResults) -> Iterator[str]:
+    """Say which Services get other workloads, and which services are removed or new."""
+    lasting: set[str] = set()
+    for old, new in _pair_chains(before, after):
+        lasting.update(old.workload_names, new.workload_names)
+        if old.workload_names != new.workload_names:
+            yield (
+                f"Service {new.name} sends its requests to {join_names(new.workload_names)}, previously to"
+                f" {join_names(old.workload_names)}."
+            )
+    if removed := [name for name in before.services if name not in after.services and name not in lasting]:
+        yield f"Removed services: {join_truncated(removed, 4)}."
+    if added := [name for name in after.services if not _find_old_name(name, before, after)]:
+        yield f"New services, whose downtime cannot fail the check: {join_truncated(added, 4)}."
 
 
 def _describe_downtime(results: DesignResults, names: Sequence[str]) -> str:
@@ -277,7 +305,7 @@ def _find_increases(before: DesignResults, after: DesignResults) -> dict[str, fl
     """Return the additional minutes of each service whose downtime grows beyond the tolerance, longest first."""
     increases = {}
     for name, service in sorted(after.services.items(), key=lambda item: -item[1].unavailability):
-        old = before.services.get(name)
+        old = before.services.get(_find_old_name(name, before, after))
         if old is None or old.unknown:
             continue
         increase = service.downtime_minutes_per_year - old.downtime_minutes_per_year
@@ -293,7 +321,8 @@ def list_outweighed(before: DesignResults, after: DesignResults) -> list[str]:
     """
     compared = list_compared_services(before, after)
     workloads = [name for name in compared if name in after.workloads and not after.services[name].unknown]
-    gain = before.sum_downtime(workloads) - after.sum_downtime(workloads)
+    old_names = [_find_old_name(name, before, after) for name in workloads]
+    gain = before.sum_downtime(old_names) - after.sum_downtime(workloads)
     old_sites, new_sites = ({m.site for m in results.topology.machines} for results in (before, after))
     meshes = [service.name for service in after.topology.services if service.role == "mesh"]
     return [
@@ -304,7 +333,8 @@ def list_outweighed(before: DesignResults, after: DesignResults) -> list[str]:
 
 
 def describe_increase(name: str, before: DesignResults, after: DesignResults) -> str:
-    return f"{name} is down {after.sum_downtime([name]):,.0f} min/year, previously {before.sum_downtime([name]):,.0f}"
+    old_minutes = before.sum_downtime([_find_old_name(name, before, after)])
+    return f"{name} is down {after.sum_downtime([name]):,.0f} min/year, previously {old_minutes:,.0f}"
 
 
 def _check_downtime(before: DesignResults | None, after: DesignResults) -> Iterator[str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from datetime import date
@@ -26,6 +25,7 @@ from meshlab.planning.regressions import (
     DesignResults,
     compare_results,
     describe_increase,
+    describe_service_changes,
     list_compared_services,
     list_outweighed,
     list_slower_links,
@@ -34,7 +34,6 @@ from meshlab.planning.report.formatting import span
 from meshlab.provision.transition.draft import Transition
 from meshlab.provision.transition.patched_nodes import with_patched_nodes
 from meshlab.provision.transition.preview import preview_transition
-from meshlab.reporting.markdown import escape_around_code
 from meshlab.review.blockers import describe_blockers
 from meshlab.review.table import DATA_LOSS_RISK
 from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
@@ -126,10 +125,7 @@ class DesignCheck(Result):
             accepted = {risk.rule for risk in before.topology.accepted_risks}
             if rules := [risk.rule for risk in after.topology.accepted_risks if risk.rule not in accepted]:
                 yield f"Newly accepted risks: {join_truncated(rules, 4)}."
-            if removed := [name for name in before.services if name not in after.services]:
-                yield f"Removed services: {join_truncated(removed, 4)}."
-            if added := [name for name in after.services if name not in before.services]:
-                yield f"New services, whose downtime cannot fail the check: {join_truncated(added, 4)}."
+            yield from describe_service_changes(before, after)
             if slower := list_slower_links(before, after):
                 yield f"Slower links, whose need between machines is unknown: {join_truncated(slower, 4)}."
             for name in list_outweighed(before, after):
@@ -237,7 +233,7 @@ def _answer_plan(transition: Transition, base: Topology | None, topology: Topolo
     new_risks = set(topology.accepted_risks).difference(base.accepted_risks if base else ())
     if transition.last_copies and all(risk.rule != DATA_LOSS_RISK for risk in new_risks):
         problems.append(
-            f"the change removes {join_names(transition.last_copies)}, with the last copy of the data. If that is"
+            f"the change removes the last copy of the data of {join_names(transition.last_copies)}. If that is"
             f" intended, add `{{rule: {DATA_LOSS_RISK}, reason: ...}}` to `accepted-risks`"
         )
     counts = {
@@ -271,11 +267,11 @@ def _first_sentence(text: str) -> str:
 
 
 def _limit_words(text: str) -> str:
+    """Shorten a long note. Rather than cut a command, end with the sentence before it."""
     words = text.split()
-    return text if len(words) <= _MAX_LINE_WORDS else " ".join(words[:_MAX_LINE_WORDS]) + "…"
-
-
-def _escape(text: str) -> str:
-    # The word joiner keeps GitHub from notifying a user whose name follows an @. Inside a word, as in the
-    # option `--resync tron@worker-3`, an @ notifies nobody.
-    return re.sub("(?<![A-Za-z0-9])@", "@\N{WORD JOINER}", escape_around_code(text))
+    if len(words) <= _MAX_LINE_WORDS:
+        return text
+    kept = " ".join(words[:_MAX_LINE_WORDS])
+    if kept.count("`") % 2 and ". " in kept:
+        return kept.rpartition(". ")[0] + "."
+    return kept + "…"

@@ -226,6 +226,11 @@ def test_a_derived_name_that_collides_or_is_invalid_is_an_error_in_the_spec(arch
     assert f"name: {name}" in path.read_text().splitlines()[problem.line - 1]
 
 
+def test_check_compares_the_downtime_of_a_service_whose_workload_is_replaced(base):
+    replaced = add(base, "geth").remove("ethereum")
+    assert not replaced.check(against=base).to_frame().loc["downtime", "passed"]
+
+
 def test_two_steps_never_share_an_id(base):
     with pytest.raises(BadPlan, match="chains/head-ethereum-0"):
         plan_chains(add(base, "head-ethereum-0").update("ethereum", cores=7).topology, deploy(base.topology))
