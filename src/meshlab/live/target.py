@@ -281,8 +281,8 @@ class Target:
         path = directory / "target.json"
         if not path.exists():
             raise NoTarget(
-                f"no embedded cluster is up in {directory}: start one with `meshlab emulate up`. This needs a running"
-                " cluster; select a real one with --target"
+                f"no embedded cluster is up in {directory}: start one with `meshlab emulate up`. Or select a real"
+                " cluster with --target"
             )
         return cls.load(path)
 

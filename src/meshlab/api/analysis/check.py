@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from datetime import date
@@ -275,3 +276,9 @@ def _limit_words(text: str) -> str:
     if kept.count("`") % 2 and ". " in kept:
         return kept.rpartition(". ")[0] + "."
     return kept + "…"
+
+
+def _escape(text: str) -> str:
+    # The word joiner keeps GitHub from notifying a user whose name follows an @. Inside a word, as in the
+    # option `--resync tron@worker-3`, an @ notifies nobody.
+    return re.sub("(?<![A-Za-z0-9])@", "@\N{WORD JOINER}", escape_around_code(text))
