@@ -43,8 +43,8 @@ MAX_REREADS = 3
 """How often in a row a server that ignores ``Range`` may fail before it reaches new bytes."""
 REJECTED_STATUS = 3
 CHUNK = 2**20
-MAX_PADDING = 8 * 2**20
-"""tar pads its last record, which has 10 KiB by default. More zeros are the unwritten part of a preallocated file."""
+RECORD_SIZES = [factor * tarfile.BLOCKSIZE for factor in (*range(1, 129), 256, 512, 1024, 2048)]
+"""tar pads its last record, of 20 blocks by default. More zeros are the unwritten part of a preallocated file."""
 DECOMPRESSORS = {
     rb"\x1f\x8b": "gzip",
     rb"\x28\xb5\x2f\xfd": "compression.zstd",
@@ -270,16 +270,20 @@ class StrictHeader(tarfile.TarInfo):
 
 def require_only_padding(archive: tarfile.TarFile) -> None:
     """Read what follows the end marker. A second archive is refused, because a zeroed part of one looks the same."""
-    padding = 0
-    while data := archive.fileobj.read(CHUNK):
+    padding = -tarfile.BLOCKSIZE  # `tarfile` has read only the first of the marker's two blocks.
+    while padding < max(RECORD_SIZES) and (data := archive.fileobj.read(CHUNK)):
         if any(data):
             raise Rejected(
                 "the archive has data after its end marker, so it is damaged or consists of several tar files;"
                 " pack the data as one"
             )
         padding += len(data)
-        if padding > MAX_PADDING:
-            raise Rejected(f"the archive is incomplete: more than {MAX_PADDING} zeros follow its last file")
+    size = archive.fileobj.tell()
+    if not any(padding < record and size % record == 0 for record in RECORD_SIZES):
+        raise Rejected(
+            f"the archive is incomplete: the zeros after byte {archive.offset} are not the padding of a tar record;"
+            " pack the data again with tar's default blocking factor"
+        )
 
 
 def resolve_member(staging: Path, name: str) -> Path:

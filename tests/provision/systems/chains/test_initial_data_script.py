@@ -174,7 +174,18 @@ PARTIAL = {
     "damaged header": FIRST_MEMBER + b"?" * 512 + bytes(1024),
     "zeroed header": FIRST_MEMBER + bytes(512) + PLAIN[SECOND_HEADER + 512 :],
     "preallocated": PLAIN[:9999] + bytes(10**7),
+    "zeros for 2 MiB": PLAIN[:9999].ljust(250 * 10240, b"\0"),
+    "zeros for several records": PLAIN[:9999].ljust(47 * 10240, b"\0"),
+    "zeros that end inside a block": FIRST_MEMBER + bytes(2000),
+    "zero-filled and then compressed": gzip.compress(PLAIN[:9999].ljust(2**21, b"\0")),
 }
+
+
+@pytest.mark.parametrize("blocking_factor", [1, 20, 126, 2048])
+def test_the_padding_of_a_record_is_accepted(pod, server, blocking_factor):
+    content = FIRST_MEMBER + bytes(1024)
+    server.content = content + bytes(-len(content) % (512 * blocking_factor))
+    assert pod.run(server.url, format_checksum(server.content)) == 0
 
 
 @pytest.mark.parametrize("case", PARTIAL)
