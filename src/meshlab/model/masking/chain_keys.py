@@ -61,6 +61,17 @@ _SIGNATURE_LABEL_PATTERN = re.compile(
     rb"(?i:(?<![a-z])(?:sigs?|tx|txn|txid|confirm|result)|signatures?|transaction(?: ?id)?|hash)"
     rb"(?:\W{1,20}Some)?\W{1,20}$"
 )
+_SIGNATURE_LIST_PATTERN = re.compile(
+    rb"(?i:(?<![a-z])(?:sig|tx|txn|txid)|signature|transaction)(?i:s?)[\\\"' :=(]*(?:Some\()?\Z"
+)
+_REVERSED_LIST_PATTERN = re.compile(
+    rb"(?>%(gap)b,%(gap)b%(item)b| %(item)b)*+%(gap)b\["
+    rb"|(?>[\"']? - *\n\r?(?:[\"']?%(item)b)?)++"
+    % {b"gap": rb"(?>[nrt]\\|[\s\\\"'])*+", b"item": rb"[1-9A-HJ-NP-Za-km-z]{86,88}+"}
+)
+"""The start of a list in brackets or in YAML, read backwards from one of its base58 items."""
+_MAX_LIST_BYTES = 1 << 15
+"""Enough for the 256 signatures that ``getSignatureStatuses`` accepts."""
 
 
 def _get_name(match: Match) -> bytes:
@@ -145,9 +156,22 @@ def _is_key_array(match: Match) -> bool:
     return _get_preceding_byte(match) == b"[" and bool(_find_key_bytes(match))
 
 
+def _is_in_signature_list(match: Match) -> bool:
+    start = match.start("secret")
+    items = _REVERSED_LIST_PATTERN.match(match.string[max(0, start - _MAX_LIST_BYTES) : start][::-1])
+    if items is None:
+        return False
+    list_start = start - items.end()
+    return _SIGNATURE_LIST_PATTERN.search(match.string, max(0, list_start - 40), list_start) is not None
+
+
 def _is_base58_key(match: Match) -> bool:
     """A transaction's signature has the same form as a key pair, so only a label distinguishes them."""
-    return not match["secret"].islower() and not _SIGNATURE_LABEL_PATTERN.search(get_line_prefix(match)[-40:])
+    return not (
+        match["secret"].islower()
+        or _SIGNATURE_LABEL_PATTERN.search(get_line_prefix(match)[-40:])
+        or _is_in_signature_list(match)
+    )
 
 
 CHAIN_KEY_PATTERNS = (

@@ -43,6 +43,11 @@ _FLAGS_WITH_VALUE = frozenset(
     b"address ca-cert field format i increment key-shares key-threshold method mode mount namespace nonce path"
     b" pgp-key pgp-keys target".split()
 )
+_STDIN_COMMAND = (
+    rb"(?:vault|bao) (?:login|unwrap|operator (?:unseal|rekey|generate-root)"
+    rb"|(?:write|kv p(?:ut|atch))[^\n|;&]{1,200}?=(?:-|@/dev/stdin)(?![\w-]))"
+)
+"""A command that reads a key share, a token or the value of a field from standard input."""
 
 
 def _is_share(match: Match) -> bool:
@@ -189,6 +194,24 @@ VAULT_PATTERNS = (
             rb"|token[\"', ]{1,5}(?:lookup|renew|revoke|create)|kv[\"', ]{1,5}(?:put|patch))" + ARGUMENTS
         ),
         narrow=_find_command_secrets,
+    ),
+    SecretPattern(
+        "secret",  # piped to the CLI, possibly through other programs
+        (b"echo ", b"printf "),
+        rb".*(?:\||\\\r?$)",
+        re.compile(
+            rb"\w+ ++(?>-[ne]{1,2} |[\\\"']*%%s[\\n\"']* )?+[\\\"']*+(?!\$)(?P<secret>[^\n\"'\\|]{1,500}?)"
+            rb"(?>\\n|[\s\\\"']){0,80}+\|(?!\|)[\s\\]{0,80}+[^\n;&]{0,200}?%b" % _STDIN_COMMAND
+        ),
+    ),
+    SecretPattern(
+        "secret",  # in a here-string, or on the first line of a here-document
+        (b"vault ", b"bao "),
+        rb".*<<",
+        re.compile(
+            _STDIN_COMMAND + rb"[^\n|;&<]{0,200}+<<(?:< *|-? ?[\"']?\w+[\"']?\r?\n[ \t]*)"
+            rb"(?P<quote>\\*[\"'])?(?!\$)(?P<secret>(?(quote)[^\n\"'\\]|[^\s\"'\\;|&])+)"
+        ),
     ),
     SecretPattern(
         "secret",  # a single field, on the line after the command that prints it

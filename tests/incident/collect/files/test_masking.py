@@ -29,6 +29,7 @@ KEY_BYTES = list(random.Random(0).randbytes(64))
 BASE58_KEY = "".join(
     random.Random(0).choices("123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz", k=88)
 )
+SHARE = base64.b64encode(random.Random(0).randbytes(33)).decode()
 
 
 def encode_base64(text: str) -> str:
@@ -75,6 +76,13 @@ SECRETS = {
     "Secret in a template": "{{- if a }}\ndata:\n  pin: «1234»\nmetadata:\n  name: {{ a }}-b\nkind: Secret # shop\n",
     "item of a SecretList that is cut": '"a"},"data":{"pin":"«MTIzNA==»"},"type":"Opaque"},{"meta',
     "Solana key pair": f'cannot load «{BASE58_KEY}»: {{"msg":"bad key\\n«{BASE58_KEY}»"}}',
+    "key pair after signatures": f'signatures: ["{BASE58_KEY}", "{BASE58_KEY}"], "«{BASE58_KEY}»"',
+    "list of key pairs": f'signers: ["«{BASE58_KEY}»", "«{BASE58_KEY}»"]',
+    "piped share": f"echo «{SHARE}» | vault write sys/unseal key=-\n",
+    "share piped to a pod": f"printf '%s' '«{SHARE}»' \\\n  | kubectl exec -i bao-0 -- bao write sys/unseal key=-\n",
+    "piped KV value": 'echo -n "«hunter2»" | base64 | vault kv put secret/app db=-\n',
+    "share in a here-string": f'vault write sys/unseal key=- <<< "«{SHARE}»"\n',
+    "share in a here-document": f"bao write sys/rekey/update key=- <<EOF\n«{SHARE}»\nEOF\n",
     "value before its name": 'env [{"value": "«hunter»", "name": "DB_PASSWORD"}, {"value": "a", "name": "MODE"}]',
     "short name of a password": '{"user":"a","pw":"«hunter»"}',
     "Secret in JSON": json.dumps(SECRET, indent=4).replace("MTIzNA==", "«MTIzNA==»"),
@@ -86,6 +94,11 @@ SECRETS = {
 }
 
 NO_SECRETS = (
+    f"signatures: {json.dumps([BASE58_KEY] * 10)} sigs=[{BASE58_KEY} {BASE58_KEY}]\n",
+    json.dumps({"signatures": [BASE58_KEY] * 3}, indent=2) + "\n",
+    json.dumps({"msg": json.dumps({"signatures": [BASE58_KEY] * 3})}) + "\n",
+    yaml.safe_dump({"signatures": [BASE58_KEY] * 3}),
+    'echo -n "$SHARE" | vault write sys/unseal key=-\n',
     f'confirmed transaction {BASE58_KEY} {{"signature":"{BASE58_KEY}"}} identity {BASE58_KEY[:44]}\n',
     f"buckets {[0, 1, 2, 3] * 16} {[7, *KEY_BYTES]}\n",
     CERTIFICATE,
