@@ -3,10 +3,19 @@
 import pytest
 
 from fakes.probe_samples import REFUSED, merge_samples, sample_probe
+from meshlab.commands.incidents.overview import render_overview
+from meshlab.commands.incidents.screen import build_document, render_screen
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.record import Incident
 from meshlab.incident.report.episode.impact import SERVED, assess_episode_impact
-from support.chain_evidence import add_ethereum_workload, load_files, write_series
+from support.chain_evidence import (
+    BLOCK_LINES,
+    add_ethereum_workload,
+    load_files,
+    repeat,
+    write_log,
+    write_series,
+)
 
 PODS = ("ethereum-0-0", "ethereum-1-0", "ethereum-extra-0")
 PROBED = ("ethereum@worker-2", "ethereum@worker-5", "ethereum-extra")
@@ -74,3 +83,31 @@ def test_name_tells_services_apart_without_a_spec(other, tmp_path):
 def test_unidentified_replica_is_no_spare(tmp_path):
     series = write_heights(PODS[0], 600) + write_heights(PODS[1], 600) + write_heights("geth-9")
     assert assess(tmp_path, series, cluster=add_ethereum_workload(mode="archive"))["ethereum"].periods
+
+
+@LOSSES
+def test_triage_agrees(fields, lost, down, tmp_path):
+    series = "".join(write_heights(pod, 600 if n in lost else 1800) for n, pod in enumerate(PODS))
+    summary = load_files(tmp_path, {"range.json": series}, cluster=add_ethereum_workload(**fields))._summary
+    (service,) = build_document(summary)["chain_services"]
+    assert service["service"] == min(down, default="ethereum")
+    assert (service["verdict"], service["at_least_s"]) == (
+        ("unavailable", 1185) if down else ("served", None)
+    )
+    for screen in (render_overview(summary), render_screen(summary)):
+        assert service["verdict"] in screen.partition("\nimpact")[2].splitlines()[0]
+
+
+@pytest.mark.parametrize(
+    ("name", "machine"),
+    [
+        ("ethereum-0-0-lighthouse", "worker-2"),
+        ("lighthouse-ethereum-1-0", "worker-5"),
+        ("ethereum-1-0-consensus-previous", "worker-5"),
+        ("ethereum-0-0-sepolia", ""),
+    ],
+)
+def test_log_is_named_after_its_pod_and_client(name, machine, tmp_path):
+    files = {f"{name}.log": write_log("lighthouse", repeat(BLOCK_LINES["lighthouse"]))}
+    summary = load_files(tmp_path, files, cluster=add_ethereum_workload(mode="archive"))._summary
+    assert [replica["machine"] for replica in summary["replicas"]] == [machine]

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from textwrap import wrap
 
-from meshlab.commands.incidents.replicas import describe_log, describe_replicas
+from meshlab.commands.incidents.replicas import describe_log, describe_replicas, describe_services
 from meshlab.incident.detect.formatting import format_count, summarize_names
 from meshlab.incident.report.actions import list_advice_actions
 from meshlab.incident.report.from_logs import content
@@ -181,9 +181,12 @@ def _list_impact(summary: Summary) -> Iterator[_Item]:
         texts.insert(0, f"failing as a result: {_count_objects(cause['consequences'])}")
     if cause and "object" not in cause:
         texts += [outage.describe(summary) for outage in list_outages(summary)[:2]]
-    if not texts and "object" in cause:
+    verdicts = list(describe_services(summary)) if cause else []
+    for position, verdict in enumerate(verdicts):
+        yield _Item("impact", verdict, position)
+    if not (texts or verdicts) and "object" in cause:
         texts.append("nothing else is seen to fail as a result")
-    elif not texts and cause and not _is_minor(summary):
+    elif not (texts or verdicts) and cause and not _is_minor(summary):
         chains = {name for one in summary.get("replicas", ()) for name in (one["workload"], one["replica"])}
         if names := [name for name in selected(summary)["components"] if name not in chains]:
             texts.append(f"errors on {summarize_names(names)}")

@@ -11,7 +11,12 @@ from textwrap import wrap
 from typing import Any
 
 from meshlab.commands.incidents.overview import render_overview
-from meshlab.commands.incidents.replicas import describe_log, describe_replicas
+from meshlab.commands.incidents.replicas import (
+    describe_log,
+    describe_replicas,
+    describe_services,
+    summarize_services,
+)
 from meshlab.commands.output import print_result
 from meshlab.incident.report.from_logs import content
 from meshlab.incident.report.from_logs.changes import describe_changes, describe_trigger
@@ -58,7 +63,8 @@ def build_document(summary: Summary) -> dict[str, Any]:
     ranking = (
         {"causes": [], "why_no_causes": RECORDING_HINT} if summary.get("watched") else summary["ranking"]
     )
-    return {**{name: part for name, part in summary.items() if name != "ranking"}, **ranking}
+    parts = {name: part for name, part in summary.items() if name != "ranking"}
+    return {**parts, **ranking, "chain_services": summarize_services(summary)}
 
 
 def render_screen(summary: Summary) -> str:
@@ -74,6 +80,7 @@ def render_screen(summary: Summary) -> str:
             "state": limited(content.state(summary), 3),
             "coverage": limited(content.coverage(summary), 3),
             "replicas": describe_replicas(summary),
+            "impact": list(describe_services(summary)),
             "episode": [*content.current_episode(summary), *_describe_other_episodes(summary)],
         },
         {"causes": causes, "trigger": describe_trigger(summary)},

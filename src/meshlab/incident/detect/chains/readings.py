@@ -44,6 +44,10 @@ _CHAIN_BY_PROGRAM = {
     for role, chain in CHAINS.items()
     for program in (*chain.programs, *chain.consensus_programs)
 }
+_LOG_WORD = (
+    f"(?:{'|'.join((*_CHAIN_BY_PROGRAM, *CHAINS, NAMESPACE))}|consensus|execution|beacon|node|previous|prev)"
+)
+"""What the name of a log can have besides its pod."""
 _EXIT_KINDS = ("crash", "stopped")
 _PROGRESS_KINDS = ("", "state", "chain-behind", "chain-stands")
 _PROBE_PATTERN = re.compile(r"the head is (?P<age>\d{1,12}) s old \(block (?P<height>\d{1,12})\)")
@@ -191,6 +195,18 @@ class ReadingCollector:
         guess = f"unidentified {replica.role}" if services else "-".join([replica.role, *qualifiers])
         replica.workload = workload or guess
 
+    def _find_pod_in_path(self, role: str, file: str) -> str:
+        """Return the spec's pod that a path names beside a client or container, as in ``ethereum-0-0-lighthouse.log``.
+
+        Any other word, such as a network, could mean another replica.
+        """
+        pods = {name: one.pod for one in self._designed if one.role == role for name in (one.pod, one.name)}
+        for part in reversed(PurePosixPath(file).parts):
+            for name, pod in pods.items():
+                if re.match(rf"(?:{_LOG_WORD}[-_.])*{re.escape(name)}(?:[-_]{_LOG_WORD})*(?:\.|$)", part):
+                    return pod
+        return ""
+
     def add_logs(self, folder: Path, find_log: FindLog) -> None:
         """Read the logs of chain clients."""
         by_log: dict[tuple[str, object], list[_Line]] = defaultdict(list)
@@ -203,6 +219,8 @@ class ReadingCollector:
             named = POD_PATTERN.search(f"{first.component} {' '.join(reversed(file.split('/')))}")
             pod = named[0] if named else ""
             pod = next((one.pod for one in self._designed if one.name == pod), pod)
+            if not any(one.pod == pod for one in self._designed):
+                pod = self._find_pod_in_path(role, file) or pod
             pod = log.owner.name if log and log.owner and log.owner.kind == "Pod" else pod
             row = EvidenceRow(0, 0, "", first.component, "", "", file, actor=first.program)
             machine = (log.machine if log else "") or get_host(self._evidence, row)

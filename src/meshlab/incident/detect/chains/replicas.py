@@ -75,9 +75,12 @@ class ReplicaHistory:
         lags = self.lags
         step = len(lags) // MAX_LAG_POINTS + 1
         points = [max(lags[n : n + step], key=lambda point: point[1]) for n in range(0, len(lags), step)]
+        service = self.source.service
         return {
             "workload": self.source.workload,
             "service": self.source.service_name,
+            "service_spec": service
+            and {"name": service.name, "replicas": service.replica_count, "needed": service.needed},
             "replica": self.source.name,
             "machine": self.source.machine,
             "role": self.source.role,

@@ -9,35 +9,24 @@ import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import combinations, groupby
+from itertools import combinations
 from typing import Any
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import group_by, group_overlapping
-from meshlab.incident.detect.chains.nodes import identify_chain
-from meshlab.incident.detect.chains.outages import FAULT_BY_STATE
 from meshlab.incident.detect.interface import UNKNOWN_TIME, IncidentFinding, TimeBounds, measure_gap
 from meshlab.incident.rank.scenario import get_service_names, has_spec, has_topology
 from meshlab.incident.record import Incident
 from meshlab.incident.report.formatting import BUDGET_S, format_budget_share
+from meshlab.incident.report.from_logs.chain_verdicts import OutagePeriod, judge_services
 from meshlab.incident.report.from_logs.client_failures import (
     describe_failures,
     measure_duration,
     select_client_failures,
 )
-from meshlab.incident.report.from_logs.replicas import (
-    History,
-    ReplicaOutage,
-    iter_chain_states,
-    list_chain_pods,
-    list_histories,
-    list_outages,
-    map_services,
-)
 from meshlab.incident.report.from_logs.summary import Summary, in_scope, seconds, selected
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import State, Topology
-from meshlab.model.chains.states import ReplicaState
 from meshlab.model.states import SERVICES
 from meshlab.model.units import humanize_duration
 
@@ -50,22 +39,6 @@ SERVED = "served throughout, because another replica followed the chain"
 SERVING_UNKNOWN = "the evidence does not show whether another replica served it"
 RECOVERY_KEYS = {"nospace": "alarm", "audit-blocked": "audit"}
 """The key of the rows that show recovery, by the kind of finding."""
-
-
-@dataclass(frozen=True)
-class OutagePeriod:
-    """One outage of a service, which lasted `at_least_s`.
-
-    `last` is its end if it `has_ended`, and otherwise its last line. If it `is_write_only`, reads may have
-    succeeded.
-    """
-
-    start: TimeBounds
-    last: TimeBounds
-    at_least_s: float
-    has_ended: bool
-    proof: tuple[str, ...]
-    is_write_only: bool = False
 
 
 @dataclass(frozen=True)
@@ -188,41 +161,13 @@ def assess_episode_impact(incident: Incident, summary: Summary) -> tuple[Impact,
 
 def _assess_chains(incident: Incident, summary: Summary) -> Iterator[Impact]:
     """Yield the impact on each workload whose Service had an outage of a replica."""
-    names = map_services(summary)
-    histories = group_by(list_histories(summary), lambda history: names[history[0].workload])
     designed = incident.topology.platform.chain_services if has_spec(incident) else ()
     services = {name: service for service in designed for name in service.workload_names}
-    pods = group_by(list_chain_pods(summary), identify_chain)
-    for name, outages in group_by(list_outages(summary), lambda one: names[one.states[0].workload]).items():
-        service = services.get(name)
-        count = max(len(histories[name]), service.replica_count if service else len(pods[name]))
-        impact = _assess_service(name, outages, histories[name], count, service.needed if service else 1)
-        for member in service.workload_names if service else (name,):
-            yield replace(impact, service=member)
-
-
-def _assess_service(
-    name: str, outages: Sequence[ReplicaOutage], histories: Sequence[History], count: int, needed: int
-) -> Impact:
-    """Return the impact on a Service of `count` replicas. It is down while fewer than `needed` can be following."""
-    known = [one for one in histories if one[0].is_dated == outages[0].states[0].is_dated]
-
-    def is_down(part: tuple[float, float, list[ReplicaState]]) -> bool:
-        return count - sum(state in FAULT_BY_STATE for state in part[2]) < needed
-
-    periods, is_served = [], True
-    # One outage of the Service can outlast that of each replica.
-    for group in group_overlapping(outages, lambda one: (one.states[0].start, one.states[-1].end)):
-        first = min((one.states[0] for one in group), key=lambda state: state.start)
-        states, recovery = max(group, key=lambda one: one.states[-1].end)
-        parts = list(iter_chain_states(known, first.start, states[-1].end))
-        is_served &= all(part[2].count(ReplicaState.FOLLOWING) >= needed for part in parts)
-        proof = (*first.evidence[:1], *(recovery or states[-1]).evidence[:1])
-        for run in (list(run) for is_outage, run in groupby(parts, is_down) if is_outage):
-            start, end = run[0][0], run[-1][1]
-            has_ended = bool(recovery) or end < states[-1].end
-            periods.append(OutagePeriod((start, start), (end, end), end - start, has_ended, proof))
-    return Impact(name, tuple(periods), serving=SERVED if is_served else SERVING_UNKNOWN)
+    sizes = {name: (service.replica_count, service.needed) for name, service in services.items()}
+    for verdict in judge_services(summary, sizes):
+        service = services.get(verdict.workload)
+        for member in service.workload_names if service else (verdict.workload,):
+            yield Impact(member, verdict.periods, serving=SERVED if verdict.is_served else SERVING_UNKNOWN)
 
 
 def _ends_with_the_evidence(finding: IncidentFinding, episode: Summary) -> bool:
