@@ -35,6 +35,7 @@ from meshlab.planning.report.formatting import span
 from meshlab.provision.transition.draft import Transition
 from meshlab.provision.transition.patched_nodes import with_patched_nodes
 from meshlab.provision.transition.preview import preview_transition
+from meshlab.reporting.markdown import escape_around_code
 from meshlab.review.blockers import describe_blockers
 from meshlab.review.table import DATA_LOSS_RISK
 from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
