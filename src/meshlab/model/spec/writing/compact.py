@@ -185,4 +185,6 @@ def _format_flow(value: Any) -> str:
         return "[" + ", ".join(_format_flow_items(value)) + "]"
     if isinstance(value, str) and re.search(r"[\[\]{},:?]", value):
         return dump_portable_yaml(str(value), style='"').rstrip("\n")
+    if isinstance(value, float) and repr(value).endswith(".0"):
+        return str(int(value))
     return format_yaml_scalar(value)

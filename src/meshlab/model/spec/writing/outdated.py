@@ -14,6 +14,7 @@ from typing import Any
 import yaml
 
 from meshlab.model.data_files import data_file
+from meshlab.model.profiles import CHAINS
 
 Entry = dict[str, Any]
 
@@ -82,24 +83,49 @@ def update_annotations(text: str, old: Entry, new: Entry) -> str:
     before, after = _list_words_by_entry(old), _list_words_by_entry(new)
     if before == after:
         return text
-    machines = [machine["name"] for machine in (*old["machines"], *new["machines"])]
-    if any(before.get(name) != after.get(name) for name in machines):
-        text = _drop_example_claims(text)
     gone = set().union(*before.values()) - set().union(*after.values())
     renames = find_renames(old, new)
+    text = _drop_example_claims(text, old, new, renames)
+    if "agave" in gone:  # the rest of this sentence of the hardened example still applies
+        text = text.replace("the Omni endpoint, the Agave image,", "the Omni endpoint,", 1)
     lost = {renames.get(name, name): words for name, words in before.items()}
     lost = {name: words - after[name] for name, words in lost.items() if name in after}
     text = _rename_anchors(text, gone, lost)
     return _update_comments(text, gone, lost, {name: renames[name] for name in renames.keys() & gone})
 
 
-def _drop_example_claims(text: str) -> str:
-    """Delete the first paragraph of a bundled example, which describes the design as a whole."""
-    for name in ("hardened", "reference"):
-        example = data_file(f"{name}.yaml").read_text(encoding="utf-8")
-        if paragraph := _PARAGRAPH_PATTERN.search(example):
-            text = text.replace(paragraph[0], "", 1)
-    return text
+def _drop_example_claims(text: str, old: Entry, new: Entry, renames: Mapping[str, str]) -> str:
+    """Delete what may no longer hold of a bundled example's first paragraph, which describes the whole design."""
+    before, after = _describe_structure(old, renames), _describe_structure(new, {})
+    if before == after:
+        return text
+    text = text.replace(_read_first_paragraph("reference"), "", 1)
+    *redundancy_claims, site_claim, separator = _read_first_paragraph("hardened").splitlines(keepends=True)
+    # Removing a whole chain or an idle worker leaves the rest as redundant as it was.
+    is_as_redundant = after <= before and all(role in ("worker", *CHAINS) for role, *_ in before - after)
+    claims = [] if is_as_redundant else redundancy_claims
+    worker_sites = {machine.get("site") for machine in new["machines"] if machine["role"] == "worker"}
+    if len(worker_sites) != 1 or None in worker_sites:
+        claims.append(site_claim)
+    shortened = text
+    for claim in claims:
+        shortened = shortened.replace(claim, "", 1)
+    return text if shortened == text else shortened.removeprefix(separator)
+
+
+def _read_first_paragraph(example: str) -> str:
+    paragraph = _PARAGRAPH_PATTERN.search(data_file(f"{example}.yaml").read_text(encoding="utf-8"))
+    return paragraph[0] if paragraph else ""
+
+
+def _describe_structure(spec: Entry, renames: Mapping[str, str]) -> set[tuple[str, ...]]:
+    """Return the role, the name and the location of each machine, workload and uplink, under the new names."""
+    structure = set()
+    for section, entry in _iter_named(spec):
+        if section in ("machines", "workloads", "uplinks"):
+            names = [entry["name"], entry.get("zone") or entry.get("site", ""), *entry.get("machines", ())]
+            structure.add((entry.get("role", section), *(renames.get(name, name) for name in names)))
+    return structure
 
 
 def _find_owners(text: str) -> dict[int, str]:

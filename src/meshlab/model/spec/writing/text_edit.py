@@ -5,6 +5,7 @@ A YAML library's round trip would reflow the whole file, so only the text of cha
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from difflib import SequenceMatcher
@@ -18,6 +19,8 @@ from meshlab.model.spec.writing.outdated import find_renames
 
 _ABSENT: Any = object()
 _MERGE_KEY = "<<"
+_GENERAL_COMMENT_PATTERN = re.compile(r"\s*# (All|Each|Every|Both) ")
+"""Starts a comment that is about more entries than the one below it."""
 
 
 class CannotEdit(Exception):
@@ -36,6 +39,10 @@ class _Node:
     @property
     def is_flow(self) -> bool:
         return bool(getattr(self.event, "flow_style", False))
+
+    @property
+    def keys(self) -> list[str]:
+        return [getattr(key.event, "value", "") for key in self.children[::2]]
 
     @property
     def is_alias(self) -> bool:
@@ -101,6 +108,8 @@ class _Editor:
         self._anchor_names = anchor_names
         self._anchor_values: dict[str, tuple[Any, Any]] = {}
         self._removed_anchors: set[str] = set()
+        self._siblings: dict[int, list[Any]] = {}
+        """The new items of the list that a node is in, by the node's start."""
 
     def edit(self, node: _Node, old: Any, new: Any) -> str:
         """Return the new text of a node, or raise `CannotEdit`."""
@@ -132,11 +141,16 @@ class _Editor:
 
     def _edit_mapping(self, node: _Node, old: dict[str, Any], new: dict[str, Any]) -> str:
         keys, values = node.children[::2], node.children[1::2]
-        names = [getattr(key.event, "value", "") for key in keys]
+        names = node.keys
         layout = _Layout(self._text, node, [key.start for key in keys], values, self._anchor_names)
         inherited = dict(old)
         entries = []
         for index, (name, value) in enumerate(zip(names, values, strict=True)):
+            if name == _MERGE_KEY and isinstance(value.event, yaml.MappingStartEvent):
+                changes = self._find_shared_changes(node, value, old, new)
+                entries.append(layout.replace_value(index, self._edit_shared(value, old, changes)))
+                inherited |= changes
+                continue
             if name == _MERGE_KEY:
                 before, after = self._resolve(value)
                 inherited |= {
@@ -155,6 +169,43 @@ class _Editor:
                 entries.append(layout.add(name, _get_cancelling_value(inherited[name])))
         return layout.join(entries)
 
+    def _find_shared_changes(
+        self, owner: _Node, shared: _Node, old: dict[str, Any], new: dict[str, Any]
+    ) -> dict[str, Any]:
+        """Return the new values for ``<<: &anchor {...}``: those that are renamed, or that no entry has any more."""
+        siblings = self._siblings.get(owner.start, [new])
+        changes = {}
+        for name, value in zip(shared.keys, shared.children[1::2], strict=True):
+            text = getattr(value.event, "value", "")
+            if name in ("site", "zone", "host") and text in self._renames:
+                changes[name] = self._renames[text]
+            elif (
+                name in old
+                and name in new
+                and name not in owner.keys
+                and all(sibling.get(name) != old[name] for sibling in siblings if isinstance(sibling, dict))
+            ):
+                changes[name] = new[name]
+        return changes
+
+    def _edit_shared(self, node: _Node, old: dict[str, Any], changes: dict[str, Any]) -> str:
+        if not changes:
+            return self._text[node.start : node.end]
+        if node.event.anchor:
+            self._anchor_values[node.event.anchor] = ({}, changes)
+        values = node.children[1::2]
+        layout = _Layout(
+            self._text, node, [key.start for key in node.children[::2]], values, self._anchor_names
+        )
+        entries = []
+        for index, (name, value) in enumerate(zip(node.keys, values, strict=True)):
+            if name in changes:
+                before = getattr(value.event, "value", old.get(name))
+                entries.append(self._edit_entry(layout, index, name, before, changes[name]))
+            else:
+                entries.append(layout.replace_value(index, self._text[value.start : value.end]))
+        return layout.join(entries)
+
     def _edit_list(self, node: _Node, old: list[Any], new: list[Any]) -> str:
         items = node.children
         starts = [item.start if node.is_flow else self._text.rindex("-", 0, item.start) for item in items]
@@ -166,7 +217,9 @@ class _Editor:
                 entries.append(layout.add(None, compact.merge_with_anchor(item, templates)))
             elif item is _ABSENT:
                 self._remove(items[index])
+                layout.pass_on_general_comment(index)
             else:
+                self._siblings[items[index].start] = new
                 entries.append(self._edit_entry(layout, index, None, old[index], item))
                 anchor = items[index].event.anchor
                 if anchor and anchor not in self._removed_anchors and isinstance(item, dict):
@@ -211,9 +264,17 @@ class _Layout:
         self._ends = [value.end if node.is_flow else text.index("\n", value.end) for value in values]
         self._indent = " " * (starts[0] - text.rfind("\n", 0, starts[0]) - 1)
         self._separator = ", " if node.is_flow else f"\n{self._indent}"
+        self._passed_comments: dict[int, str] = {}
 
     def _get_gap(self, index: int) -> str:
-        return self._text[self._ends[index - 1] : self._starts[index]] if index else self._separator
+        gap = self._text[self._ends[index - 1] : self._starts[index]] if index else self._separator
+        return self._passed_comments.get(index, "") + gap
+
+    def pass_on_general_comment(self, index: int) -> None:
+        """Move the comment above a removed entry to the next one, if it is about that one too."""
+        gap = self._passed_comments.get(index) or self._get_gap(index)
+        if not self._node.is_flow and _GENERAL_COMMENT_PATTERN.match(gap):
+            self._passed_comments[index + 1] = gap.rstrip()
 
     def replace_value(self, index: int, text: str) -> _Entry:
         value = self.values[index]
