@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
-from inspect import Parameter, cleandoc, get_annotations, signature
+from inspect import Parameter, Signature, cleandoc, get_annotations, signature
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 if TYPE_CHECKING:
@@ -29,6 +29,21 @@ OMITTED = _Omitted()
 """The displayed default of such a keyword. None would be wrong, because it resets a spec key."""
 
 
+_MAX_PRINTED_KEYWORDS = 50
+
+
+class _BriefSignature(Signature):
+    """A signature that prints without the added keywords. Completion still offers them."""
+
+    def __str__(self) -> str:
+        parameters = [parameter for parameter in self.parameters.values() if parameter.default is not OMITTED]
+        return str(Signature(parameters, return_annotation=self.return_annotation))
+
+    def format(self, **_options: Any) -> str:
+        """Return the text for ``help()``, which calls this from Python 3.13."""
+        return str(self)
+
+
 def accepts_keywords(names: Iterable[str]) -> Callable[[Function], Function]:
     """Add keywords to the signature of a function whose last parameter is ``**``."""
 
@@ -40,7 +55,10 @@ def accepts_keywords(names: Iterable[str]) -> Callable[[Function], Function]:
             for name in dict.fromkeys(names)
             if name not in current.parameters
         ]
-        vars(function)["__signature__"] = current.replace(parameters=[*named, *added, variadic])
+        cls = _BriefSignature if len(added) > _MAX_PRINTED_KEYWORDS else Signature
+        vars(function)["__signature__"] = cls(
+            [*named, *added, variadic], return_annotation=current.return_annotation
+        )
         return function
 
     return decorate

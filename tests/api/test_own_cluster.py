@@ -1,7 +1,9 @@
 """One's own cluster: EC2 in Frankfurt, and two rented racks with Hoodi and Tron."""
 
+import ast
 import pydoc
 import re
+from datetime import date
 from pathlib import Path
 
 import pytest
@@ -11,6 +13,7 @@ import meshlab
 from meshlab.api.editor.panel import DesignEditor
 from meshlab.model import Distribution
 from meshlab.model.spec import data_file
+from meshlab.review.blockers import list_blockers
 
 WAN = "us-east-1--dc-1"
 GETH = "ethereum/client-go:v1.17.12"
@@ -97,8 +100,15 @@ def test_the_editor_builds_the_same_cluster(monkeypatch):
     submit("worker-3", name="tron-fra", monthly_cost="260")
     submit("worker-6", name="tron-ams", monthly_cost="260", place="ams")
     submit("new:server", name="eth-ams", like="eth-fra")
-    submit("new:chain", name="hoodi", role="ethereum", chain_network="hoodi", machines="eth-fra, eth-ams")
-    submit("hoodi", storage="600GB", image=GETH)
+    submit(
+        "new:chain",
+        name="hoodi",
+        role="ethereum",
+        chain_network="hoodi",
+        machines="eth-fra, eth-ams",
+        image=GETH,
+    )
+    submit("hoodi", storage="600GB")
     editor._save_button.click()
     editor._save_button.click()
     assert meshlab.load() == expected
@@ -197,3 +207,98 @@ def test_a_wrong_keyword_gives_one_line_that_leads_to_help():
     assert {"chain_network", "monthly_cost"} <= set(
         re.findall(r"(\w+): \w", pydoc.getdoc(meshlab.Cluster.update))
     )
+
+
+def add_chain(role, **fields):
+    cluster = HARDENED.add_machine("new", like="worker-2", cores=8, monthly_cost=140)
+    return cluster.add_workload("added", role=role, machines="new", **fields)
+
+
+@pytest.mark.parametrize("role", ["ethereum", "tron"])
+def test_a_new_chain_is_complete_and_fits_its_machine(role):
+    cluster = add_chain(role)
+    chain = cluster["added"]
+    assert {gap.partition(":")[0] for gap in chain.gaps} == {"image", "cores", "memory", "storage"}
+    assert (chain.image, chain.cores) == (meshlab.reference()[role].image, 7)
+    assert chain.memory >= 30 * 2**30 and chain.storage > 2e12
+    assert cluster.chains().to_frame().loc["added", "usd_per_month"] > 0
+    assert meshlab.load(cluster.save("added.yaml"))["added"] == chain
+
+
+def test_a_new_chain_gets_no_value_that_the_tables_lack():
+    chain = add_chain("solana", chain_network="devnet", cores=4)["added"]
+    assert (chain.image, chain.storage, chain.cores) == ("", 0, 4)
+
+
+@pytest.mark.parametrize("omitted", [{}, {"image": None}])
+def test_default_images_are_checked_for_forks(omitted):
+    cluster = add_chain("ethereum", chain_network="hoodi").update("added", **omitted)
+    blockers = list_blockers(cluster.topology, ["added"], date(2027, 1, 1))
+    assert "chain-client-too-old" in {finding.rule for finding in blockers}
+
+
+def test_a_chain_without_sizes_has_an_unknown_cost():
+    result = HARDENED.update("tron", cores=None, memory=None).chains()
+    assert result.to_frame().isna().loc["tron", "usd_per_month"]
+    assert "`cores`" in " ".join(result.notes)
+
+
+def test_shared_keys_follow_a_rename():
+    cluster = meshlab.load().update("us-east-1", region="ap-northeast-1")
+    text = cluster.update("dc-1", name="tokyo", monthly_cost=900).save().read_text()
+    assert "dc-1" not in text and text.count("site: tokyo") == 1
+    assert "monthly-cost: 900\n" in text and "no single machine" in text
+
+
+def test_a_shared_value_that_no_machine_keeps_is_replaced():
+    cluster = meshlab.load()
+    for worker in cluster.workers:
+        cluster = cluster.update(worker, network_rate="25Gbps")
+    text = cluster.save().read_text()
+    assert "network-rate: 10Gbps" not in text and text.count("network-rate: 25Gbps") == 1
+
+
+def test_comments_stay_until_they_are_false():
+    cluster = meshlab.load().remove("solana", "worker-1", "worker-4").update("tron", name="trx")
+    text = cluster.save().read_text()
+    for comment in ("no single machine", "All workers share", "Each worker has", "Before a bring-up"):
+        assert comment in text
+    text = meshlab.load().remove("worker-6").save().read_text()
+    assert "no single machine" not in text and "All workers share" in text
+
+
+def get_problem(call, *arguments, **fields):
+    with pytest.raises(meshlab.InputError) as caught:
+        call(*arguments, **fields)
+    (problem,) = caught.value.problems
+    return problem
+
+
+@pytest.mark.parametrize(
+    ("name", "fields", "key"),
+    [
+        ("dc-1", {"rent": 3}, "monthly_cost"),
+        ("worker-1", {"ram": "8GiB"}, "memory"),
+        ("dc-1", {"regio": 3}, "region"),
+    ],
+)
+def test_a_guessed_keyword_gets_one_suggestion(name, fields, key):
+    assert key in get_problem(HARDENED.update, name, **fields).hint
+
+
+@pytest.mark.parametrize(("name", "key"), [("worker-1", "disks"), ("solana", "extra_volumes")])
+def test_the_example_of_a_mapping_works(name, key):
+    hint = get_problem(HARDENED.update, name, **{key: ["4TB"]}).hint
+    example = ast.literal_eval(hint[hint.index("{") :])
+    assert getattr(HARDENED.update(name, **{key: [example]})[name], key)[0].name == example["name"]
+
+
+def test_an_unlinked_site_gets_one_hint_that_works():
+    cluster = meshlab.new_cluster("mine", region="eu-central-1", workers=0).add_site("fra")
+    hint = get_problem(cluster.add_machine, "new", site="fra").hint
+    a, b, latency = re.findall(r"'(.+?)'", hint)
+    assert "new" in cluster.add_link(a, b, latency=latency).add_machine("new", site="fra")
+
+
+def test_help_opens_with_a_short_signature():
+    assert max(map(len, pydoc.plain(pydoc.render_doc(HARDENED.update)).splitlines()[:4])) < 160

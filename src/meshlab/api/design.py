@@ -229,7 +229,8 @@ class Design(Topology):
             ``memory="48GiB"``, ``storage="2TiB"``, ``chain_network="hoodi"``, ``extra_volumes``, ``image``,
             ``replicas``, ``node_selector``, ``needs``. Without a role it is an
             application, which every analysis covers but `plan` does not deploy. With ``starts="12mo"`` or a date,
-            capacity plans count it from then.
+            capacity plans count it from then. Otherwise, a chain on `machines` gets the image and sizes that it omits
+            from the bundled tables; see `gaps`.
 
         Raises
         ------
@@ -448,7 +449,7 @@ class Design(Topology):
             node beyond its uplinks.
 
             ``"dependencies"``: directed, from a workload or service to what it needs. Each edge has its ``source``.
-            A failure does not spread over an edge that is ``optional``.
+            A failure does not spread over an edge that is ``optional``. Vault's pods and Raft group need each other.
 
             ``"components"``: all components and their typed relations.
 

@@ -12,13 +12,13 @@ import ipaddress
 import os
 import warnings
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 from meshlab.api import site_edits
+from meshlab.api.edit_errors import adapt_problems
 from meshlab.api.spec_values import keep_spreads
 from meshlab.api.spec_values import to_yaml_value as to_yaml_value
 from meshlab.model import InputError, Link, Machine, Topology, UnknownComponent, Zone
@@ -52,7 +52,6 @@ _REFERENCE_KEYS = (
     *("optional-needs", "not-ready", "not-started", "internet-via"),
 )
 """Spec keys whose values name other components, and so follow a rename."""
-_MAX_LISTED_KEYS = 10
 _USER_CALL_DEPTH = 5
 """The stack level, from `set_fields`, of the code that calls a method of `Cluster`."""
 _RESERVED_ADDRESS_COUNT = 4
@@ -66,25 +65,13 @@ def validate_spec(spec: Entry, context: str, origin: str = "") -> Topology:
     if parsed.spec is not None:
         problems += run_spec_checks(parsed.spec, parsed.locate, parsed.placeholders, context)
     if problems:
-        raise InputError({_adapt_problem(problem) for problem in problems})
+        raise InputError(adapt_problems(problems, spec))
     if parsed.spec is None:
         raise InputError.single(context, "this is not a valid spec")
     topology = build.topology_from_spec(parsed.spec, origin)
     if violations := list(check_chain_services(parsed.spec, topology)):
         raise InputError(Problem(context, 0, 0, item.message, item.hint) for item in violations)
     return record_assumed_values(topology)
-
-
-def _adapt_problem(problem: Problem) -> Problem:
-    """Drop a problem's line. In a call, spell an unknown key as a keyword, and do not list dozens of others."""
-    problem = replace(problem, line=0, column=0)
-    method, parenthesis, _ = problem.file.partition("(")
-    if not (parenthesis and problem.message.startswith("unknown key")):
-        return problem
-    hint = problem.hint.replace("-", "_")
-    if hint.count(",") >= _MAX_LISTED_KEYS:
-        hint = f"help(meshlab.{'' if method == 'new_cluster' else 'Cluster.'}{method}) describes the keys"
-    return replace(problem, message=problem.message.replace("-", "_"), hint=hint)
 
 
 def to_spec(topology: Topology) -> Entry:
@@ -179,7 +166,15 @@ def add(topology: Topology, section: str, fields: Entry, template_name: str | No
         entry["group"] = "vault" if "vault" not in topology and entry["name"] != "vault" else "vault-raft"
         group = {"name": entry["group"], "engine": "hashicorp", "voters": entry.get("machines", [])}
         spec.setdefault("raft-groups", []).append(group)
-    return validate_spec(spec, context, topology.origin)
+    extended = validate_spec(spec, context, topology.origin)
+    added = extended.workload(entry["name"]) if section == "workloads" else None
+    # Capacity plans size a planned chain for the day on which it starts.
+    if added and added.is_designed_chain and added.machines and not added.starts:
+        from meshlab.api.chain_defaults import complete_chain
+
+        complete_chain(extended, entry)
+        return validate_spec(spec, context, topology.origin)
+    return extended
 
 
 def add_site(topology: Topology, name: str, fields: Entry, latency: Any) -> Topology:

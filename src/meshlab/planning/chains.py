@@ -242,9 +242,8 @@ def list_unknown_inputs(design: Topology, summaries: Sequence[ChainSummary]) -> 
         "The downtime of {} lacks failure rates: set `fails` and `repair`; `availability()` names the components": [
             row for row in summaries if not row.availability or row.availability.unrated
         ],
-        "The cost of {} lacks a price or a size: set the machines' `monthly-cost`; `cost()` names the items": [
-            row for row in summaries if not row.is_fully_priced
-        ],
+        "The cost of {} lacks a price or a size: set its `cores` and `memory`, and the machines' `monthly-cost`; "
+        "`cost()` names the items": [row for row in summaries if not row.is_fully_priced],
     }
     stated = (row for row in summaries if row.workload.is_blockchain)
     loads = describe_unknown_loads([build_chain_load(design, row.workload, row.day) for row in stated])

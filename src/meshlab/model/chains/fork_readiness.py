@@ -85,7 +85,7 @@ def find_fork_at(topology: Topology, chain: str, network: str, unix_time: float)
 
 
 def assess_workloads(topology: Topology) -> list[tuple[Workload, ForkReadiness]]:
-    """Assess each client of the chain workloads that state an image.
+    """Assess each client whose image is stated, or is a default that would be deployed.
 
     Raises
     ------
@@ -99,7 +99,11 @@ def assess_workloads(topology: Topology) -> list[tuple[Workload, ForkReadiness]]
     >>> [(item.verdict, item.fork.when) for _, item in assess_workloads(cluster) if item.client == "geth"]
     [('lacks', '2027-01-26 14:40 UTC')]
     """
-    chains = [w for w in topology.workloads if w.is_blockchain and w.image and is_specified(w, "image")]
+    chains = [
+        w
+        for w in topology.workloads
+        if w.is_designed_chain or (w.is_blockchain and w.image and is_specified(w, "image"))
+    ]
     rows = load_forks(topology) if chains else ()
     assessments = []
     for workload in chains:
@@ -107,6 +111,8 @@ def assess_workloads(topology: Topology) -> list[tuple[Workload, ForkReadiness]]
             image = container.select_image(workload.image, workload.consensus_image)
             if container.image and not workload.is_designed_chain:
                 image = workload.consensus_image  # an imported workload does not run the default
+            if not (image or workload.image):
+                continue  # it has no default, and `plan` asks for it
             assessments.append(
                 (workload, assess_image(rows, workload.role, workload.chain_network, container, image))
             )

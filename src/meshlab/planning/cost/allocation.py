@@ -84,7 +84,10 @@ def allocate_bill(topology: Topology, sampler: PriceSampler) -> Allocation:
             )
         ):
             allocation.unpriced_volumes.add(workload.name)
-        if workload.name in allocation.unpriced_volumes or not is_specified(workload, "memory"):
+        is_unsized = workload.is_blockchain and not all(
+            getattr(workload, key) or (workload.name, key) in pod_use for key in ("cores", "memory")
+        )
+        if is_unsized or workload.name in allocation.unpriced_volumes or not is_specified(workload, "memory"):
             allocation.incomplete.add(workload.name)
     return allocation
 

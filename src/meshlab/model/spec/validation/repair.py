@@ -34,6 +34,11 @@ _PLACEHOLDERS: dict[str, Any] = {
     "engine": "etcd",
     "sites": [{}],
 }
+_EXAMPLE_ITEMS = {
+    "disks": {"name": "nvme0n1", "size": "4TB"},
+    "extra-volumes": {"name": "accounts", "size": "1TiB"},
+    "uplinks": {"name": "isp-a", "bandwidth": "1Gbps"},
+}
 
 
 class SchemaRecovery:
@@ -70,7 +75,10 @@ class SchemaRecovery:
         for path, detail in sorted(details, key=lambda pair: pair[1]["type"] != "extra_forbidden"):
             if detail["type"] == "missing" and _get_at_path(self.data, path) is not _MISSING:
                 continue  # Correcting a misspelled key has just supplied it.
-            if not self.placeholders.covers(path):
+            # The user did not write a suggested key, so its type says nothing about the value.
+            if not self.placeholders.covers(path) and not (
+                path in self._original_keys and detail["type"].endswith("_type")
+            ):
                 self._report(path, detail)
             if detail["type"] == "extra_forbidden":
                 self._fix_unknown_key(path)
@@ -223,7 +231,7 @@ def explain_schema_error(detail: Any, path: KeyPath) -> tuple[str, str]:
             limit = detail["ctx"]["max_length"]
             return f"{label}: got {detail['ctx']['actual_length']} items, expected {limit}", ""
         case "model_type" | "model_attributes_type" | "dict_type":
-            return f"{label}: expected a mapping, but got {value!r}", ""
+            return f"{label}: expected a mapping, but got {value!r}", _suggest_mapping(path)
         case "tuple_type" | "list_type":
             return f"{label}: expected a list, but got {value!r}", "start each item with a dash"
         case _:
@@ -232,6 +240,16 @@ def explain_schema_error(detail: Any, path: KeyPath) -> tuple[str, str]:
             )
             text = text.replace("a integer", "an integer").split(", unable")[0]
             return f"{label}: {text[:1].lower()}{text[1:]}, but got {value!r}", ""
+
+
+def _suggest_mapping(path: KeyPath) -> str:
+    """Return an example of a list's item that is valid in YAML and in Python, or else the keys of the mapping."""
+    if len(path) > 1 and path[-2] in _EXAMPLE_ITEMS:
+        return f"write each like {_EXAMPLE_ITEMS[str(path[-2])]}"
+    model = _find_model(path)
+    fields = model.model_fields if model else {}
+    required = [field.alias or name for name, field in fields.items() if field.is_required()]
+    return f"required keys: {', '.join(required)}" if required else ""
 
 
 def _format_path(path: KeyPath) -> str:
@@ -266,9 +284,20 @@ def _get_at_path(data: Any, path: KeyPath) -> Any:
     return data
 
 
-# Keys that users carry over from Kubernetes, and the spec key to suggest for each.
-_KUBERNETES_KEYS = {
-    "cpu": "cores",
+# Keys that users guess or carry over from Kubernetes, and the spec key to suggest for each.
+_GUESSED_KEYS = {
+    **dict.fromkeys(("cpu", "cpus", "vcpu", "vcpus", "threads"), "cores"),
+    **dict.fromkeys(("ram", "mem"), "memory"),
+    **dict.fromkeys(("rent", "price", "cost"), "monthly-cost"),
+    **dict.fromkeys(("rps", "qps"), "requests-per-second"),
+    **dict.fromkeys(("nic", "bandwidth"), "network-rate"),
+    "ip": "address",
+    "cidr": "network",
+    "network": "chain-network",
+    "delay": "latency",
+    "speed": "bandwidth",
+    "disk": "storage",
+    "nodes": "machines",
     "kind": "controller",
     "pdb": "disruption-budget",
     "depends-on": "needs",
@@ -282,8 +311,8 @@ def _needs_role(path: KeyPath) -> bool:
 
 
 def _suggest_key(key: str, path: KeyPath) -> str | None:
-    if _KUBERNETES_KEYS.get(key) in _list_valid_keys(path):
-        return _KUBERNETES_KEYS[key]
+    if _GUESSED_KEYS.get(key) in _list_valid_keys(path):
+        return _GUESSED_KEYS[key]
     suggestions = suggest_names(key.replace("_", "-"), _list_valid_keys(path))
     return suggestions[0] if suggestions else None
 
