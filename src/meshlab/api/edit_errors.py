@@ -36,7 +36,7 @@ def _adapt_missing_link(problem: Problem, spec: dict[str, Any]) -> Problem:
     if not match or "(" not in problem.file:
         return problem
     sites = {zone["name"]: site["name"] for site in spec["sites"] for zone in site.get("zones") or ()}
-    a, b = sorted(sites.get(place, place) for place in match.groups())
+    a, b = sorted(str(sites.get(place, place)) for place in match.groups())
     if a == b:
         return replace(problem, hint=f"first call add_link({match[1]!r}, {match[2]!r}, latency='0.4ms')")
     hint = f"pass latency= to add_site(), or first call add_link({a!r}, {b!r}, latency='4ms')"
