@@ -20,7 +20,7 @@ from meshlab.model.platform.chain_service import ChainService
 from meshlab.planning.capacity import fits
 from meshlab.planning.capacity.checks import ClusterDemand
 from meshlab.planning.capacity.dated_demand import without_planned
-from meshlab.planning.capacity.exhaustion import list_exhaustions
+from meshlab.planning.capacity.exhaustion import describe_unknown_inputs, list_exhaustions
 from meshlab.planning.capacity.headroom import Headroom, PoolHeadroom
 from meshlab.planning.capacity.projection import SINGLE_NODE, count_horizon_days, find_headroom
 from meshlab.planning.capacity.unknown_storage import find_unknown_storage
@@ -48,6 +48,7 @@ class DesignResults:
         self.end_dates = {item.name: item.date for item in exhaustions if item.date}
         self.fits = {f"{fit.resource} of {fit.machine}": fit for fit in fits(self.topology, day)}
         self.unknown_storage = find_unknown_storage(design)
+        self.has_unknown_inputs = bool(describe_unknown_inputs(demand, count_horizon_days(horizon, day)))
         tolerated = tolerance(self.topology)
         self.tolerances = {group.name: tolerated[group.name] or 0 for group in self.topology.raft_groups}
         self.services = availability(self.topology, top=1)
@@ -92,7 +93,7 @@ def compare_results(
     return (
         answer("review", _describe_review, _check_review(before, after)),
         answer("quorum", _describe_quorum, _check_quorum(before, after)),
-        answer("N+1", lambda results: _describe_headroom(results.headroom), _check_n_plus_one(before, after)),
+        answer("N+1", _describe_headroom, _check_n_plus_one(before, after)),
         answer("capacity", _describe_capacity, _check_capacity(before, after)),
         answer(
             "downtime",
@@ -187,7 +188,10 @@ def _check_quorum(before: DesignResults | None, after: DesignResults) -> Iterato
             yield f"etcd loses quorum if {loss.domain} {loss.name} fails"
 
 
-def _describe_headroom(headroom: Headroom | PoolHeadroom) -> str:
+def _describe_headroom(results: DesignResults) -> str:
+    headroom = results.headroom
+    if results.has_unknown_inputs and headroom.status in ("holds", "no-growth-data"):
+        return "partly unknown"
     labels = {"ends": f"until {headroom.date}", "no-growth-data": "holds today"}
     return labels.get(headroom.status, headroom.status)
 

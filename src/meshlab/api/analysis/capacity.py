@@ -31,6 +31,7 @@ from meshlab.planning.capacity.end_dates import format_amount
 from meshlab.planning.capacity.exhaustion import find_first_limit
 from meshlab.planning.capacity.forecast import iter_sampled_forecasts
 from meshlab.planning.capacity.projection import SINGLE_NODE, count_horizon_days
+from meshlab.planning.capacity.volume_limits import describe_small_requests
 from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.report.dates import Runout
 from meshlab.planning.report.formatting import DAYS, MOST_YEARS
@@ -278,7 +279,11 @@ class Capacity(Result):
             for name, share in quota_usage.items()
             if share > NEARLY_FULL_FRACTION
         ]
-        return [*quota_warnings, *usage_warnings(self._usage)]
+        return [
+            *describe_small_requests(self._topology, self._day),
+            *quota_warnings,
+            *usage_warnings(self._usage),
+        ]
 
     def _collect_notes(self) -> list[str]:
         notes = [self.headroom.nodes.summary] if self.headroom.nodes else []

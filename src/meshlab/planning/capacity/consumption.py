@@ -28,13 +28,14 @@ from meshlab.planning.capacity.requirements import (
     RequirementCalculator,
     get_claim_bytes,
 )
-from meshlab.planning.capacity.volume_limits import fills_disk
 from meshlab.planning.sampling import GrowthSampler
 from meshlab.planning.usage.limits import (
     ETCD_QUOTA_BYTES,
     SHARED_FILE_SYSTEM,
+    fills_disk,
     find_component,
     format_resource_name,
+    get_disk_limit,
     get_effective_limit,
     list_measurements,
 )
@@ -253,6 +254,8 @@ def _sample_data_size(
 def _sample_measured_resource(
     topology: Topology, measurement: Measurement, sampler: GrowthSampler
 ) -> Iterator[ResourceConsumption]:
+    if get_disk_limit(topology, measurement):
+        return  # `_sample_disk_space` covers a volume that fills its disk.
     limit = get_effective_limit(topology, measurement)
     component = find_component(topology, measurement.subject)
     usage = _sample_data_size(RowSelector(measurement.subject), sampler, measurement) if limit else None

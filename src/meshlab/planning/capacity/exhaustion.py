@@ -56,12 +56,12 @@ def find_first_limit(demand: ClusterDemand, horizon: float, progress: Progress |
         pools=tuple(sorted(pools, key=lambda pool: pool.date or date.max)),
     )
     limit = _find_earlier_limit(headroom, demand) if exhaustions else headroom
-    if unknown := _describe_unknown_inputs(demand, last_day):
+    if unknown := describe_unknown_inputs(demand, last_day):
         headroom, limit = (_mark_unknown(result, unknown, demand) for result in (headroom, limit))
     return headroom.with_first_limit(limit) if exhaustions else headroom
 
 
-def _describe_unknown_inputs(demand: ClusterDemand, last_day: int) -> str:
+def describe_unknown_inputs(demand: ClusterDemand, last_day: int) -> str:
     """Return the unknown inputs with which a chain may run out on any day."""
     end = demand.day + timedelta(last_day)
     sentences = [describe_unknown_storage(without_planned(demand.design, end))]

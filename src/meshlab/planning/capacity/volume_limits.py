@@ -1,4 +1,4 @@
-"""Decide whether `storage` is the limit of a workload's volume, or only its minimum size."""
+"""Resize a workload's volume claims, and describe those that its data has outgrown."""
 
 from __future__ import annotations
 
@@ -6,38 +6,12 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import date
 
-from meshlab.model import Machine, Topology, Workload
-from meshlab.model.hardware.disks import find_volume_disk
-from meshlab.model.hardware.volume_layout import DATA_VOLUME, place_volumes
-from meshlab.model.units import humanize_bytes
+from meshlab.model import Topology, Workload
+from meshlab.model.hardware.volume_layout import DATA_VOLUME, list_data_volumes
+from meshlab.model.units import humanize_size
 from meshlab.planning.capacity.requirements import RequirementCalculator
-from meshlab.review.interface import is_specified
-
-
-def fills_disk(topology: Topology, workload: Workload, volume: str = DATA_VOLUME) -> bool:
-    """Return whether a volume of every replica can use its whole disk.
-
-    A bring-up sets no ``maxSize`` on a chain's Talos user volume if it has a data disk of its own.
-    Where the disks or the size are not stated, that is assumed.
-    """
-    if not workload.is_blockchain or workload.volume != "local":
-        return False
-    return not is_specified(workload, "storage") or all(
-        _has_own_disk(topology, machine, workload, volume)
-        for machine in topology.machines
-        if machine.name in workload.machines and machine.disks and is_specified(machine, "disks")
-    )
-
-
-def _has_own_disk(topology: Topology, machine: Machine, workload: Workload, volume: str) -> bool:
-    """A chain's only volume also takes the space that Vault leaves on its disk."""
-    disk = find_volume_disk(topology, machine, workload, volume)
-    users = [
-        placed
-        for placed in place_volumes(machine, topology.workloads).values()
-        if placed.disk is disk and (placed.workload.is_blockchain or len(workload.volumes) > 1)
-    ]
-    return disk is not None and not disk.system and len(users) == 1
+from meshlab.planning.usage.limits import fills_disk, list_measurements
+from meshlab.planning.usage.sampling import evaluate_trend
 
 
 def resize_claim(workload: Workload, name: str, size: float) -> Workload:
@@ -57,13 +31,24 @@ def resize_claim(workload: Workload, name: str, size: float) -> Workload:
 def describe_small_requests(topology: Topology, day: date) -> Iterator[str]:
     """Describe each blockchain node that requests less storage than its data needs, and whether that matters."""
     calculator = RequirementCalculator(topology, day)
-    for workload in topology.workloads:
-        storage = calculator.for_storage(workload)
-        if workload.is_blockchain and 0 < storage.asked < storage.least:
+    measured_bytes = {
+        (measurement.subject, measurement.part): evaluate_trend(measurement.trend, day)[0]
+        for measurement in list_measurements(topology)
+        if measurement.resource == "storage"
+    }
+    for chain in (workload for workload in topology.workloads if workload.is_blockchain):
+        for volume in list_data_volumes(chain):
+            storage = calculator.for_storage(chain, volume)
+            needed = measured_bytes.get((chain.name, volume), storage.least)
+            if not 0 < storage.asked < needed:
+                continue
+            key = "`storage`" if volume == DATA_VOLUME else f"the volume {volume}"
             effect = (
-                "Its volume fills the data disk, so the disk's size was checked"
-                if fills_disk(topology, workload)
-                else "Its volume is limited to the request, so raise `storage`"
+                "The volume fills the data disk, so the disk's size is its limit"
+                if fills_disk(topology, chain, volume)
+                else "The volume is limited to the request, so raise that"
             )
-            requested, needed = map(humanize_bytes, (storage.asked, storage.least))
-            yield f"{workload.name} requests {requested} but needs {needed}. {effect}."
+            yield (
+                f"{chain.name} requests {humanize_size(storage.asked)} for {key} "
+                f"but already needs {humanize_size(needed, storage.asked)}. {effect}."
+            )

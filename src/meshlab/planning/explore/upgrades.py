@@ -21,12 +21,12 @@ from meshlab.model.units import humanize_bandwidth, humanize_bytes
 from meshlab.planning.capacity.fits import fits
 from meshlab.planning.capacity.headroom import Exhaustion
 from meshlab.planning.capacity.requirements import get_claim_bytes
-from meshlab.planning.capacity.volume_limits import fills_disk, resize_claim
+from meshlab.planning.capacity.volume_limits import resize_claim
 from meshlab.planning.cost.hardware import carry_cost, is_bare_metal
 from meshlab.planning.cost.line import EBS_TYPES, GIB, get_billing_category
 from meshlab.planning.cost.price_sampling import PriceSampler
 from meshlab.planning.explore.data_centre import list_internet_links
-from meshlab.planning.usage.limits import find_component, format_resource_name, get_spec_limit
+from meshlab.planning.usage.limits import fills_disk, find_component, format_resource_name, get_spec_limit
 from meshlab.planning.usage.summary import NEARLY_FULL_FRACTION
 
 Kind = Literal["disk", "volume", "quota", "uplink", "network", "measured", "limit"]

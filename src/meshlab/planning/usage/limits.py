@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from meshlab.model import Component, Machine, RaftGroup, Topology, Workload
+from meshlab.model.hardware.disks import find_volume_disk
+from meshlab.model.hardware.volume_layout import DATA_VOLUME, list_data_volumes, place_volumes
 from meshlab.model.inputs import Measurement
 from meshlab.review.interface import is_specified
 
@@ -10,6 +12,56 @@ SHARED_FILE_SYSTEM = "shared file system"
 """The `part` of a volume far larger than its claim: NFS and local volumes report their whole file system."""
 ETCD_QUOTA_BYTES = 2_147_483_648.0
 """The default of etcd's --quota-backend-bytes."""
+
+
+def fills_disk(topology: Topology, workload: Workload, volume: str = DATA_VOLUME) -> bool:
+    """Return whether a volume of every replica can use its whole disk.
+
+    A bring-up sets no ``maxSize`` on a chain's Talos user volume if it has a data disk of its own.
+    Where the disks or the size are not stated, that is assumed.
+    """
+    if not workload.is_blockchain or workload.volume != "local":
+        return False
+    return not is_specified(workload, "storage") or all(
+        _has_own_disk(topology, machine, workload, volume)
+        for machine in topology.machines
+        if machine.name in workload.machines and machine.disks and is_specified(machine, "disks")
+    )
+
+
+def _has_own_disk(topology: Topology, machine: Machine, workload: Workload, volume: str) -> bool:
+    """A chain's only volume also takes the space that Vault leaves on its disk."""
+    disk = find_volume_disk(topology, machine, workload, volume)
+    users = [
+        placed
+        for placed in place_volumes(machine, topology.workloads).values()
+        if placed.disk is disk and (placed.workload.is_blockchain or len(workload.volumes) > 1)
+    ]
+    return disk is not None and not disk.system and len(users) == 1
+
+
+def get_filled_disk_size(topology: Topology, subject: str, resource: str, part: str) -> float:
+    """Return the size of the smallest disk that a chain's volume fills; 0 unless each replica has a known one."""
+    chain = find_component(topology, subject)
+    if resource != "storage" or not isinstance(chain, Workload):
+        return 0.0
+    if part not in list_data_volumes(chain) or not fills_disk(topology, chain, part):
+        return 0.0
+    sizes = []
+    for machine in map(topology.machine, filter(None, chain.machines)):
+        disk = find_volume_disk(topology, machine, chain, part)
+        sizes.append(disk.size if disk and is_specified(machine, "disks") else 0.0)
+    return min(sizes, default=0.0)
+
+
+def get_disk_limit(topology: Topology, measurement: Measurement) -> float:
+    """Return the size of the disk that limits a measured volume; 0 if its claim or its measured capacity does."""
+    target = (measurement.subject, measurement.resource, measurement.part)
+    if measurement.limit:
+        was_limited_by_claim = measurement.limit <= measurement.stated_limit
+        if was_limited_by_claim or get_spec_limit(topology, *target) == measurement.stated_limit:
+            return 0.0
+    return get_filled_disk_size(topology, *target)
 
 
 def get_spec_limit(topology: Topology, subject: str, resource: str, part: str = "") -> float:
@@ -37,6 +89,8 @@ def get_spec_limit(topology: Topology, subject: str, resource: str, part: str = 
 
 def get_effective_limit(topology: Topology, measurement: Measurement) -> float:
     """Return the measured capacity, unless there is none or the design has been resized since."""
+    if disk_size := get_disk_limit(topology, measurement):
+        return disk_size
     size = get_spec_limit(topology, measurement.subject, measurement.resource, measurement.part)
     return measurement.limit if measurement.limit and size == measurement.stated_limit else size
 

@@ -11,7 +11,12 @@ import numpy as np
 from meshlab.model import Topology, Workload
 from meshlab.model.inputs import ContainerUse, Measurement
 from meshlab.planning.progress import Progress, StepCounter
-from meshlab.planning.usage.limits import SHARED_FILE_SYSTEM, find_component, get_spec_limit
+from meshlab.planning.usage.limits import (
+    SHARED_FILE_SYSTEM,
+    find_component,
+    get_filled_disk_size,
+    get_spec_limit,
+)
 from meshlab.planning.usage.matching import MeasurementTarget, SeriesMatch, SeriesMatcher, UnusableSeriesError
 from meshlab.planning.usage.sample import SAMPLE_USAGE_FILE
 from meshlab.planning.usage.series import METRICS_API, Series
@@ -118,8 +123,9 @@ def _build_measurement(
     ]
     limits = [(series.times, series.values) for match, series in group if match.role == "limit"]
     spec_limit = get_spec_limit(topology, *target[:3])
+    deployed_size = get_filled_disk_size(topology, *target[:3]) or spec_limit
     # (times, values), so `capacity[1][-1]` is the latest capacity.
-    capacity = reduce_by_time(limits, np.minimum) if limits else (np.zeros(1), np.array([spec_limit]))
+    capacity = reduce_by_time(limits, np.minimum) if limits else (np.zeros(1), np.array([deployed_size]))
     usage_pairs = [pair for pair in group if pair[0].role in ("used", "counter")]
     usage_pairs = usage_pairs or [pair for pair in group if pair[0].role == "free"]
     # cAdvisor reports each pod's total in addition to its containers.
@@ -164,7 +170,7 @@ def _build_measurement(
         pod_count = max(len(component.bound), 1)
     pod_series = [pod_values / pod_count for _, pod_values in pod_totals if len(pod_values)]
     # A capacity over twice the claim is that of the underlying file system, as with NFS.
-    if target.claim and capacity[1][-1] > 2 * spec_limit > 0:
+    if target.claim and limits and capacity[1][-1] > 2 * spec_limit > 0:
         target = target._replace(part=SHARED_FILE_SYSTEM)
         spec_limit = 0.0
     file = usage_pairs[0][1].file
