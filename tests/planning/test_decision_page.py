@@ -14,6 +14,7 @@ from meshlab.planning.explore.worker_change import WorkerChange
 from meshlab.planning.purchasing.ledger import build_ledger
 from meshlab.planning.purchasing.schedule import Order, Schedule
 from meshlab.planning.report import Answers, capacity_plan, compute_answers, html, markdown
+from meshlab.planning.report.chapters.decision import describe_orders
 from meshlab.planning.report.document import Table, to_plain_text
 from meshlab.planning.report.text import format_summary
 from meshlab.views.plots.pool_capacity import plot_bill
@@ -116,6 +117,48 @@ def test_the_bill_is_the_machines_and_the_rent(replicas: int, steps: list[int]) 
     workloads, unused, *others = report.costs()["usd_per_month"]
     assert (workloads + unused, others) == (3 * 40, [40 * len(lab.control_plane), 400, today])
     assert "…" not in repr(report)
+
+
+def test_an_order_of_replicas_explains_its_purpose_and_its_price(doubled: Answers) -> None:
+    entry = capacity_plan(doubled).summary.ledger[1]
+    [order] = entry.orders
+    rent = sum(machine.monthly_cost for machine in order.change.new_workers)
+    assert rent + order.extra_usd_per_month == pytest.approx(order.change.monthly)
+    assert "node" in order.reason and "transit" in order.extra_items
+    assert order.reason in entry.label and f"{order.extra_usd_per_month:,.0f}" in entry.label
+
+
+def test_the_total_is_the_bills_and_the_hardware_less_the_stated_depreciation(doubled: Answers) -> None:
+    schedule = doubled.schedule
+    bills = replace(schedule, usd_prepaid=0).usd_total
+    assert schedule.usd_total == pytest.approx(
+        bills + schedule.usd_purchases - schedule.usd_depreciation, abs=2
+    )
+    assert f"({schedule.usd_depreciation:,})" in schedule.money_lines[0]
+
+
+def test_free_changes_are_not_counted_as_orders() -> None:
+    text = describe_orders(make_schedule(0, 700, None, 0, 0), "ends")
+    assert re.findall(r"(\d) (order|free)", text) == [("2", "order"), ("3", "free")]
+
+
+def test_a_demand_step_names_its_workloads() -> None:
+    lab = make_lab(2).add_demand(at="2028-01-01", scale=2, workloads=["shop"])
+    page = markdown(capacity_plan(compute_answers(lab, samples=100, day=DAY)))
+    assert "shop" in page.split("## Summary")[0]
+
+
+def test_a_single_uplink_outranks_a_site_that_fails_less() -> None:
+    cluster = meshlab.load("hardened").remove("solana", "tron", "isp-b")
+    results = compute_answers(cluster, samples=100, day=DAY)
+    risks = capacity_plan(results).summary.risks
+    [risk] = (risk for risk in risks if risk.consequence.name == "SITE_OUTAGE")
+    assert "isp-a" in to_plain_text(risk.action)
+
+
+def test_a_bill_whose_rows_miss_the_total_states_their_sum() -> None:
+    cost = meshlab.load("hardened").cost(samples=100)
+    assert f"{cost.to_frame()['usd_per_month'].sum():,.0f}" in repr(cost)
 
 
 def test_a_bill_without_prices_is_unknown() -> None:

@@ -173,7 +173,17 @@ class Cost(Result):
 
     @property
     def notes(self) -> Sequence[str]:
-        return (*(f"Excludes {text}" for text in self._total.missing), *self._notes)
+        return (*(f"Excludes {text}" for text in self._total.missing), *self._notes, *self._explain_total())
+
+    def _explain_total(self) -> list[str]:
+        """Return a note if the items do not add up to the total."""
+        items_usd = round(sum(item.monthly.mid for item in self._items))
+        if self._shares or items_usd == round(self.total_usd_per_month):
+            return []
+        return [
+            f"The rows add up to {items_usd:,} USD. Each row and the total is a median of uncertain prices, "
+            "and medians do not add up exactly"
+        ]
 
     def to_frame(self) -> pd.DataFrame:
         """Return the median and the 90 % interval of each item in USD per month; NaN without a price.

@@ -85,9 +85,14 @@ def _rank(orders: Sequence[Order]) -> tuple[int, int, bool, date]:
 def _build_order_entry(orders: tuple[Order, ...]) -> LedgerEntry:
     label = orders[0].brief
     if any(order.brief != label for order in orders):
-        label = f"{len(orders)} more orders, in the plan's appendix"
-    elif len(orders) > 1:
-        label += f", {len(orders)} times"
+        noun = "changes" if any(order.is_free for order in orders) else "orders"
+        label = f"{len(orders)} more {noun}, in the appendix"
+    else:
+        label += f", {len(orders)} times" if len(orders) > 1 else ""
+        label += f", {orders[0].reason}" if orders[0].reason else ""
+        if extra_usd := sum(round(order.extra_usd_per_month) for order in orders):
+            items = next(order.extra_items for order in orders if order.extra_items)
+            label += f"; includes {extra_usd:,} USD for {items}"
     prices = [round(order.change.monthly) for order in orders if order.change.monthly is not None]
     is_partial = len(prices) < len(orders) or any(order.change.unpriced for order in orders)
     return LedgerEntry("orders", label, sum(prices) if prices else None, is_partial, orders)

@@ -27,10 +27,12 @@ from meshlab.planning.explore.sizing import Sizing, get_shared_demand, is_left_t
 from meshlab.planning.explore.upgrades import Upgrade
 from meshlab.planning.explore.worker_change import WorkerChange, price_changes
 from meshlab.planning.progress import Progress, StepCounter
+from meshlab.planning.purchasing.explanations import explain_replicas, find_extra_costs
 from meshlab.planning.sampling import CONFIDENCE, DEFAULT_SAMPLE_COUNT
 
 _DAYS_PER_MONTH = HOURS_PER_MONTH / 24
 _LEAD_TIME_KINDS = {"uplink": "uplink", "volume": "cloud", "quota": "cloud", "measured": "server"}
+_MIN_EXTRA_SHARE = 0.02
 _MIN_DAYS_BETWEEN_ORDERS = 14
 _MIN_ORDERS, _MAX_ORDERS = 4, 24
 _DATED_PODS = 5_000
@@ -50,6 +52,11 @@ class Order:
     usd_per_month: float | None
     is_late: bool = False
     is_automatic: bool = False
+    reason: str = ""
+    """Why it adds replicas."""
+    extra_usd_per_month: float = 0.0
+    """The part of a rented machine's monthly price that pays for `extra_items`, such as its traffic."""
+    extra_items: str = ""
 
     @property
     def description(self) -> str:
@@ -60,6 +67,12 @@ class Order:
     def brief(self) -> str:
         """The description for whoever approves the order."""
         return self.change.brief + (" (by the autoscaler)" if self.is_automatic else "")
+
+    @property
+    def is_free(self) -> bool:
+        """Whether it only changes settings, so that nothing has to be ordered."""
+        change = self.change
+        return change.monthly == 0 and not (change.purchase or change.unpriced or change.new_workers)
 
     @property
     def is_rented(self) -> bool:
@@ -117,6 +130,11 @@ class Schedule:
         """The sum of the orders' hardware prices, each rounded as it is shown."""
         return sum(round(order.change.purchase) for order in self.orders)
 
+    @property
+    def usd_depreciation(self) -> int:
+        """The part of the purchases that the bills until `end` contain too. `usd_total` counts it once."""
+        return round(sum(order.change.purchase for order in self.orders) - self.usd_prepaid)
+
     def iter_periods(self) -> Iterator[tuple[date, date, float, float]]:
         """Yield the first and the last day of each period between changes, and the monthly bill on both."""
         ends = [*(day for day, _, _ in self.bills[1:]), self.end]
@@ -154,7 +172,9 @@ class Schedule:
         """The total over the horizon, and how long the budget lasts."""
         total = f"{'at least ' if self.has_unpriced_items else ''}{self.usd_total:,.0f} USD"
         if purchases := self.usd_purchases:
-            total += f", including an estimated {purchases:,.0f} for new hardware"
+            total += f", counting the estimated hardware price ({purchases:,.0f})"
+            if self.usd_depreciation:
+                total += f", not its depreciation ({self.usd_depreciation:,})"
         if self.has_unpriced_items and not self.usd_total:
             total = "unknown"
         if self.unpriced:
@@ -240,16 +260,21 @@ def build_schedule(
         is_priced = is_priced and change.monthly is not None
         bill = compute_monthly_total(without_planned(topology, needed_by), sampler)
         order_by = needed_by - timedelta(min(lead_days, days))
-        orders.append(
-            Order(
-                order_by,
-                needed_by,
-                change,
-                bill.monthly.mid if is_priced else None,
-                lead_days > days,
-                is_automatic,
-            )
+        order = Order(
+            order_by,
+            needed_by,
+            change,
+            bill.monthly.mid if is_priced else None,
+            lead_days > days,
+            is_automatic,
+            explain_replicas(change, topology, day),
         )
+        if order.is_rented:
+            extra_usd, items = find_extra_costs(before, topology, sampler)
+            # An item that is the whole price is the machine itself.
+            if _MIN_EXTRA_SHARE < extra_usd / (change.monthly or math.inf) < 1 - _MIN_EXTRA_SHARE:
+                order = replace(order, extra_usd_per_month=extra_usd, extra_items=items)
+        orders.append(order)
     bills, missing = _list_bills(designs, sizing, sampler)
     missing += [item for order in orders for item in order.change.unpriced]
     missing += [f"order {number}" for number, order in enumerate(orders, 1) if order.change.monthly is None]

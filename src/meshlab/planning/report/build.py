@@ -91,7 +91,8 @@ def _describe_settings(results: Answers, sources: Sources, note: str) -> Line:
             f", changed: {note}", sources.basis("asked", sources.cite_setting("changes", note))
         )
     for step in results.topology.demand:
-        text = f"demand x {step.scale:g} from {step.at}"
+        scope = f" for {formatting.join_names(list(step.workloads))}" if step.workloads else ""
+        text = f"demand{scope} x {step.scale:g} from {step.at}"
         changes += numbered(
             f", {text}", sources.basis("asked", sources.cite_spec(f"demand, {step.at}", text))
         )

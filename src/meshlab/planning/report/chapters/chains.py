@@ -14,7 +14,7 @@ from meshlab.planning.report.document import Basis, Table, numbered
 def build_table(results: Answers, sources: Sources) -> Table | None:
     """Return one row for each chain, or None without chains."""
     rows = tuple(_format_chain(chain, results, sources) for chain in results.chains)
-    return Table(("Chains today, with dates at median growth",), ("chain", *HEADINGS), rows) if rows else None
+    return Table(("Chains today, at median growth",), ("chain", *HEADINGS), rows) if rows else None
 
 
 def _format_chain(chain: ChainSummary, results: Answers, sources: Sources) -> Row:

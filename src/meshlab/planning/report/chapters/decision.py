@@ -31,10 +31,13 @@ def describe_orders(schedule: Schedule, status: str) -> str:
         label = "Decision in case of fast growth"
     if len(orders) == 1:
         return f"{label}, {when}: {orders[0].brief} ({orders[0].change.price})"
-    changes = (order.change for order in orders)
-    if all(c.monthly == 0 and not (c.purchase or c.unpriced or c.new_workers) for c in changes):
-        return f"{label}: make {len(orders)} free changes, the first {when}"
-    text = f"{label}: place {len(orders)} orders, the first {when}"
+    free_count = sum(order.is_free for order in orders)
+    actions = []
+    if paid_count := len(orders) - free_count:
+        actions.append(f"place {formatting.counted(paid_count, 'order')}")
+    if free_count:
+        actions.append(f"make {formatting.counted(free_count, 'free change')}")
+    text = f"{label}: {' and '.join(actions)}, the first {when}"
     effects = []
     if count := sum(len(order.change.new_workers) for order in orders):
         effects.append(f"add {formatting.counted(count, 'new worker')}")
@@ -66,7 +69,7 @@ def build_table(ledger: Sequence[LedgerEntry], basis: Basis) -> Table | None:
         return None
     caption = "Orders, costliest first, dated for fast growth"
     if ledger[-1].purchase_usd:
-        caption += "; monthly amounts include running costs and depreciation"
+        caption += "; USD/month includes running costs and depreciation"
     rows = (
         (entry.label, *_format_dates(entry), _format_purchase(entry), _format_monthly(entry))
         for entry in ledger

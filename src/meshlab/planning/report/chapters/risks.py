@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from meshlab.availability.exact.services import MINUTES_PER_YEAR
+from meshlab.availability.exact.services import MINUTES_PER_YEAR, ServiceAvailability
+from meshlab.model import Topology
 from meshlab.planning.capacity import Fit, Resource
 from meshlab.planning.capacity.headroom import GROWTH
 from meshlab.planning.capacity.summary import find_shortfalls
@@ -18,6 +19,7 @@ from meshlab.planning.report.dates import NOTABLE_RISK, Runout
 from meshlab.planning.report.document import Basis, Risk, numbered
 from meshlab.review.summary import summarise_findings
 
+_MAX_NAMED_CAUSES = 2
 _QUORUM_RULES = {"single-voter", "quorum-in-one-zone", "quorum-on-one-host"}
 
 
@@ -158,27 +160,38 @@ def _list_single_loss_risks(results: Answers, sources: Sources) -> Iterator[Risk
 
 
 def _list_site_and_link_risks(results: Answers, sources: Sources) -> Iterator[Risk]:
-    """Yield the site or link whose failure alone causes the most downtime of any service."""
+    """Yield the service with the most downtime from single sites, links and uplinks, and name the worst first."""
     topology = results.topology
-    candidates = (
-        (cut_set.probability, cut_set.events[0], service)
-        for service in results.services.values()
-        for cut_set in service.cut_sets
-        if len(cut_set.events) == 1 and cut_set.events[0] in topology
-    )
-    shared = [item for item in candidates if item[0] and topology[item[1]].kind in ("site", "link")]
-    if not shared:
+    reviewed = _list_reviewed_components(results, "quorum-in-one-site")
+    causes = {name: _find_network_causes(topology, service) for name, service in results.services.items()}
+    worst = max(causes, key=lambda name: sum(causes[name].values()), default="")
+    names = list(causes.get(worst, ()))
+    if not names or names[0] in reviewed:
         return
-    probability, name, service = max(shared, key=lambda item: item[0])
-    if name not in _list_reviewed_components(results, "quorum-in-one-site"):
-        problem = (
-            f"{formatting.service(service.service)} is down whenever the {topology[name].kind} {name} is, "
-            f"for about {formatting.minutes(probability * MINUTES_PER_YEAR)} min per year"
-        )
-        action = f"Remove the dependence on {name}, or shorten its repair time"
-        yield _make_risk(
-            Consequence.SITE_OUTAGE, problem, action, availability.get_service_basis(service, sources)
-        )
+    service = results.services[worst]
+    components = " or ".join(f"the {topology[name].kind} {name}" for name in names[:_MAX_NAMED_CAUSES])
+    minutes = sum(causes[worst][name] for name in names[:_MAX_NAMED_CAUSES])
+    total = service.downtime_minutes_per_year
+    amount = formatting.minutes(min(minutes, total))
+    if amount != formatting.minutes(total):
+        amount += f" of its {formatting.minutes(total)}"
+    problem = f"{formatting.service(service.service)} is down whenever {components} is, for about {amount} min per year"
+    action = f"Remove the dependence on {names[0]}, or shorten its repair time"
+    yield _make_risk(
+        Consequence.SITE_OUTAGE, problem, action, availability.get_service_basis(service, sources)
+    )
+
+
+def _find_network_causes(topology: Topology, service: ServiceAvailability) -> dict[str, float]:
+    """Return the minutes per year for which each site, link or uplink alone takes a service down, longest first."""
+    minutes = {
+        name: cut_set.probability * MINUTES_PER_YEAR
+        for cut_set in service.cut_sets
+        if len(cut_set.events) == 1 and cut_set.probability
+        for name in cut_set.events
+        if name in topology and topology[name].kind in ("site", "link", "uplink")
+    }
+    return dict(sorted(minutes.items(), key=lambda item: -item[1]))
 
 
 def _list_ordered_resources(results: Answers) -> set[tuple[str, str]]:

@@ -100,7 +100,7 @@ def _add_decision(summary: Summary, results: Answers, sources: Sources) -> Summa
     text = f"{formatting.to_sentence(action)} {decision.describe_bill(ledger)}."
     money = schedule.notes
     if growth_usd := round(schedule.usd_traffic_growth):
-        money[0] += f". It includes the growth of peer traffic, up to {growth_usd:+,} USD per month"
+        money[0] += f". Peer traffic growth contributes up to {growth_usd:,} USD/month"
     if SAMPLE_USAGE_NOTE in results.topology.inputs.notes:
         money.append(SAMPLE_USAGE_NOTE)
     parts = bill_parts.split_bill(results, round(schedule.usd_today))
@@ -142,7 +142,7 @@ def build_sections(summary: Summary, results: Answers, sources: Sources) -> tupl
         *(Sentence(line, lead=True) for line in summary.headline),
         summary.orders,
         *map(Sentence, summary.money),
-        Figure("bill", ("The monthly bill until the horizon",)),
+        Figure("bill", ("Monthly bill",)),
         summary.chains,
         summary.bill,
     ]
