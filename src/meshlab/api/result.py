@@ -13,7 +13,7 @@ from meshlab.api import arguments, saving
 from meshlab.model.environment.manual import resolve_references
 from meshlab.model.messages.guesses import suggest_by_meaning
 from meshlab.model.messages.sanitize import format_count
-from meshlab.model.units import humanize_duration
+from meshlab.model.units import humanize_duration, humanize_rounded_duration
 from meshlab.views.terminal import SCREEN_LINES, SCREEN_WIDTH, count_screen_lines
 from meshlab.views.text_table import text_table
 
@@ -275,7 +275,7 @@ def format_seconds(seconds: float | None) -> str:
         return "-"
     if math.isinf(seconds):
         return "∞"
-    return humanize_duration(seconds if seconds < 10 else round(seconds))
+    return humanize_duration(seconds) if seconds < 10 else humanize_rounded_duration(round(seconds))
 
 
 def _format_frame(frame: pd.DataFrame) -> pd.DataFrame:

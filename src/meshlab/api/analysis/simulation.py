@@ -163,7 +163,7 @@ class Simulation(Result):
         outage_s = max(measure_common_outage(timeline, workers) for timeline in self.prediction.timelines)
         if not outage_s:
             return ""
-        return f"every worker is down or unreachable for up to {units.humanize_duration(outage_s)}"
+        return f"every worker is down or unreachable for up to {format_seconds(outage_s)}"
 
     def _describe_caveat(self) -> str:
         return describe_blockers(self._topology)
@@ -226,7 +226,7 @@ class Simulation(Result):
     @property
     def notes(self) -> Sequence[str]:
         prediction = self.prediction
-        horizon = units.humanize_duration(prediction.horizon)
+        horizon = format_seconds(prediction.horizon)
         method = f"{prediction.replicates} replicates of {horizon}, seed {prediction.seed}."
         return (*prediction.notes, *(self._observed.notes if self._observed else ()), method)
 

@@ -187,7 +187,8 @@ class ScenarioPanel(Panel):
                     recovered,
                 )
             )
-        caption = f"{self.chosen}: {self.replicates} replicates of {humanize_duration(self.prediction.horizon)} each"
+        horizon = humanize_rounded_duration(self.prediction.horizon)
+        caption = f"{self.chosen}: {self.replicates} replicates of {horizon} each"
         notes = describe_omitted(len(self.prediction.services) - len(rows), ".prediction")
         assumptions = self.prediction.assumptions
         table = html_table(
