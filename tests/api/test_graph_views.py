@@ -107,8 +107,3 @@ def test_source_of_an_edge_follows_a_rename_and_ends_with_the_edge() -> None:
     assert graph.edges["api", "pg"] == {"source": "env DB_HOST", "optional": True}
     assert not cluster.remove("db")["api"].inferred_from
     assert not cluster.update("api", needs=[], optional_needs=[])["api"].inferred_from
-
-
-def test_vault_and_its_clients_depend_on_its_pods() -> None:
-    graph = meshlab.reference().add_workload("web", needs=["vault"]).to_networkx("dependencies")
-    assert nx.ancestors(graph, "vault-server") == {"vault", "web"}

@@ -12,7 +12,7 @@ import networkx as nx
 
 from meshlab.model import Component, InputError, Link, Machine, Topology, Zone
 from meshlab.model.components import Uplink
-from meshlab.model.dependencies.edges import SPEC, list_dependencies, list_dependency_notes
+from meshlab.model.dependencies.edges import list_dependencies, list_dependency_notes
 from meshlab.model.network.internet import get_internet_routes, list_chain_sites
 from meshlab.model.network.reachability import path_components
 from meshlab.planning.latency.all_pairs import NEIGHBOUR
@@ -209,9 +209,6 @@ def build_dependency_graph(topology: Topology) -> nx.DiGraph[str]:
         graph.add_node(component.name, kind=component.kind)
     for edge in list_dependencies(topology):
         graph.add_edge(edge.client, edge.service, source=edge.source, optional=edge.optional)
-    for workload in topology.workloads:
-        if workload.group in graph:  # its pods are the group's voters
-            graph.add_edge(workload.group, workload.name, source=SPEC, optional=False)
     return graph
 
 
