@@ -156,7 +156,7 @@ def list_mutating_calls() -> list[str]:
 
 def bring_up_in_browser(server: JupyterLabServer, observations: BringUpObservations) -> None:
     """Approve notebook 05's plan, step through it, kill the kernel during a pause, then finish the run."""
-    with open_notebook(server, f"{BRING_UP}.ipynb", width=1440, file_browser=True) as tab:
+    with open_notebook(server, f"{BRING_UP}.ipynb", width=1440) as tab:
         run_all(tab)
         panel = tab.locator(".meshlab-bringup-panel")
         (observations.approval_reminder,) = get_tracebacks(tab)
