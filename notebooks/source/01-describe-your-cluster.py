@@ -74,7 +74,7 @@ mine = mine.update("worker-3", name="tron-fra").update("worker-6", name="tron-am
 mine = mine.add_workload(
     "hoodi", role="ethereum", chain_network="hoodi", storage="600GB", machines=["eth-fra", "eth-ams"]
 )
-mine = mine.update("hoodi", requests_per_second=300, max_requests_per_second=1000)
+mine = mine.update("hoodi", cores=4, memory="32GiB", requests_per_second=300, max_requests_per_second=1000)
 mine = mine.update("tron", requests_per_second=400, max_requests_per_second=1000)
 mine
 
