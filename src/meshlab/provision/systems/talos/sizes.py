@@ -48,7 +48,7 @@ def check_assumed_sizes(topology: Topology) -> Iterator[CheckResult]:
             yield CheckResult(
                 f"volume.assumed/{workload.name}",
                 "fail",
-                f"the data volume size ({units.humanize_bytes(workload.storage)}) was assumed on import",
+                f"the data volume size ({units.humanize_bytes(workload.storage)}) was assumed",
                 "set `storage` in the spec and delete its `gap` note",
             )
     for machine in topology.machines:
