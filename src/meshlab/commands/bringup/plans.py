@@ -174,7 +174,9 @@ def plan(
     document = _build_plan_document(run_plan, step_rows)
     if as_json and (node_drains := preview_drains(run_plan, topology)):
         document["drains"] = [node_drain.to_dict() for node_drain in node_drains]
-        document["interruptions"] = list(map(asdict, predict_interruptions(run_plan, topology)))
+    interruptions = predict_interruptions(run_plan, topology) if as_json else []
+    if interruptions or "drains" in document:
+        document["interruptions"] = list(map(asdict, interruptions))
     print_result(document, as_json, text)
 
 
