@@ -178,8 +178,8 @@ def test_background_export_writes_current_design(
         "reference.yaml, changed: growth x 2, 1 more worker, "
     )
     assert "worker-4" in shown
-    assert shown.count("data:image/png;base64,") == 6
-    assert [path.suffix for path in text.files] == [".md", *[".png"] * 6]
+    assert shown.count("data:image/png;base64,") == 7
+    assert [path.suffix for path in text.files] == [".md", *[".png"] * 7]
     assert all(path.name in text.files[0].read_text(encoding="utf-8") for path in text.files[1:])
 
 

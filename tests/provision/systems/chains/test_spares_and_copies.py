@@ -197,7 +197,7 @@ def test_a_rotation_takes_spares_only_from_the_same_service(shared):
     topology = add(shared, "test", chain_network="sepolia").topology
     builder = PlanBuilder(topology, Target.live())
     running = builder.cache[deployed._CACHE_KEY] = deploy(topology)
-    add_restarts(builder, [item for item in running.replicas if item.role == "ethereum"], "")
+    add_restarts(builder, running, [item for item in running.replicas if item.role == "ethereum"], "")
     guards = [step.settings for step in builder.steps if step.operation == "chains.end-pod"]
     assert {guard["replica"]: (guard["spares"], guard["outage"]["seconds"] > 0) for guard in guards} == {
         "ethereum-0": (["canary"], False),

@@ -12,7 +12,7 @@ from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import build_plan
-from meshlab.provision.systems.chains.deployed import get_deployed, require_deployed
+from meshlab.provision.systems.chains.deployed import require_deployed
 from meshlab.provision.systems.chains.jwt_rotation import fingerprint_jwt
 from meshlab.provision.systems.chains.membership import find_service, plan_services
 from meshlab.provision.systems.chains.replica_steps import (
@@ -25,7 +25,7 @@ from meshlab.provision.systems.chains.replica_steps import (
     list_outage_effects,
     predict_outage,
 )
-from meshlab.provision.systems.chains.running import DeployedReplica
+from meshlab.provision.systems.chains.running import DeployedChains, DeployedReplica
 from meshlab.provision.systems.chains.steps import add_chain_secret_steps
 from meshlab.provision.systems.kubernetes.secrets import JWT, JWT_ROTATION_STEP
 
@@ -71,12 +71,14 @@ def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         natural_key="secret store",
     )
     (last_step,) = add_chain_secret_steps(builder, "ethereum", "ethereum", last_step)
-    add_restarts(builder, replicas, last_step)
+    add_restarts(builder, deployed, replicas, last_step)
 
 
-def add_restarts(builder: PlanBuilder, replicas: Sequence[DeployedReplica], last_step: str) -> None:
+def add_restarts(
+    builder: PlanBuilder, deployed: DeployedChains, replicas: Sequence[DeployedReplica], last_step: str
+) -> None:
     """Restart replicas in turn. Each waits for its own spares, and for no replica of another Service."""
-    deployed, services = get_deployed(builder), plan_services(builder)
+    services = plan_services(builder)
     for position, replica in enumerate(replicas):
         planned = find_service(services, replica)
         service = planned.service if planned else build_service([replica.to_workload()], replica.data)
