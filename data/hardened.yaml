@@ -2,7 +2,7 @@
 # Omni manages three EC2 control-plane nodes with HashiCorp Vault, and two bare-metal workers for each chain.
 # All workers share one data centre: its loss stops the chains.
 #
-# Before a bring-up, replace the Omni endpoint, the Agave image, the addresses and the disks with your own.
+# Before a bring-up, replace the Omni endpoint, placeholder images, the addresses and the disks with your own.
 # Failure rates and latencies are those of `meshlab show reference --format yaml`, which cites their sources.
 meshlab: v1
 name: hardened

@@ -82,6 +82,9 @@ mine
 mine.chains()
 
 # %% [markdown] tags=["if-example"]
+# The headline names what this design still lacks. Hoodi forks before mainnet, so set `consensus_image` to a Lighthouse
+# release that has its [latest fork](../docs/forks.md). Only your own measurements can give a test network's size.
+#
 # Change the cells until they describe your cluster. Then run `mine.save("../cluster.yaml")` **once, and delete that
 # line**: it replaces the whole spec, including its list of measurements and any later edit.
 

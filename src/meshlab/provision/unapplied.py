@@ -34,16 +34,15 @@ _ANSWERS = {
 """By component kind, each answer that no longer holds, and the space-separated fields that it relies on."""
 
 
-def _is_applied(component: Component, field: str) -> bool:
+def _is_applied(topology: Topology, component: Component, field: str) -> bool:
     """Return whether the stated value of a field in `_ANSWERS` is deployed after all."""
     if not isinstance(component, Workload):
         return False
     if field == "min_ready":
-        # The guards of a chain enforce it, and a plan states each outage below it.
-        return (
-            component.is_blockchain
-            or VAULT_BUDGET.count_desired_pods(component.replicas) >= component.min_ready
-        )
+        if not component.is_blockchain:
+            return VAULT_BUDGET.count_desired_pods(component.replicas) >= component.min_ready
+        # No budget protects a Service that needs all of its replicas.
+        return topology.platform.get_service(component).replica_count > component.min_ready
     if not component.is_blockchain:
         return field == "object"
     used_volumes = [volume for volume in list_client_volumes(as_designed(component)) if not volume.shared]
@@ -67,7 +66,7 @@ def describe_unapplied_settings(topology: Topology) -> Iterator[str]:
             for field in fields(component)
             if any(field.name in listed for listed in names.values())
             and getattr(component, field.name) != field.default
-            and not _is_applied(component, field.name)
+            and not _is_applied(topology, component, field.name)
         ]
         if answers := [answer for answer, listed in names.items() if set(listed) & set(unapplied)]:
             keys = ", ".join(unapplied).replace("_", "-")

@@ -41,7 +41,7 @@ from support.provision.sent_configs import (
 )
 
 DESCRIPTIVE_FIELDS = {
-    "site": "provider internet_via",
+    "site": "provider internet_via monthly_cost",
     "uplink": "site bandwidth",
     "zone": "site zone_id",
     # on-premises hardware is discovered, not provisioned

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from meshlab.api.editor.fields import PLACE_KEY, DesignT, Field, to_spec_changes
 from meshlab.model import InputError, Machine, Topology
+from meshlab.model.profiles import CHAINS
 
 NEW_KINDS = ("site", "server", "chain")
 _REQUIRED_KEYS = ("name", "role", "machines", "latency", PLACE_KEY)
@@ -37,7 +38,7 @@ def list_new_fields(topology: Topology, kind: str) -> list[Field]:
             Field("like", "otherwise like", worker),
         ],
         "chain": [
-            Field("role", "chain", "", "ethereum, solana, tron"),
+            Field("role", "chain", "", ", ".join(sorted(CHAINS))),
             Field("chain-network", "network", "", "mainnet, hoodi"),
             Field("machines", "on machines", "", worker),
             Field("image", "image", ""),

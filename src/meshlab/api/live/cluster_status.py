@@ -42,6 +42,8 @@ class ClusterStatus(Status):
         The spec's Raft groups, services and workloads that are down or could not be read. A degraded one still serves.
     """
 
+    _max_notes = None  # They are warnings and addresses, which an operator must see.
+
     def __init__(self, topology: Topology, snapshot: Snapshot, managed: ManagedState | None = None) -> None:
         assessment = Assessment(topology, snapshot)
         readings = assessment.all_readings

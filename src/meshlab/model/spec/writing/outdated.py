@@ -86,8 +86,6 @@ def update_annotations(text: str, old: Entry, new: Entry) -> str:
     gone = set().union(*before.values()) - set().union(*after.values())
     renames = find_renames(old, new)
     text = _drop_example_claims(text, old, new, renames)
-    if "agave" in gone:  # the rest of this sentence of the hardened example still applies
-        text = text.replace("the Omni endpoint, the Agave image,", "the Omni endpoint,", 1)
     lost = {renames.get(name, name): words for name, words in before.items()}
     lost = {name: words - after[name] for name, words in lost.items() if name in after}
     text = _rename_anchors(text, gone, lost)
