@@ -54,24 +54,28 @@ class Watcher:
         self.state = state
         self.ready = {}
         self.history = []
+        self.error = None
         self._pods, self._services, self._marks = {}, {}, {}
         self._lock = threading.Lock()
         self._watches = []
-        for arguments in (
+        for list_objects, objects in (
             (self.api.list_namespaced_pod, self._pods),
             (self.api.list_namespaced_service, self._services),
         ):
-            threading.Thread(target=self._follow, args=arguments, daemon=True).start()
+            threading.Thread(target=self._follow, args=(list_objects, objects), daemon=True).start()
 
     def _follow(self, list_objects, objects):
         self._watches.append(stream := watch.Watch())
-        with suppress(Exception):  # The emulator stops first. `is_current` fails if this ends earlier.
-            for event in stream.stream(list_objects, "chains", label_selector=SELECTOR):
+        try:
+            # Without a version, the API server waits for its cache to catch up with etcd, which can time out.
+            for event in stream.stream(list_objects, "chains", label_selector=SELECTOR, resource_version="0"):
                 with self._lock:
                     objects[event["object"].metadata.name] = event["object"]
                     if event["type"] == "DELETED":
                         del objects[event["object"].metadata.name]
                     self._record()
+        except Exception as error:  # Expected only at the end, when the emulator stops.
+            self.error = error
 
     def _record(self):
         pods = list(filter(self._is_ready, self._pods.values()))
@@ -149,6 +153,8 @@ class Lab:
 
     def wait_until_ready(self, machines):
         def is_ready():
+            if self.watcher.error:
+                raise self.watcher.error
             return sorted(self.watcher.ready.values()) == sorted(machines) and self.watcher.is_current()
 
         until(is_ready, f"Ready replicas on exactly {machines} after {self.log}", pause_s=0.5)
