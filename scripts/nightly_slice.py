@@ -23,7 +23,7 @@ NO_TESTS_COLLECTED = 5
 SECONDS_PER_DAY = 86_400
 SHARES = {
     "test_bind_embedded.py": 2,
-    "test_chain_edits.py": 6,
+    "test_chain_edits.py": 8,
     "test_doctor.py": 2,
     "test_engines_agree.py": 2,
     "test_guards_in_both_modes.py": 2,

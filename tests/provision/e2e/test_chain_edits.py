@@ -130,3 +130,20 @@ def test_a_disk_is_replaced_during_a_paused_resync(lab):
         plan.last_copies
     )
     assert lab.live.plan().empty
+
+
+def test_a_reboot_waits_for_a_spare_that_is_frozen_but_ready(lab):
+    rng = random.Random(0)
+    if lab.live["tron"].replicas < 2:
+        check_edit(lab, make_edit(lab.live, lab.live["tron"], "add", rng)[0], rng)
+    rebooted, frozen, *_ = lab.live["tron"].machines
+    lab.wait_until_ready(index_kinds(lab.live))
+    lab.watcher.begin()
+    plan = lab.live.plan(reboot=[rebooted])
+    lab.emulate("pause", "tron", "--machine", frozen)
+    run = plan.apply(plan.approval, wait=False, progress=False)
+    lab.wait_until_ready(index_kinds(lab.live).keys() - {frozen})
+    assert min(lab.watcher.count_serving([rebooted])) == 1 and run.state == "running"
+    lab.emulate("heal")
+    run.wait("600s")
+    assert run.state == "done" and min(lab.watcher.count_serving([rebooted, frozen])) == 1
