@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import html
 import json
 import math
+import re
 
 import pytest
 
-from meshlab import MeshlabError, reference
+from meshlab import MeshlabError, load, reference
 from meshlab.api.analysis.advice import RecoveryOptions, build_condition
 
 CLUSTER = reference()
@@ -50,6 +52,18 @@ def test_documents_agree(run, line):
     expected.pop("elapsed_s", None)
     document = run(line).document
     assert {key: document[key] for key in expected} == expected
+
+
+@pytest.mark.parametrize(("spec", "upgrade"), [("hardened", None), ("reference", "talos=1.14")])
+def test_review_prints_the_findings_that_its_result_shows(meshlab, spec, upgrade):
+    result = load(spec).review(upgrade=upgrade)
+    printed = meshlab("review", spec, *(["--to", upgrade] if upgrade else [])).stdout
+    findings = result.list_main_findings()[:2]
+    assert len(findings) == 2
+    for text in (printed, repr(result), html.unescape(re.sub("<[^>]+>", "", result._repr_html_()))):
+        for finding in findings:
+            assert finding.message in text
+            assert (finding.accepted or finding.fix).replace("`", "") in text.replace("`", "")
 
 
 def test_latency_agrees(run):

@@ -96,6 +96,10 @@ class Result(ABC):
         frame: pd.DataFrame = getattr(self, self._rows_method)()
         return frame
 
+    def _list_paragraphs(self, verbose: bool = False) -> list[str] | None:
+        """The leading rows as text shows them, where a table would break a command across lines; None for a table."""
+        return None
+
     def _detail_frames(self) -> dict[str, pd.DataFrame]:
         """The further tables that a command prints with ``--verbose``, by their heading in lower case."""
         return {}
@@ -115,11 +119,15 @@ class Result(ABC):
         Also return whether every row fits.
         """
         cells = _format_frame(frame.head(_MAX_REPR_ROWS))
+        paragraphs = self._list_paragraphs()
         title = shorten(self._heading, _MAX_TITLE_LENGTH)
         notes = [f"Note: {shorten(note.strip(), MAX_TEXT_LENGTH)}" for note in self.notes]
 
         def render(row_count: int, note_count: int) -> str:
-            table = [_format_table(cells.head(row_count))] if row_count else []
+            if paragraphs is None:
+                table = [_format_table(cells.head(row_count))] if row_count else []
+            else:
+                table = paragraphs[:row_count]
             above = min(note_count, self._leading_note_count)
             lines = [title, *notes[:above], *table, *notes[above:note_count]]
             pointers = [describe_frame(method, len(frame) - row_count)] if len(frame) else []
@@ -127,7 +135,7 @@ class Result(ABC):
                 pointers.append(f"{len(notes) - note_count} more in .notes")
             return "\n".join([*lines, f"({'; '.join(pointers)})"] if pointers else lines)
 
-        row_count = len(cells)
+        row_count = len(cells if paragraphs is None else paragraphs)
         note_count = self._min_repr_notes
         max_note_count = self._leading_note_count + len(notes[self._leading_note_count :][: self._max_notes])
         while row_count and not fits_repr(render(row_count, note_count)):

@@ -23,19 +23,17 @@ from meshlab.commands.output import (
     table,
     write_output,
 )
-from meshlab.commands.screen import format_screen
+from meshlab.commands.screen import format_result, format_screen
 from meshlab.model.errors import CheckFailed, InputError
 from meshlab.model.messages.sanitize import format_count, join_truncated
-from meshlab.views.terminal import MAX_NOTES, SCREEN_LINES, count_screen_lines
+from meshlab.views.terminal import SCREEN_LINES
 
 if TYPE_CHECKING:
-    from meshlab.api.analysis.review import Review
     from meshlab.importers.interface import Imported
     from meshlab.importers.partial_spec import UnclassifiedItem
     from meshlab.live.target import Target
     from meshlab.model import Topology
     from meshlab.provision.adopt import DiscoveredCluster
-    from meshlab.review import Finding
 
 
 class FailOn(StrEnum):
@@ -69,69 +67,13 @@ def review(
     topology = load_topology(spec)
     with show_activity("reviewing"):
         result = Review(topology, ",".join(to or ()))
-    print_result(
-        result.to_dict(), as_json, _format_full_review(result) if verbose else _format_review(result)
-    )
+    more = ["the reasons and fixes, and any informational findings"] if result.findings else []
+    print_result(result.to_dict(), as_json, format_result(result, verbose=verbose, more=more))
     failing_severities = {FailOn.error: {"error"}, FailOn.warning: {"error", "warning"}, FailOn.never: set()}[
         fail_on
     ]
     if any(finding.severity in failing_severities for finding in result.findings):
         raise typer.Exit(CheckFailed.exit_code)
-
-
-def _format_review_answer(result: Review) -> list[str]:
-    """Return the verdict and the steps of an upgrade."""
-    steps = result.upgrade_path.steps if result.upgrade_path else ()
-    return [f"{result.title}.", *(f"{number}. {step}" for number, step in enumerate(steps, 1))]
-
-
-def _format_review(result: Review) -> str:
-    """List the main findings. The first has its fix, and so do as many others as fit on the screen."""
-    findings = result.list_main_findings()
-    answer = [*_format_review_answer(result), ""]
-    notes = result.coverage.notes
-    # Errors and warnings are the answer. Informational findings are notes, unless they describe an upgrade.
-    shown_count = sum(finding.severity != "info" or bool(result.upgrade_path) for finding in findings)
-    shown_count += max(0, MAX_NOTES - len(notes))
-    entries = [f"{_format_heading(finding)}: {finding.message}" for finding in findings]
-    spare_lines = SCREEN_LINES - count_screen_lines("\n".join([*answer, *entries[:shown_count], *notes]))
-    spare_lines -= 1  # the footer
-    for index, finding in enumerate(findings[:shown_count]):
-        fix = f"  reason: {finding.accepted}" if finding.accepted else f"  fix: {finding.fix}"
-        spare_lines -= count_screen_lines(fix)
-        if index == 0 or spare_lines >= 0:
-            entries[index] += f"\n{fix}"
-    more = "the reasons and fixes, and any informational findings"
-    return format_screen(
-        answer,
-        notes=entries,
-        closing=notes,
-        verbose=False,
-        more=more if result.findings else "",
-        max_notes=shown_count,
-    )
-
-
-def _format_full_review(result: Review) -> str:
-    lines = _format_review_answer(result)
-    for finding in result.findings:
-        source = getattr(finding, "source", "")
-        details = {
-            "why": finding.why,
-            "evidence": finding.evidence,
-            "source": source,
-            "fix": finding.fix,
-            "accepted": finding.accepted,
-        }
-        lines += ["", _format_heading(finding), f"  {finding.message}"]
-        lines += [f"  {label}: {text}" for label, text in details.items() if text]
-    return "\n".join([*lines, "", *result.coverage.notes]).rstrip()
-
-
-def _format_heading(finding: Finding) -> str:
-    step = getattr(finding, "step", None)  # only the findings of an upgrade have one
-    label = "ACCEPTED" if finding.accepted else finding.severity.upper()
-    return f"{label:8} {finding.rule}" + (f" (step {step})" if step else "")
 
 
 def show(

@@ -59,6 +59,8 @@ def format_result(
         closing = [*closing, *(f"\n{table}" for table in tables)]
     else:  # One long row would leave no room on the screen for any.
         rows = [[shorten(cell, MAX_TEXT_LENGTH) for cell in row] for row in rows]
+    if (paragraphs := result._list_paragraphs(verbose)) is not None:
+        columns, rows = [], [[paragraph] for paragraph in paragraphs]
     notes = result.notes if notes is None else notes
     return format_screen(
         [f"{result.title.removesuffix('.')}.", *notes[: result._leading_note_count], *opening],
@@ -100,7 +102,7 @@ def format_screen(
     answer, closing
         The first and the last lines, which are never left out. `closing` has the next action.
     rows, notes
-        The most important come first.
+        The most important come first. Without `columns`, each row is one paragraph.
     more
         What else the command prints with ``--verbose``, such as "the evidence".
     reserved_lines
@@ -112,7 +114,12 @@ def format_screen(
     """
 
     def render(row_count: int, note_count: int) -> str:
-        table = ["", text_table("", columns, rows[:row_count]), ""] if row_count else []
+        if not row_count:
+            table = []
+        elif columns:
+            table = ["", text_table("", columns, rows[:row_count]), ""]
+        else:
+            table = ["", *(paragraph for [paragraph] in rows[:row_count])]
         omitted = {"row": len(rows) - row_count, "note": len(notes) - note_count}
         counts = " and ".join(format_count(count, f"more {noun}") for noun, count in omitted.items() if count)
         hidden = ", plus ".join(filter(None, (counts, more)))

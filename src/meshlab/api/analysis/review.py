@@ -13,6 +13,7 @@ from meshlab.model.messages.sanitize import format_count
 from meshlab.review import Finding, review
 from meshlab.review.summary import summarise_findings
 from meshlab.review.upgrade import rehearse
+from meshlab.views.terminal import MAX_NOTES, SCREEN_LINES, count_screen_lines
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -28,15 +29,16 @@ class Review(Result):
     """
 
     _rows_method = "summary"
+    _max_notes = None  # They are the steps of an upgrade, and what was not reviewed.
 
     def __init__(self, topology: Topology, upgrade: str | None = None) -> None:
         self.upgrade_path = rehearse(topology, str(upgrade)) if upgrade else None
         self.findings: tuple[Finding, ...] = (
             self.upgrade_path.findings if self.upgrade_path else _rank(review(topology))
         )
-        if self.upgrade_path:
-            self._max_notes = None
         self.coverage = compute_scope(topology)
+        self._leading_note_count = len(self.upgrade_path.steps) if self.upgrade_path else 0
+        self._min_repr_notes = len(self.notes)
         self._subject = f"Upgrade to {upgrade}" if upgrade else f"Review of {topology.name}"
 
     def __iter__(self) -> Iterator[Finding]:
@@ -71,12 +73,7 @@ class Review(Result):
     @property
     def notes(self) -> Sequence[str]:
         steps = self.upgrade_path.steps if self.upgrade_path else ()
-        reasons = {finding.rule: finding.accepted for finding in self.findings if finding.accepted}
-        return (
-            *(f"Step {number}: {step}" for number, step in enumerate(steps, 1)),
-            *(f"Accepted {rule}: {reason}" for rule, reason in reasons.items()),
-            *self.coverage.notes,
-        )
+        return (*(f"Step {number}: {step}" for number, step in enumerate(steps, 1)), *self.coverage.notes)
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per finding, indexed by rule."""
@@ -113,7 +110,48 @@ class Review(Result):
         return self._tabulate(_rank(summarise_findings(self.findings)))
 
     def _display_frame(self) -> pd.DataFrame:
-        return self.summary()[["severity", "message", "fix"]]
+        findings = _rank(summarise_findings(self.findings))
+        rows = ([item.rule, _get_label(item), item.message, item.accepted or item.fix] for item in findings)
+        return build_frame(rows, dict.fromkeys(("rule", "severity", "message", "fix or reason"), str))
+
+    def _list_paragraphs(self, verbose: bool = False) -> list[str]:
+        """The main findings. The first has its fix, and so do as many others as fit on the screen."""
+        if verbose:
+            return [_describe_fully(finding) for finding in self.findings]
+        findings = self.list_main_findings()
+        # Errors and warnings are the answer. Informational findings count as notes, unless they describe an upgrade.
+        answer_count = sum(finding.severity != "info" or bool(self.upgrade_path) for finding in findings)
+        findings = findings[: answer_count + max(0, MAX_NOTES - len(self.coverage.notes))]
+        paragraphs = [f"{_format_heading(finding)}: {finding.message}" for finding in findings]
+        other_lines = [self.title, "", *self.notes, "footer"]
+        spare_lines = SCREEN_LINES - count_screen_lines("\n".join([*paragraphs, *other_lines]))
+        for index, finding in enumerate(findings):
+            fix = f"  reason: {finding.accepted}" if finding.accepted else f"  fix: {finding.fix}"
+            spare_lines -= count_screen_lines(fix)
+            if index == 0 or spare_lines >= 0:
+                paragraphs[index] += f"\n{fix}"
+        return paragraphs
+
+
+def _get_label(finding: Finding) -> str:
+    return "accepted" if finding.accepted else finding.severity
+
+
+def _format_heading(finding: Finding) -> str:
+    step = getattr(finding, "step", None)  # only the findings of an upgrade have one
+    return f"{_get_label(finding).upper():8} {finding.rule}" + (f" (step {step})" if step else "")
+
+
+def _describe_fully(finding: Finding) -> str:
+    details = {
+        "why": finding.why,
+        "evidence": finding.evidence,
+        "source": getattr(finding, "source", ""),
+        "fix": finding.fix,
+        "accepted": finding.accepted,
+    }
+    lines = [f"  {label}: {text}" for label, text in details.items() if text]
+    return "\n".join([_format_heading(finding), f"  {finding.message}", *lines, ""])
 
 
 def _rank(findings: Iterable[Finding]) -> tuple[Finding, ...]:
