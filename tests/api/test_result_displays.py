@@ -160,3 +160,12 @@ def test_an_omni_outage_stops_kubectl():
     assert set(state.lost_access) == {"management", "kubernetes-api"} and ACCESS_LOST in state.title
     assert list(state.to_frame()) == ["state", "serving", "tolerates"]
     assert not REFERENCE.fail("master-1").lost_access
+
+
+def test_a_sweep_shows_the_rows_that_change_first():
+    sweep = REFERENCE.sweep("worker-3", lambda design: design.availability(), fails=["1/y", "5/y", "9/y"])
+    frame, shown = sweep.to_frame(), sweep._display_frame()
+    counts = frame.astype(str).groupby(level=1).nunique().max(axis=1)
+    changes = list(counts[shown.index.get_level_values(1)] > 1)
+    assert changes == sorted(changes, reverse=True) and set(changes) == {True, False}
+    assert list(shown.index) != list(frame.index) and shown.sort_index().equals(frame.sort_index())

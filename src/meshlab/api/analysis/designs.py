@@ -6,6 +6,7 @@ workloads still fit after the loss of any one node, host or zone.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import date
@@ -415,6 +416,17 @@ class Sweep(Table):
     def _describe_caveat(self) -> str:
         caveats = (getattr(result, "_caveat", "") for result in self.results)
         return merge_caveats(dict(zip(self._labels, caveats, strict=True)))
+
+    def _display_frame(self) -> pd.DataFrame:
+        """The rows that differ between the values come first, because a display leaves out the last rows."""
+        import numpy as np
+
+        frame = self.to_frame()
+        cells = frame.droplevel(0).reset_index(allow_duplicates=True).astype(str)
+        rows = list(cells.itertuples(index=False, name=None))
+        counts = Counter(rows)
+        is_constant = [counts[row] >= len(self.results) for row in rows]
+        return frame.iloc[np.argsort(is_constant, kind="stable")]
 
     def plot(self, ax: Axes | None = None, *, column: str | None = None) -> Figure | Axes:
         """Draw one numeric `column` against the values, or else up to three that change most. `ax` takes one."""
