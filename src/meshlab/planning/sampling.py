@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import date
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from meshlab.model.tables.clients import RowSelector
@@ -118,12 +119,9 @@ class GrowthSampler:
         return values.clip(min=0.0)
 
     def _draw(self, key: WorkloadRowKey) -> NDArray[np.float64]:
-        import numpy as np
-
         if key not in self._row_samples:
             row = self.table[key]
-            rng = np.random.default_rng([self.seed, *"/".join(filter(None, key)).encode()])
-            values = triangular_quantile(rng.random(self.count), row.low, row.mid, row.high)
+            values = draw_samples(row, "/".join(filter(None, key)), self.count, self.seed)
             self._row_samples[key] = values * UNIT_SCALE[row.unit]
         return self._row_samples[key]
 
@@ -131,6 +129,25 @@ class GrowthSampler:
 def _get_part_name(key: WorkloadRowKey) -> str:
     """Return ``ledger`` for ``solana/ledger``, or an empty string for a row about the whole workload."""
     return key.workload.partition("/")[2]
+
+
+def draw_samples(row: RangeRow, stream: str, count: int, seed: int) -> NDArray[np.float64]:
+    """Sample a row's triangular distribution. Each row has a named stream, so a new row changes no other's samples.
+
+    A search evaluates hundreds of designs with the same rows, so samples of the usual size are cached.
+    """
+    draw = _draw_triangular if count <= DEFAULT_SAMPLE_COUNT else _draw_triangular.__wrapped__
+    return draw(row.low, row.mid, row.high, stream, count, seed).copy()
+
+
+@lru_cache(maxsize=128)
+def _draw_triangular(
+    low: float, mode: float, high: float, stream: str, count: int, seed: int
+) -> NDArray[np.float64]:
+    import numpy as np
+
+    rng = np.random.default_rng([seed, *stream.encode()])
+    return triangular_quantile(rng.random(count), low, mode, high)
 
 
 def triangular_quantile(p: NDArray[np.float64], low: float, mode: float, high: float) -> NDArray[np.float64]:

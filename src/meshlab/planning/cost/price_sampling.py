@@ -16,7 +16,7 @@ from meshlab.model.tables.loading import (
     load_traffic_table,
     make_price_key,
 )
-from meshlab.planning.sampling import triangular_quantile
+from meshlab.planning.sampling import draw_samples, triangular_quantile
 
 if TYPE_CHECKING:
     import numpy as np
@@ -147,12 +147,8 @@ class PriceSampler:
     def _draw(self, table: str, name: str) -> NDArray[np.float64]:
         key = (table, name)
         if key not in self._row_samples:
-            import numpy as np
-
             row = self._tables[table][name]
-            # A stream per row, named by the row, so that a new row does not change the others' draws.
-            rng = np.random.default_rng([self.seed, *f"{table}/{name}".encode()])
-            self._row_samples[key] = triangular_quantile(rng.random(self.count), row.low, row.mid, row.high)
+            self._row_samples[key] = draw_samples(row, f"{table}/{name}", self.count, self.seed)
         return self._row_samples[key]
 
     def sample_row(self, name: str, row: RangeRow) -> NDArray[np.float64]:
