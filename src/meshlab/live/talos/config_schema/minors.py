@@ -188,12 +188,9 @@ def explain_version_mismatch(talos: str, kubernetes: str) -> str:
     Talos rejects such a config at runtime (v1.12.6 and v1.13.9 v1alpha1_validation.go, RuntimeValidate), but
     `talosctl validate` accepts it.
     """
+    minor = parse_version(talos)[:2]
     for row in load_compatibility_ranges():
-        applies = (row.subject, row.dependency, row.version) == (
-            "talos",
-            "kubernetes",
-            parse_version(talos)[:2],
-        )
+        applies = (row.subject, row.dependency, row.version) == ("talos", "kubernetes", minor)
         if applies and not row.includes(parse_version(kubernetes)[:2]):
             supported_range = f"{format_version(row.lowest)} to {format_version(row.highest)}"
             return f"Talos {talos} runs Kubernetes {supported_range}, and not {kubernetes}"
