@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import replace
 from pathlib import Path
 from types import ModuleType
@@ -172,6 +173,22 @@ def test_election_timeout_below_ten_rtts_is_an_error() -> None:
 
     assert finding.severity == "error"
     assert "us-east-1--dc-1" in finding.components
+
+
+@pytest.mark.parametrize("name", ["etcd", "vault"])
+def test_the_advised_timeouts_suit_the_slow_link(name: str) -> None:
+    slow_link = Link(
+        name="us-east-1--dc-1", a="us-east-1", b="dc-1", latency=Distribution.lognormal(0.3, 0.2)
+    )
+    group = replace(CLUSTER.raft_group(name), voters=("master-1", "master-2", "worker-1"))
+    topology = CLUSTER.with_component(slow_link).with_component(group)
+    (finding,) = run_rule("etcd-over-slow-link", topology)
+
+    heartbeat, election = (int(ms) / 1000 for ms in re.findall(r"(\d+) ms", finding.fix))
+
+    assert heartbeat >= group.heartbeat
+    fixed = topology.with_component(replace(group, heartbeat=heartbeat, election=election))
+    assert not run_rule("etcd-over-slow-link", fixed)
 
 
 def test_private_peer_is_unreachable_from_nat() -> None:
