@@ -21,6 +21,7 @@ import typer.testing
 from hypothesis import HealthCheck, Phase, settings
 
 from meshlab.gc_tuning import reduce_gc_frequency
+from meshlab.live.talos import pki
 from support import collection
 from support.cluster_lock import ClusterLock, find_cluster_files
 from support.isolation import Isolation
@@ -217,6 +218,18 @@ def pytest_collection_finish() -> None:
 def default_sigint_handler() -> None:
     """Restore Python's SIGINT handler, which a background start or an earlier test may have replaced."""
     signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+@pytest.fixture(scope="session", autouse=True)
+def shared_rsa_key() -> Iterator[None]:
+    """Give every secrets bundle of this process the same service account key. A new one takes seconds."""
+    generate_key = pki.generate_key
+    get_shared_key = cache(generate_key)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(
+            pki, "generate_key", lambda kind: (get_shared_key if kind == "rsa" else generate_key)(kind)
+        )
+        yield
 
 
 @pytest.fixture(scope="session")

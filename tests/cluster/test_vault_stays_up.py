@@ -61,38 +61,38 @@ def assert_quorum_and_secret(live, without=""):
     assert call_active(live, lambda client: client.read("kv/data/first"), without)["data"] == SECRET
 
 
+def update_pods(cluster, live):
+    """Apply the current pod template, and return how many servers were unsealed at each moment."""
+    plan = live.plan(only="workloads")
+    run = plan.apply(plan.approval, wait=False)
+    unsealed_counts = []
+    while run.state == "running":  # each step has its own deadline
+        unsealed_counts.append(count_unsealed(cluster))
+        time.sleep(2)
+    assert run.wait().state == "done"
+    return unsealed_counts
+
+
 @pytest.fixture(scope="class")
 def vault(request, real_cluster, tmp_path_factory):
-    """A Vault that was deployed with the pod template of 0.2.0, given a secret, and then updated."""
+    """A Vault with a secret. If the class asks for it, its pods are updated from the template of 0.2.0."""
     folder = tmp_path_factory.mktemp(request.cls.program)
     spec = write_vault_spec(real_cluster, folder / "cluster.yaml", request.cls.program)
     live = meshlab.load(spec).bind(kubernetes=real_cluster.kubeconfig, state_dir=folder / "state")
     with removing_workloads(real_cluster):
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(manifests, "LIVENESS_QUERY", RELEASED_PROBE)
-            patch.setattr(manifests, "_build_pod_metadata", lambda _: {"labels": manifests.LABELS})
+            if request.cls.is_updated:
+                patch.setattr(manifests, "LIVENESS_QUERY", RELEASED_PROBE)
+                patch.setattr(manifests, "_build_pod_metadata", lambda _: {"labels": manifests.LABELS})
             apply(live)
         call_active(live, lambda client: client.write("kv/data/first", {"data": SECRET}))
         real_cluster.wait_until_ready(3, *PODS)
-        plan = live.plan(only="workloads")
-        run = plan.apply(plan.approval, wait=False)
-        unsealed_counts = []
-        while run.state == "running":  # each step has its own deadline
-            unsealed_counts.append(count_unsealed(real_cluster))
-            time.sleep(2)
-        assert run.wait().state == "done"
+        unsealed_counts = update_pods(real_cluster, live) if request.cls.is_updated else []
         yield SimpleNamespace(live=live, program=request.cls.program, unsealed_counts=unsealed_counts)
 
 
 class StaysUp:
     """These tests mostly wait. With one subclass per program, each runs on a worker of its own."""
-
-    def test_pods_get_the_new_probe_one_at_a_time(self, real_cluster, vault):
-        assert min(vault.unsealed_counts) == 2
-        paths = [get_liveness_probe(pod)["httpGet"]["path"] for pod in real_cluster.get(*PODS)]
-        assert paths == [f"/v1/sys/health?{manifests.LIVENESS_QUERY}"] * 3
-        assert_quorum_and_secret(vault.live)
-        assert vault.live.plan(only="workloads").empty
 
     def test_the_manuals_application_reads_its_secret(self, real_cluster, vault, tmp_path, monkeypatch):
         monkeypatch.chdir(tmp_path)
@@ -173,7 +173,16 @@ class StaysUp:
 
 class TestHashiCorpVault(StaysUp):
     program = "vault"
+    is_updated = True
+
+    def test_pods_get_the_new_probe_one_at_a_time(self, real_cluster, vault):
+        assert min(vault.unsealed_counts) == 2
+        paths = [get_liveness_probe(pod)["httpGet"]["path"] for pod in real_cluster.get(*PODS)]
+        assert paths == [f"/v1/sys/health?{manifests.LIVENESS_QUERY}"] * 3
+        assert_quorum_and_secret(vault.live)
+        assert vault.live.plan(only="workloads").empty
 
 
 class TestOpenBao(StaysUp):
     program = "bao"
+    is_updated = False  # tests/compat/test_released_state.py updates OpenBao's pods.

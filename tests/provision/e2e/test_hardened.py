@@ -164,16 +164,11 @@ def test_monitoring_and_kubeconfig_work_through_omni(
         assert len(api.list("v1", "Node")) == len(topology.machines)
 
 
-def test_a_chain_upgrade_keeps_a_replica_ready(lab: Lab) -> None:
-    check_edit(lab, lab.live.update("tron", image=NEW_TRON), Random(0), kills=True)
-    assert min(len(services["tron"]) for services in lab.watcher.history) == 1
-    assert [pod.spec.containers[0].image for pod in lab.watcher.list_pods().values()] == [NEW_TRON] * 2
-
-
-def test_a_move_keeps_a_replica_ready(lab: Lab) -> None:
-    moved = lab.live.update("tron", machines=["worker-3", SPARE], replica_names={"worker-3": "tron-0"})
-    check_edit(lab, moved, Random(0), kills=True)
+def test_an_upgrade_with_a_move_keeps_a_replica_ready(lab: Lab) -> None:
+    move = {"machines": ["worker-3", SPARE], "replica_names": {"worker-3": "tron-0"}}
+    check_edit(lab, lab.live.update("tron", image=NEW_TRON, **move), Random(0), kills=True)
     assert all(services["tron"] for services in lab.watcher.history)
+    assert [pod.spec.containers[0].image for pod in lab.watcher.list_pods().values()] == [NEW_TRON] * 2
 
 
 def test_destroy_leaves_nothing(topology: Topology, omni_target: Target) -> None:
