@@ -169,3 +169,21 @@ def test_a_sweep_shows_the_rows_that_change_first():
     changes = list(counts[shown.index.get_level_values(1)] > 1)
     assert changes == sorted(changes, reverse=True) and set(changes) == {True, False}
     assert list(shown.index) != list(frame.index) and shown.sort_index().equals(frame.sort_index())
+
+
+def test_the_notes_of_a_sweep_name_the_values_that_they_hold_for():
+    def measure(design):
+        return Table("", pd.DataFrame({"n": [1]}), ["always", f"{design.machine('worker-1').cores:g} cores"])
+
+    always, first, second = REFERENCE.sweep("worker-1", measure, cores=[64, 96]).notes
+    assert always == "always"
+    assert "cores=64" in first and "cores=96" not in first and "cores=96" in second
+
+
+def test_the_fixes_of_a_review_take_precedence_over_its_other_findings():
+    accepted = [{"rule": finding.rule, "reason": "decided"} for finding in REFERENCE.review().findings[1:12]]
+    for cluster in (REFERENCE, REFERENCE.update("hybrid", accepted_risks=accepted[:8])):
+        paragraphs = cluster.review()._list_paragraphs()
+        has_other_findings = paragraphs[-1].startswith(("INFO", "ACCEPTED"))
+        assert has_other_findings == (cluster is not REFERENCE)
+        assert all("\n" in paragraph for paragraph in paragraphs) == has_other_findings

@@ -409,9 +409,19 @@ class Sweep(Table):
                 bar.update(len(self.results), len(clusters))
         keys = [value if pd.api.types.is_scalar(value) else str(value) for value in values]
         frame = pd.concat([result.to_frame() for result in self.results], keys=keys, names=[name])
-        notes = dict.fromkeys(note for result in self.results for note in result.notes)
-        super().__init__(f"Effect of the {name} of {component}", frame, notes)
         self._labels = [f"{name}={key}" for key in keys]
+        super().__init__(f"Effect of the {name} of {component}", frame, self._merge_notes())
+
+    def _merge_notes(self) -> list[str]:
+        """Return each note once. One that holds only for some values names them."""
+        labels_by_note: dict[str, list[str]] = {}
+        for label, result in zip(self._labels, self.results, strict=True):
+            for note in dict.fromkeys(result.notes):
+                labels_by_note.setdefault(note, []).append(label)
+        return [
+            note if len(labels) == len(self.results) else f"For {format_name_list(labels)}: {note}"
+            for note, labels in labels_by_note.items()
+        ]
 
     def _describe_caveat(self) -> str:
         caveats = (getattr(result, "_caveat", "") for result in self.results)

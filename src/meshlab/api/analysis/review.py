@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from textwrap import indent
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api.result import Result, build_frame
@@ -13,7 +14,7 @@ from meshlab.model.messages.sanitize import format_count
 from meshlab.review import Finding, review
 from meshlab.review.summary import summarise_findings
 from meshlab.review.upgrade import rehearse
-from meshlab.views.terminal import MAX_NOTES, SCREEN_LINES, count_screen_lines
+from meshlab.views.terminal import SCREEN_LINES, count_screen_lines
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -115,22 +116,25 @@ class Review(Result):
         return build_frame(rows, dict.fromkeys(("rule", "severity", "message", "fix or reason"), str))
 
     def _list_paragraphs(self, verbose: bool = False) -> list[str]:
-        """The main findings. The first has its fix, and so do as many others as fit on the screen."""
+        """Fill one screen: with the errors and warnings, then with their fixes, then with other main findings."""
         if verbose:
             return [_describe_fully(finding) for finding in self.findings]
+
+        def fits(paragraphs: Sequence[str]) -> bool:
+            lines = [self.title, "", *paragraphs, *self.notes, "footer"]
+            return count_screen_lines("\n".join(lines)) <= SCREEN_LINES
+
         findings = self.list_main_findings()
-        # Errors and warnings are the answer. Informational findings count as notes, unless they describe an upgrade.
-        answer_count = sum(finding.severity != "info" or bool(self.upgrade_path) for finding in findings)
-        findings = findings[: answer_count + max(0, MAX_NOTES - len(self.coverage.notes))]
-        paragraphs = [f"{_format_heading(finding)}: {finding.message}" for finding in findings]
-        other_lines = [self.title, "", *self.notes, "footer"]
-        spare_lines = SCREEN_LINES - count_screen_lines("\n".join([*paragraphs, *other_lines]))
+        answers = [finding for finding in findings if finding.severity != "info" or self.upgrade_path]
+        # The first finding always has its fix.
+        shown = [_describe(finding, with_fix=not index) for index, finding in enumerate(answers)]
         for index, finding in enumerate(findings):
-            fix = f"  reason: {finding.accepted}" if finding.accepted else f"  fix: {finding.fix}"
-            spare_lines -= count_screen_lines(fix)
-            if index == 0 or spare_lines >= 0:
-                paragraphs[index] += f"\n{fix}"
-        return paragraphs
+            # This adds the fix to an answer, and appends any later finding.
+            longer = [*shown[:index], _describe(finding, with_fix=True), *shown[index + 1 :]]
+            if not fits(longer):
+                break
+            shown = longer
+        return shown
 
 
 def _get_label(finding: Finding) -> str:
@@ -142,6 +146,12 @@ def _format_heading(finding: Finding) -> str:
     return f"{_get_label(finding).upper():8} {finding.rule}" + (f" (step {step})" if step else "")
 
 
+def _describe(finding: Finding, *, with_fix: bool) -> str:
+    text = f"{_format_heading(finding)}: {finding.message}"
+    fix = f"reason: {finding.accepted}" if finding.accepted else f"fix: {finding.fix}"
+    return f"{text}\n{indent(fix, '  ')}" if with_fix else text
+
+
 def _describe_fully(finding: Finding) -> str:
     details = {
         "why": finding.why,
@@ -150,7 +160,7 @@ def _describe_fully(finding: Finding) -> str:
         "fix": finding.fix,
         "accepted": finding.accepted,
     }
-    lines = [f"  {label}: {text}" for label, text in details.items() if text]
+    lines = [indent(f"{label}: {text}", "  ") for label, text in details.items() if text]
     return "\n".join([_format_heading(finding), f"  {finding.message}", *lines, ""])
 
 

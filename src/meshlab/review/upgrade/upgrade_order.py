@@ -39,7 +39,10 @@ def parse_targets(topology: Topology, text: str) -> Mapping[str, Version]:
         match = _TARGET_PATTERN.fullmatch(entry)
         name, version = (match[1].lower(), parse_version(match[2])) if match else ("", ())
         if not match:
-            error = f"expected SOFTWARE=VERSION, got {entry.strip()[:80]!r}", f"for example {TARGETS_EXAMPLE}"
+            error = (
+                f"expected SOFTWARE=MAJOR.MINOR, got {entry.strip()[:80]!r}",
+                f"for example {TARGETS_EXAMPLE}",
+            )
         elif name not in UPGRADE_POLICIES:
             suggestions = suggest_names(name, UPGRADE_POLICIES)
             known_software_hint = f"known: {', '.join(sorted(UPGRADE_POLICIES))}"
