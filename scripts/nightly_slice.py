@@ -24,7 +24,7 @@ SECONDS_PER_DAY = 86_400
 SHARES = {
     "test_bad_days.py": 3,
     "test_bind_embedded.py": 2,
-    "test_chain_edits.py": 8,
+    "test_chain_edits.py": 12,
     "test_doctor.py": 2,
     "test_engines_agree.py": 2,
     "test_guards_in_both_modes.py": 2,

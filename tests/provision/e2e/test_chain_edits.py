@@ -108,6 +108,19 @@ def check_random_edit(lab, edit, rng, *, freezes, kills):
     check_edit(lab, desired, rng, frozen=frozen, kills=kills, **options)
 
 
+def test_status_starts_with_a_missing_disk(lab):
+    """This test comes first: it needs an idle worker, and the random edits can occupy them all."""
+    machine = next(name for name in WORKERS if name not in index_kinds(lab.live))
+    assert not any(lab.live.status().to_dict()["missing_disks"].values())
+    lab.emulate("pull-disk", machine)
+    try:
+        status = lab.live.status()
+    finally:
+        lab.emulate("heal")
+    assert status.title.startswith(f"edits: missing disk: {machine}") and status[machine].state == "degraded"
+    assert status.to_dict()["missing_disks"][machine] == ["nvme0n1"]
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_edits(lab, seed):
     rng = random.Random(seed)
@@ -151,18 +164,6 @@ def test_a_variable_added_by_hand_is_named_and_removed(lab):
     check_edit(lab, lab.live, random.Random(0))
     assert not count_edited_pods()
     assert "MAX_PEERS" in lab.live.status().managed.run.describe()
-
-
-def test_status_starts_with_a_missing_disk(lab):
-    machine = next(name for name in WORKERS if name not in index_kinds(lab.live))
-    assert not any(lab.live.status().to_dict()["missing_disks"].values())
-    lab.emulate("pull-disk", machine)
-    try:
-        status = lab.live.status()
-    finally:
-        lab.emulate("heal")
-    assert status.title.startswith(f"edits: missing disk: {machine}") and status[machine].state == "degraded"
-    assert status.to_dict()["missing_disks"][machine] == ["nvme0n1"]
 
 
 def test_a_reboot_waits_for_a_spare_that_is_frozen_but_ready(lab):
