@@ -39,6 +39,7 @@ SEEDS = [int(seed) for seed in os.environ.get("MESHLAB_BAD_DAY_SEEDS", "1").spli
 CLUSTER = ("cluster.yaml", "--target", "target.json")
 WORKER = "worker-3"
 """The worker that dies. It runs the only replica of `nile`, and none of `tron`."""
+NILE_POD = "nile-0"
 TRON_EDITS = ("image", "scale to zero", "delete the budget", "add a variable")
 WAIT_LIMIT_S = 90
 
@@ -116,6 +117,10 @@ class Site:
     def list_stateful_sets(self):
         found = client.AppsV1Api(self.api).list_namespaced_stateful_set("chains").items
         return {item.metadata.name: item for item in found}
+
+    def read_nile_container(self):
+        """Return the status of the chain container on `WORKER`."""
+        return client.CoreV1Api(self.api).read_namespaced_pod(NILE_POD, "chains").status.container_statuses[0]
 
     def is_node_ready(self, name):
         conditions = client.CoreV1Api(self.api).read_node(name).status.conditions
@@ -195,6 +200,23 @@ def powered_off(site, component):
         site.emulate("heal")
         with site.editing("target.json") as target:
             target.pop("kubeconfig", None)
+
+
+@contextmanager
+def dead_worker(site):
+    """Power off `WORKER`. Afterwards, wait until its replica has restarted and is Ready.
+
+    Until the kubelet reports the restart, the pod keeps the Ready status that it had before the outage.
+    """
+    restarts = site.read_nile_container().restart_count
+
+    def has_restarted():
+        container = site.read_nile_container()
+        return container.restart_count > restarts and container.ready
+
+    with powered_off(site, WORKER):
+        yield
+    until(has_restarted, "the worker's replica to restart", pause_s=0.5)
 
 
 def make_edit(site, edit, rng):
@@ -294,7 +316,7 @@ def live_through(site, outages, edit, rng):
         if "Vault" in outages:
             stack.enter_context(revoked_token(site))
         if WORKER in outages:
-            stack.enter_context(powered_off(site, WORKER))
+            stack.enter_context(dead_worker(site))
         if "Omni" in outages:
             stack.enter_context(powered_off(site, "omni"))
         if {WORKER, "Omni"} <= set(outages):  # Without Omni, only the Node shows that the worker is dead.
