@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import re
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import timedelta
@@ -331,6 +331,42 @@ def test_the_hash_does_not_depend_on_what_has_noticed_a_dead_machine(
     )
     assert early.hash != late.hash
     assert len({partial_update.limit_to_available(plan, cluster, target).hash for plan in (early, late)}) == 1
+
+
+def reword(plan: Plan, steps: Iterable[str]) -> Plan:
+    return replace(plan, reasons={**plan.reasons, **dict.fromkeys(steps, "back-off 40s")})
+
+
+@pytest.mark.parametrize(
+    ("faults", "action"),
+    [
+        (ClusterFaults(cut=frozenset({("master-1", "worker-1")})), Action.WAIT),
+        (ClusterFaults(dark=frozenset({"worker-1"})), Action.UNREACHABLE),
+    ],
+)
+def test_the_hash_does_not_depend_on_the_status_of_a_step(plan_with, faults, action) -> None:
+    plan = plan_with(replace(faults, gone=frozenset({ETHEREUM})))
+    steps = select_steps(plan, action)
+    later = reword(plan, steps)
+    assert later.reasons != plan.reasons and later.hash == plan.hash
+    assert replace(plan, actions={**plan.actions, min(steps): Action.UNCHANGED}).hash != plan.hash
+    assert reword(plan, [ETHEREUM]).hash != plan.hash
+
+
+def test_a_stored_plan_keeps_its_statuses_and_its_hash(plan_with: DegradedPlanner, tmp_path) -> None:
+    plan = plan_with(ClusterFaults(dark=frozenset({"worker-1"})))
+    earlier = replace(plan, hashes_statuses=True)
+    assert plan.statuses and earlier.hash != plan.hash
+    for original in (plan, earlier):
+        original.save(tmp_path / "plan.json")
+        for copy in (Plan.load(tmp_path / "plan.json"), Plan.from_dict(original.to_dict())):
+            assert (copy.hash, copy.reasons) == (original.hash, plan.reasons)
+        assert original.to_dict()["reasons"] == plan.reasons
+
+
+def test_a_status_cannot_explain_a_change_without_changing_the_hash(plan_with: DegradedPlanner) -> None:
+    plan = plan_with(ClusterFaults(gone=frozenset({ETHEREUM}), dark=frozenset({"worker-1"})))
+    assert Plan.from_dict(plan.to_dict() | {"statuses": {ETHEREUM: "harmless"}}).hash != plan.hash
 
 
 def test_an_edit_that_is_left_out_is_named(

@@ -43,6 +43,9 @@ class Action(StrEnum):
 PENDING_ACTIONS = frozenset({Action.CREATE, Action.CHANGE, Action.DELETE, Action.WAIT})
 """The actions of steps that have work to do."""
 
+_STATUS_ACTIONS = frozenset({Action.WAIT, Action.UNREACHABLE})
+"""The actions whose reason is a live status or an error text, such as a crashing pod's back-off."""
+
 BOOTSTRAP_STEPS = ("omni/cluster", "talos/bootstrap")
 """The step that creates the cluster, in each mode."""
 
@@ -104,6 +107,8 @@ class Plan:
     """What was unavailable, and has no steps in this plan. It is saved outside the hash, since error texts vary."""
     done_once: tuple[str, ...] = field(default=(), compare=False)
     """The steps that run once for a cluster, and that an earlier run completed. It is saved outside the hash."""
+    hashes_statuses: bool = field(default=False, compare=False, repr=False)
+    """Whether the hash covers every reason, as in an earlier release's plan, whose run is named after that hash."""
 
     def __post_init__(self) -> None:
         seen: set[str] = set()
@@ -157,10 +162,23 @@ class Plan:
     def _by_id(self) -> dict[str, Step]:
         return {step.id: step for step in self.steps}
 
+    @property
+    def statuses(self) -> dict[str, str]:
+        """The reasons that are saved outside the hash: those of the steps that wait, or that could not be probed.
+
+        Their text changes from minute to minute. If the hash covered it, the phrase that `plan` prints would often
+        be out of date when `apply` plans again. The steps' actions are still hashed.
+        """
+        if self.hashes_statuses:
+            return {}
+        return {
+            name: text for name, text in self.reasons.items() if self.actions.get(name) in _STATUS_ACTIONS
+        }
+
     @cached_property
     def hash(self) -> str:
         """The SHA-256 of the plan's content, to which approvals and overrides are bound."""
-        text = json.dumps(self.to_dict(), sort_keys=True, separators=(",", ":"))
+        text = json.dumps(self._to_hashed_dict(), sort_keys=True, separators=(",", ":"))
         return hashlib.sha256(text.encode()).hexdigest()
 
     @property
@@ -267,6 +285,12 @@ class Plan:
 
     def to_dict(self) -> dict[str, Any]:
         """Return the plan as plain JSON values."""
+        notes = {"statuses": self.statuses} if self.statuses else {}
+        return self._to_hashed_dict() | {"reasons": dict(self.reasons)} | notes
+
+    def _to_hashed_dict(self) -> dict[str, Any]:
+        """Return what the hash covers. It is saved as it is, so that earlier releases compute the same hash."""
+        statuses = self.statuses
         data: dict[str, Any] = {
             "name": self.name,
             "purpose": self.purpose,
@@ -277,7 +301,7 @@ class Plan:
             "serial": self.serial,
             "steps": [_serialize_step(step, self.format) for step in self.steps],
             "actions": {name: str(action) for name, action in self.actions.items()},
-            "reasons": dict(self.reasons),
+            "reasons": {name: text for name, text in self.reasons.items() if name not in statuses},
         }
         if self.edits:
             data["edits"] = {name: [edit.to_dict() for edit in edits] for name, edits in self.edits.items()}
@@ -290,6 +314,8 @@ class Plan:
     @classmethod
     def from_dict(cls, data: Mapping[str, Any]) -> Plan:
         """Load the output of `to_dict`."""
+        actions = {name: Action(action) for name, action in data["actions"].items()}
+        has_status_in_reasons = any(actions.get(name) in _STATUS_ACTIONS for name in data["reasons"])
         return cls(
             name=data["name"],
             purpose=data["purpose"],
@@ -299,8 +325,9 @@ class Plan:
             life=data["life"],
             serial=data["serial"],
             steps=tuple(Step.from_dict(step) for step in data["steps"]),
-            actions={name: Action(action) for name, action in data["actions"].items()},
-            reasons=dict(data["reasons"]),
+            actions=actions,
+            reasons={**data["reasons"], **data.get("statuses", {})},
+            hashes_statuses=has_status_in_reasons and "statuses" not in data,
             edits={
                 name: tuple(map(FieldDiff.from_dict, edits)) for name, edits in data.get("edits", {}).items()
             },
@@ -319,8 +346,12 @@ class Plan:
         path = Path(path)
         temporary = path.with_suffix(".new")
         header = {"hash": self.hash, "format": make_format_marker("plan", self.format)}
-        notes = {"unchecked": list(map(asdict, self.unchecked)), "done_once": self.done_once}
-        document = header | self.to_dict() | {key: value for key, value in notes.items() if value}
+        notes = {
+            "unchecked": list(map(asdict, self.unchecked)),
+            "done_once": self.done_once,
+            "statuses": self.statuses,
+        }
+        document = header | self._to_hashed_dict() | {key: value for key, value in notes.items() if value}
         temporary.write_text(json.dumps(document, indent=1))
         temporary.replace(path)
 
