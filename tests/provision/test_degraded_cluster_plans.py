@@ -15,6 +15,7 @@ import pytest
 
 from fakes.fake_operations import make_kubeconfig
 from fakes.healthy_cluster import ClusterFaults, HealthyCluster, get_shared_ca, patch_aws
+from meshlab.commands.bringup.plan_text import format_steps
 from meshlab.live import kubernetes_streams
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.secret import Secret
@@ -31,6 +32,7 @@ from meshlab.provision.guard.plan_evaluation import find_bootstrapped_groups
 from meshlab.provision.observed_state import ObservedState
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Action, Plan
+from meshlab.provision.plan.preview import build_step_rows
 from meshlab.provision.run.stops import irreversible_steps
 from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG, VAULT_AUTHORITY
 from meshlab.provision.state.records import RecordKind
@@ -351,6 +353,14 @@ def test_the_hash_does_not_depend_on_the_status_of_a_step(plan_with, faults, act
     assert later.reasons != plan.reasons and later.hash == plan.hash
     assert replace(plan, actions={**plan.actions, min(steps): Action.UNCHANGED}).hash != plan.hash
     assert reword(plan, [ETHEREUM]).hash != plan.hash
+
+
+def test_why_shows_the_status_of_a_step(plan_with: DegradedPlanner) -> None:
+    plan = plan_with(ClusterFaults(cut=frozenset({("master-1", "worker-1")})))
+    plan = reword(plan, select_steps(plan, Action.WAIT))
+    for show_reasons in (False, True):
+        text = format_steps(plan, build_step_rows(plan), show_all=False, show_reasons=show_reasons)
+        assert ("back-off" in text) == show_reasons
 
 
 def test_a_stored_plan_keeps_its_statuses_and_its_hash(plan_with: DegradedPlanner, tmp_path) -> None:
