@@ -361,6 +361,8 @@ def test_why_shows_the_status_of_a_step(plan_with: DegradedPlanner) -> None:
     for show_reasons in (False, True):
         text = format_steps(plan, build_step_rows(plan), show_all=False, show_reasons=show_reasons)
         assert ("back-off" in text) == show_reasons
+    finished = build_step_rows(plan, states=dict.fromkeys(plan.actions, "done"))
+    assert "back-off" not in format_steps(plan, finished, show_all=True, show_reasons=True)
 
 
 def test_a_stored_plan_keeps_its_statuses_and_its_hash(plan_with: DegradedPlanner, tmp_path) -> None:

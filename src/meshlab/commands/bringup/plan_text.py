@@ -58,7 +58,7 @@ def format_steps(plan: Plan, rows: Sequence[dict[str, Any]], *, show_all: bool, 
             format_estimate(row["duration_s"]) if row["step"] in changed_step_ids else "",
             _format_cost_change(row),
             _format_risks(row),
-            *([_format_why(row)] if show_reasons else []),
+            *([_format_why(plan, row)] if show_reasons else []),
             row["step"],
         ]
         for row in visible_rows
@@ -83,9 +83,9 @@ def _format_action(plan: Plan, row: dict[str, Any]) -> str:
     return "not checked" if row["step"] in plan.unlooked else str(row["action"])
 
 
-def _format_why(row: dict[str, Any]) -> str:
+def _format_why(plan: Plan, row: dict[str, Any]) -> str:
     """Return the step's purpose, after the status that makes it wait or leaves it unchecked."""
-    has_status = row["action"] in ("wait", "unreachable") and row["reason"]
+    has_status = row["step"] in plan.statuses and row.get("stands") not in COMPLETED_STATES
     return f"Status: {row['reason'].rstrip('.')}. {row['why']}" if has_status else str(row["why"])
 
 
