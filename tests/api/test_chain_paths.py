@@ -79,6 +79,15 @@ def test_the_network_takes_a_round_trip_to_the_nearest_replica(chains) -> None:
     assert chains.latency().to_frame()["network_ms"].to_dict() == pytest.approx(round_trips_ms, rel=0.05)
 
 
+@pytest.mark.parametrize("users", [USERS, USERS[:1], None], ids=["all stated", "some stated", "none stated"])
+def test_the_slowest_users_have_the_p99_that_compare_shows(users) -> None:
+    busy = build_pair().update("ethereum", service_time={"median": "10ms", "p99": "400ms"})
+    nearby = users and [group | {"latency": {"dc-1": "1ms"}} for group in users]
+    busy = busy.update(busy.name, users=nearby)
+    compared_ms = meshlab.compare({"one": busy, "same": busy}).to_frame().loc["one", "chain_p99_ms"]
+    assert busy.chains().latency().to_frame()["p99_ms"].max() == pytest.approx(compared_ms)
+
+
 @pytest.mark.parametrize("narrow", [False, True])
 def test_the_diagram_has_room_for_every_group_of_users(cluster, narrow: bool) -> None:
     names = [f"region-{number}" for number in range(10)]

@@ -11,7 +11,7 @@ from itertools import groupby, product
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.api.analysis.failures import SteadyState
-from meshlab.api.analysis.latency import Latencies, format_latency
+from meshlab.api.analysis.latency import format_latency
 from meshlab.api.result import Result, as_warnings, build_frame, build_text_frame, format_name_list
 from meshlab.model import Topology
 from meshlab.model.health.forks import assume_upgraded, find_missed_forks
@@ -23,8 +23,12 @@ from meshlab.model.tables.chain_clients import list_running_clients
 from meshlab.planning.latency import Latency
 from meshlab.planning.latency.chains.course import NOTICEABLE_SHARE
 from meshlab.planning.latency.chains.model import find_modelled_service
-from meshlab.planning.latency.chains.origins import list_replica_machines
+from meshlab.planning.latency.chains.origins import list_origins, list_replica_machines
+from meshlab.planning.latency.chains.year import ChainYear
 from meshlab.planning.latency.hops import format_failed_share
+from meshlab.planning.latency.questions import trace_request
+from meshlab.planning.latency.state import SettledState
+from meshlab.planning.latency.trace import RequestOptions
 from meshlab.simulate.scenario.kinds.table import KINDS
 
 if TYPE_CHECKING:
@@ -249,6 +253,7 @@ class _Route(NamedTuple):
     users: str
     latency: Latency
     mean_s: Mapping[str, float]
+    p99_s: float
 
 
 class ChainLatency(_ChainPaths):
@@ -258,16 +263,22 @@ class ChainLatency(_ChainPaths):
         super().__init__(design)
         chains = [chain for chain in self._services if find_modelled_service(self._design, chain)]
         self._services = {chain: self._services[chain] for chain in chains}
-        origins: Sequence[str | None] = [group.name for group in design.users] or (None,)
-        self._routes = [self._trace(chain, origin) for chain, origin in product(chains, origins)]
+        healthy = SettledState(self._design)
+        self._routes = [route for chain in chains for route in self._trace(chain, healthy)]
 
-    def _trace(self, chain: str, origin: str | None) -> _Route:
-        result = Latencies(self._design, (), chain, None, (), samples=_SAMPLES, seed=0, origin=origin)
-        [latency] = result.requests
-        mean_s = dict.fromkeys(_STAGES, 0.0)
-        for hop in latency.shares:
-            mean_s[hop.kind] += hop.mean
-        return _Route(chain, origin or "assumed callers", latency, mean_s)
+    def _trace(self, chain: str, healthy: SettledState) -> Iterator[_Route]:
+        service = self._services[chain]
+        year = ChainYear(healthy, service)
+        for origin in list_origins(self._design, service):
+            options = RequestOptions(samples=_SAMPLES, at_peak=True, origin=origin.name)
+            latency = trace_request(chain, healthy, options).summarize()
+            mean_s = dict.fromkeys(_STAGES, 0.0)
+            for hop in latency.shares:
+                mean_s[hop.kind] += hop.mean
+            # `compare`, `explore` and the report show this p99. That of `latency` is from other samples.
+            p99_s = year.measure_latency(origin.name).p99_s
+            users = origin.name if self._design.users else "assumed callers"
+            yield _Route(chain, users, latency, mean_s, p99_s)
 
     def _describe(self) -> str:
         if failing := dict.fromkeys(route.chain for route in self._routes if not route.latency.shares):
@@ -294,7 +305,7 @@ class ChainLatency(_ChainPaths):
         """Return the mean ``network_ms``, ``queue_ms`` and ``node_ms``, and ``p99_ms``, by chain and users."""
         rows = []
         for route in self._routes:
-            times_s = (*route.mean_s.values(), route.latency.p99.value)
+            times_s = (*route.mean_s.values(), route.p99_s)
             rows.append((route.chain, route.users, *(1000 * time_s for time_s in times_s)))
         times = dict.fromkeys(("network_ms", "queue_ms", "node_ms", "p99_ms"), float)
         return build_frame(rows, {"chain": str, "users": str, **times}, 2)
