@@ -22,7 +22,8 @@ cluster.chains()
 
 # %% [markdown]
 # *Load after a loss* is the peak request rate, as a share of what the remaining replicas can serve after the loss in
-# brackets. Above 100 %, that loss fails requests, so the chain needs another replica outside that node, zone or site.
+# brackets, if each is like the smallest. Above 100 %, the chain needs another replica outside that node, zone or site.
+# The column leaves out a site that has every replica; the headline names it.
 # A single replica has no spare at any load. The share is only as good
 # as `requests-per-second` and `max-requests-per-second`, so [measure both](../docs/chains.md#request-capacity).
 #

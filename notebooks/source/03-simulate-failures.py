@@ -15,8 +15,8 @@ cluster.fail(nodes[-1])
 
 # %% [markdown]
 # A *degraded* service still serves, with less redundancy; above 100 % load it also fails requests. If it survives no
-# further loss, postpone all maintenance on its other nodes. A service that is down here has a single point of
-# failure.
+# further loss, postpone all maintenance on its other nodes. That count ignores overload, so pass both nodes to `fail`
+# before you stop another. A service that is down here has a single point of failure.
 #
 # ## Combine failures
 #
@@ -51,8 +51,9 @@ cluster.simulate(fail=nodes[-1].site, duration="6h", replicates=10)
 # %% [markdown]
 # Whatever exceeds the six hours is recovery: a chain node serves again only after it has restarted and caught up.
 # A chain that is never down can still fail requests, during a failover or if the remaining replicas are overloaded.
-# So tell your users for how long requests fail, or the p95 if that is longer. The catch-up rates are estimates, which
-# [you can replace](../docs/reference/models.md#recovery-of-chain-nodes).
+# So tell your users for how long requests fail, or the p95 if that is longer. If the headline says "at least", the
+# failures outlast the simulation; notebook 04 shows why an overload may never end. The catch-up rates are estimates,
+# which [you can replace](../docs/reference/models.md#recovery-of-chain-nodes).
 #
 # ## Your turn: which single failure harms the most?
 #

@@ -1,8 +1,8 @@
 # %% [markdown]
 # # What do my users see?
 #
-# A chain can count as up while its requests fail. This notebook follows the requests to the chain with the least room
-# after a loss: one without a spare replica, or else the fullest. First, one of its servers loses power for 20 minutes.
+# A chain can count as up while its requests fail. This notebook follows the chain that loses the largest share of them
+# when one server loses power for 20 minutes. The first cell tries each server, and plots the worst.
 
 # %%
 import math
@@ -11,13 +11,20 @@ import meshlab
 
 cluster = meshlab.load()
 chains = cluster.chains().to_frame()
-chains["no_spare"] = cluster.fail().to_frame()["tolerates"].eq(0).reindex(chains.index)
-chains = chains.sort_values(["no_spare", "load_after_loss"], ascending=False)
-CHAINS = list(chains.index[:1])  # or list your own choice
-servers = [server for chain in CHAINS for server in cluster[chain].machines[:1]]
+failed_s = {}
+for workload in chains.index:
+    chain = chains.loc[workload].get("service", workload)
+    for server in cluster[workload].machines:
+        outage = cluster.simulate(fail=server, duration="20m", replicates=1)
+        failed_s[chain, server] = outage.to_frame().loc[chain, "failed_p50_s"]
+
+WORST = sorted(failed_s, key=failed_s.get)[-1:]  # or your own choice: [("CHAIN", "SERVER")]
+followed = [chain for chain, _ in WORST]
+servers = [server for _, server in WORST]
 
 faults = [{"at": "1m", "fail": server, "for": "20m"} for server in servers]
-crash = cluster.simulate({"name": "crash", "horizon": "2h", "faults": faults}, replicates=20)
+name = " ".join(["crash of", *servers])
+crash = cluster.simulate({"name": name, "horizon": "2h", "faults": faults}, replicates=20)
 crash.plot_requests()
 
 # %% [markdown]
@@ -45,7 +52,7 @@ for chain, limit in limits.items():
 # Three times the traffic arrives for 20 s.
 
 # %%
-surges = [{"at": "1m", "load": chain, "times": 3, "for": "20s"} for chain in CHAINS]
+surges = [{"at": "1m", "load": chain, "times": 3, "for": "20s"} for chain in followed]
 spike = {"name": "spike at 60 % load", "horizon": "10m", "faults": surges}
 busy.simulate(spike, replicates=1).plot_requests()
 
@@ -59,7 +66,7 @@ busy.simulate(spike, replicates=1).plot_requests()
 
 # %%
 retrying = busy
-for chain in CHAINS:
+for chain in followed:
     retrying = retrying.update(chain, request_retries=3)
 retrying.simulate(spike | {"name": "spike with retries"}, replicates=1).plot_requests()
 
@@ -74,7 +81,7 @@ retrying.simulate(spike | {"name": "spike with retries"}, replicates=1).plot_req
 
 # %%
 protected = retrying
-for chain in CHAINS:
+for chain in followed:
     proxy = {"max-in-flight": math.ceil(limits[chain] / 4), "retries": 1, "health-check": "2s"}
     protected = protected.update(chain, proxy=proxy)
 protected.simulate(spike | {"name": "spike behind a proxy"}, replicates=1).plot_requests()

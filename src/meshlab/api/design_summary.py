@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from meshlab.api.result import format_name_list
 from meshlab.model import Topology
+from meshlab.model.components.settings import list_shown_users
 from meshlab.views.shortlist import list_service_rows
 
 
@@ -16,7 +17,7 @@ def summarize_design(design: Topology) -> list[str]:
         f"Talos {design.versions.talos}, Kubernetes {design.versions.kubernetes}",
         f"Services: {format_name_list(list_service_rows(design, design.service_names), 10) or 'none'}",
     ]
-    if users := [f"{group.name} ({group.share:.0%})" for group in design.users]:
+    if users := [f"{group.name} ({group.share:.0%})" for group in list_shown_users(design.users)]:
         lines.append(f"Users: {format_name_list(users)}")
     if candidates := [component.name for component in design.candidates if component.kind == "site"]:
         lines.append(f"Candidate sites: {format_name_list(candidates)}")

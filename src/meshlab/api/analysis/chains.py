@@ -19,6 +19,7 @@ from meshlab.model import Topology
 from meshlab.model.assumptions.platform_notes import list_shared_services
 from meshlab.model.assumptions.scope import compute_scope
 from meshlab.model.chains.load import describe_margins, format_load
+from meshlab.model.chains.serving import find_total_loss
 from meshlab.model.health.forks import judge_on
 from meshlab.model.messages.warning_note import WarningNote
 from meshlab.model.tables.expiry import describe_fork_doubts
@@ -139,10 +140,22 @@ class Chains(Result):
         sentences += self._describe_usual_failures()
         margins = describe_margins([row.demand for row in safe])
         if not sentences:
-            return f"Every chain carries its peak after the loss of a replica, {margins}".removesuffix(", ")
-        if safe:
-            sentences.append(f"One loss leaves {format_name_list(row.service for row in safe)} {margins}")
-        return ". ".join(sentences)
+            verdict = f"Every chain carries its peak after the loss of a replica, {margins}"
+            sentences.append(verdict.removesuffix(", "))
+        elif safe:
+            names = format_name_list(row.service for row in safe)
+            sentences.append(f"The loss of a replica leaves {names} {margins}")
+        return ". ".join((*sentences, *self._describe_total_losses()))
+
+    def _describe_total_losses(self) -> list[str]:
+        """Name the hosts, zones and sites that have all replicas of a chain. N+1 capacity does not cover their loss."""
+        running = without_planned(self._design, self._day)
+        names_by_loss: dict[str, list[str]] = {}
+        for row in self._services:
+            has_spare = row.workload.is_blockchain and row.serving > row.needed
+            if has_spare and (loss := find_total_loss(running, row.workload)):
+                names_by_loss.setdefault(f"{loss.domain} {loss.name}", []).append(row.service)
+        return [f"Losing {loss} stops {format_name_list(names)}" for loss, names in names_by_loss.items()]
 
     def _describe_usual_failures(self) -> list[str]:
         """Describe the requests that an uplink or a timeout fails, even with enough replicas and no loss."""
@@ -162,6 +175,11 @@ class Chains(Result):
             *list_request_notes(self._design),
             *list_unknown_inputs(self._design, self._rows),
         ]
+        if unequal := [row.service for row in self._services if row.demand.has_unequal_limits]:
+            warnings.append(
+                f"The load of {format_name_list(unequal)} is that of the smallest replica, with an equal share of "
+                "the requests. `fail` says whether requests fail"
+            )
         warnings += [f"{chain.name} is left out until it starts on {chain.starts}" for chain in planned]
         in_headline = list_fork_outages(self._design, self._day)
         notes = [f"{text}." if text in in_headline else WarningNote(f"{text}.") for text in warnings]

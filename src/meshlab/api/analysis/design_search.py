@@ -22,6 +22,7 @@ from meshlab.api.result import SHOWN, as_warnings, build_text_frame, finish_plot
 from meshlab.availability import availability
 from meshlab.model import Topology
 from meshlab.model.chains.load import build_chain_load, describe_unknown_loads
+from meshlab.model.chains.request_settings import get_caller_settings
 from meshlab.model.health.forks import find_missed_forks
 from meshlab.model.messages.sanitize import format_count
 from meshlab.model.messages.warning_note import WarningNote
@@ -221,6 +222,11 @@ class DesignSearch(Comparison):
             yield from as_warnings(self._iter_floors(design))
         if design.changes:
             yield WarningNote(f"Changes ({self._format_price(design)}): {'; '.join(design.changes)}.")
+        if unprotected := self._list_chains_losing_proxy():
+            yield WarningNote(
+                f"Without its proxy, {format_name_list(unprotected)} can fail more requests in a failover or a spike. "
+                "The search counts no spikes, so `simulate` one first."
+            )
         yield from self._iter_slower_bargain()
         if search.steps and (step := search.steps[0]).changes != design.changes:
             yield f"Best next step ({self._format_price(step)}): {'; '.join(step.changes)}. Then {self._compare(step)}."
@@ -238,6 +244,11 @@ class DesignSearch(Comparison):
             if certainty.runner_up and is_unsettled:
                 rival = search.designs[certainty.runner_up]
                 yield f"It loses most often to {rival.name}: {'; '.join(rival.changes) or 'no change'}."
+
+    def _list_chains_losing_proxy(self) -> list[str]:
+        today, featured = self._search.today.topology, self._featured.topology
+        protected = [chain for chain in self._featured.chains if _has_proxy(today, chain)]
+        return [chain for chain in protected if not _has_proxy(featured, chain)]
 
     def _iter_slower_bargain(self) -> Iterator[str]:
         """Yield a note on the cheapest design that lost to the recommended one only by its latency."""
@@ -342,6 +353,10 @@ class DesignSearch(Comparison):
         )
         yield "N+1 here covers the chains' requests. `compare` and `size_workers` also check CPU, memory and storage."
         yield "The figures are for today's demand. A design's `size_workers()` dates the orders for its growth."
+
+
+def _has_proxy(design: Topology, chain: str) -> bool:
+    return get_caller_settings(design.platform.get_service(chain)).proxy is not None
 
 
 def _format_ms(seconds: float) -> str:

@@ -210,6 +210,7 @@ class SteadyState(Result):
         degraded_names = [name for name, state in known_states.items() if state is State.DEGRADED]
         interrupted_names = [workload.name for workload in self._workloads if workload.interrupted]
         overloaded_names = [workload.name for workload in self._workloads if workload.is_overloaded]
+        overloaded_names = [name for name in overloaded_names if not self._is_excess_served(name)]
         degraded_names = [name for name in degraded_names if name not in overloaded_names]
         outages = {
             "unavailable": [name for name in unavailable_names if name not in self.uncertain],
@@ -235,6 +236,14 @@ class SteadyState(Result):
         if degraded_names:
             outcome += f"; {self._name_services(degraded_names)} degraded"
         return outcome
+
+    def _is_excess_served(self, chain: str) -> bool:
+        """Whether larger replicas take the requests that an equal share would send to a full one."""
+        load = build_chain_load(self._topology, self._topology.workload(chain))
+        requests = self.requests.get(load.workload.name)
+        if requests is None or not load.get_rate():
+            return False
+        return load.has_unequal_limits and not requests.fails_requests
 
     def _describe_failing_requests(self) -> list[str]:
         """Return phrases for the chains that fail requests although they serve, and for their callers."""
@@ -273,7 +282,7 @@ class SteadyState(Result):
 
     def _describe_loads(self) -> list[str]:
         return [
-            f"The peak load of {state.name} is {state.load:.0%} of what its serving replicas can take."
+            f"The peak load of {state.name} is {state.load:.0%} of what its serving replicas can take in equal shares."
             for state in self._workloads
             if state.load is not None and state.state is State.DEGRADED
             if self._topology.platform.get_group(state.name).name == state.name

@@ -90,6 +90,12 @@ _MAX_RECOVERIES = 2
 """The headline says of this many chains whether they recover."""
 
 
+def _format_failed(course: RequestCourse) -> str:
+    """Return the failed requests of the median run, which are a lower bound if it ends before they do."""
+    is_lower_bound = math.isinf(course.median_recovered_s)
+    return f"at least {course.describe_failed()}" if is_lower_bound else course.describe_failed()
+
+
 class Simulation(Result):
     """Downtime per service over many runs of a scenario. Returned by `Cluster.simulate`.
 
@@ -282,7 +288,7 @@ class Simulation(Result):
     def _describe_failed_requests(self) -> str:
         """Name the failed requests, unless the downtime already says all that is known of them."""
         phrases = [
-            f"{course.describe_failed()} to {course.chain.name}{course.describe_without_proxy()}"
+            f"{_format_failed(course)} to {course.chain.name}{course.describe_without_proxy()}"
             for course in self._list_failing_chains() + self._list_saved_chains()
             if course.chain.rate or course.without_proxy or self._fails_while_up(course)
         ]

@@ -101,6 +101,15 @@ class ChainLoad:
     max_latency_s: float | None = None
     min_serving: int = 0
 
+    @property
+    def has_unequal_limits(self) -> bool:
+        """Whether some replicas can serve more requests than others."""
+        return len({size.limit for size in self.sizes}) > 1
+
+    def sum_limits(self, machines: Sequence[str]) -> float:
+        """Return the requests per second that the replicas on some machines can serve together; 0 if unknown."""
+        return sum(self.on([name]).limit for name in machines)
+
     def narrow(self, workload: str) -> ChainLoad:
         """Return the same demand, with the limits of one workload's replicas instead of the lowest."""
         size = next(size for size in self.sizes if size.workload == workload)
@@ -215,9 +224,10 @@ class ChainLoad:
         load = self.get_load(serving, days) or 0.0
         is_limited_by_requests = self.limit and math.isclose(load, self.get_rate(days) / self.limit / serving)
         if is_limited_by_requests:
-            return (
-                f"{self.get_rate(days):,.0f} requests per second are {load:.0%} of what {replicas} can serve"
-            )
+            requests = f"{self.get_rate(days):,.0f} requests per second"
+            if self.has_unequal_limits and serving > 1:
+                return f"spread evenly over {replicas}, {requests} load the smallest to {load:.0%}"
+            return f"{requests} are {load:.0%} of what {replicas} can serve"
         needed = self._get_used_cores(serving, days)
         verb = "would each need" if serving > 1 else "would need"
         return f"at the peak, {replicas} {verb} {needed:.3g} of {self.cores:.3g} cores"

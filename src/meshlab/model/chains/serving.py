@@ -113,15 +113,27 @@ def list_replica_losses(
 def find_worst_loss(
     topology: Topology, load: ChainLoad, domains: Sequence[str] = DOMAINS, machines: Sequence[str] = ()
 ) -> ReplicaLoss:
-    """Return the single loss that leaves the highest load, or else the fewest replicas."""
+    """Return the single loss that leaves the highest load, or else the fewest replicas, or else the smallest ones."""
     machines = machines or list_loaded_machines(topology, load.workload, load.day)
     if not machines:  # The scheduler places the pods.
         return ReplicaLoss(("",) * max(load.workload.replicas - 1, 0))
-    return max(
-        list_replica_losses(topology, load, domains, machines),
-        key=lambda loss: (load.on(loss.survivors).get_load(loss.serving) or 0.0, -loss.serving),
-        default=ReplicaLoss(tuple(machines)),
-    )
+
+    def rank(loss: ReplicaLoss) -> tuple[float, int, float]:
+        highest_load = load.on(loss.survivors).get_load(loss.serving) or 0.0
+        return highest_load, -loss.serving, -load.sum_limits(loss.survivors)
+
+    losses = list_replica_losses(topology, load, domains, machines)
+    return max(losses, key=rank, default=ReplicaLoss(tuple(machines)))
+
+
+def find_total_loss(topology: Topology, workload: Workload) -> ReplicaLoss | None:
+    """Return the loss of the smallest host, zone or site that has every serving replica; None if there is none."""
+    machines = [topology.machine(name) for name in list_loaded_machines(topology, workload)]
+    for domain in ("host", "zone", "site"):
+        names = {getattr(machine, domain) for machine in machines}
+        if len(names) == 1 and all(names):
+            return ReplicaLoss((), domain, names.pop())
+    return None
 
 
 def find_planned_replicas(

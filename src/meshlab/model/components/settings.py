@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from meshlab.model.components.offers import Offer
@@ -17,6 +18,10 @@ FLANNEL_SOURCE_PORTS_FLAG = "--ip-masq-fully-random-disable"
 ETCD_METRICS_PORT = 2381
 ETCD_METRICS_FLAGS = {"listen-metrics-urls": f"http://0.0.0.0:{ETCD_METRICS_PORT}"}
 """With `monitoring`. etcd would not start on a specific address that its machine lacks, so firewalls limit access."""
+ASSUMED_USERS = "other users"
+"""The users that the spec does not describe. The space keeps it apart from the names in a spec."""
+_MIN_UNSTATED_SHARE = 0.015
+"""Shares that leave less than this, such as three times 33 %, were rounded."""
 
 
 @dataclass(frozen=True)
@@ -148,6 +153,18 @@ class UserGroup:
     def __repr__(self) -> str:
         delays = (f"{humanize_duration(delay.quantile(0.5))} to {site}" for site, delay in self.latency)
         return f"<users {self.name}: {', '.join((f'{self.share:.0%}', *delays))}>"
+
+
+def add_assumed_users(groups: Sequence[UserGroup]) -> list[UserGroup]:
+    """Return the groups, and one more if their shares leave some of the requests."""
+    unstated = 1 - sum(group.share for group in groups)
+    others = [UserGroup(ASSUMED_USERS, unstated)] if unstated > _MIN_UNSTATED_SHARE else []
+    return [*groups, *others]
+
+
+def list_shown_users(groups: Sequence[UserGroup]) -> list[UserGroup]:
+    """Return the groups that a summary or a diagram shows: none, unless the spec states some."""
+    return add_assumed_users(groups) if groups else []
 
 
 @dataclass(frozen=True)

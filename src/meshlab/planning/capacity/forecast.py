@@ -51,7 +51,7 @@ class Resource:
     @property
     def noun(self) -> str:
         """What runs out, for a sentence."""
-        return "request capacity" if self.resource == REQUESTS else self.resource
+        return {REQUESTS: "request capacity", "cores": "CPU"}.get(self.resource, self.resource)
 
     @property
     def fits(self) -> bool:

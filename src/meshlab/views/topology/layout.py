@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from meshlab.model import Topology
+from meshlab.model.components.settings import list_shown_users
 from meshlab.model.network.internet import get_internet_routes
 from meshlab.views.topology.pools import Card
 from meshlab.views.topology.shapes import Box
@@ -174,10 +175,11 @@ def compute_layout(
 def _place_users(topology: Topology, top: float, width: float) -> dict[str, Box]:
     """Centre the groups of users in as many rows as they need."""
     pitch = _USERS_WIDTH + _USERS_GAP
-    column_count = min(len(topology.users), int(width / pitch))
+    groups = list_shown_users(topology.users)
+    column_count = min(len(groups), int(width / pitch))
     left = (width - column_count * pitch + _USERS_GAP) / 2
     boxes = {}
-    for index, group in enumerate(topology.users):
+    for index, group in enumerate(groups):
         row, column = divmod(index, column_count)
         y = top + _USERS_GAP + row * (_USERS_HEIGHT + _USERS_GAP)
         boxes[group.name] = Box(left + column * pitch, y, _USERS_WIDTH, _USERS_HEIGHT)

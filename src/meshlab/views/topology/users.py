@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshlab.model import Topology
-from meshlab.model.components.settings import UserGroup
+from meshlab.model.components.settings import UserGroup, list_shown_users
 from meshlab.model.network.internet import list_chain_sites
 from meshlab.model.units import humanize_duration
 from meshlab.views import style
@@ -19,7 +19,7 @@ _COLOUR = "#2f5d9e"
 def draw_users(canvas: Canvas) -> None:
     """Draw each group with its share of the requests, and its one-way delays from the nearest site on."""
     site_boxes = {site.name: site.box for site in canvas.layout.sites}
-    for index, group in enumerate(canvas.topology.users):
+    for index, group in enumerate(list_shown_users(canvas.topology.users)):
         box = canvas.layout.users[group.name]
         delays_s = _list_delays(canvas.topology, group)
         _draw_group(canvas, box, group, delays_s)

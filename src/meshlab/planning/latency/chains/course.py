@@ -34,7 +34,6 @@ NEGLIGIBLE_SHARE = 1e-5
 """Up to this share, only the odd request times out."""
 _INTERMITTENT_SHARE = 0.1
 """Failures that fill less of the time until the recovery are reported by their own length."""
-"""Timeouts fail up to this share of the requests to a healthy chain."""
 _MAX_USUAL_SHARE = 0.05
 """A chain that always fails more than this never counts as recovered."""
 
@@ -71,6 +70,10 @@ class RunSummary(NamedTuple):
         The time from the first failed request to the recovery, if there is one.
     failing_total_s
         The part of that time in which requests fail.
+    trickle_s
+        The time in which too few requests fail to delay the recovery; 0 unless they are most of those that fail.
+    ends_unready
+        At the horizon, probes still remove every replica for a part of the time.
     """
 
     failed_s: float
@@ -79,6 +82,8 @@ class RunSummary(NamedTuple):
     has_collapsed: bool
     failing_s: float = 0.0
     failing_total_s: float = 0.0
+    trickle_s: float = 0.0
+    ends_unready: bool = False
 
 
 class RequestCourse:
@@ -100,9 +105,20 @@ class RequestCourse:
     def _is_failing(self, period: Period) -> bool:
         return self.chain.compute_failed_fraction(period) > self._tolerated_share
 
+    def _sum_failed_s(self, periods: Sequence[Period]) -> float:
+        return sum(p.seconds * p.routing.load * self.chain.compute_failed_fraction(p) for p in periods)
+
+    def _measure_trickle(self, periods: Sequence[Period]) -> float:
+        """Return `RunSummary.trickle_s`."""
+        usual_share = self.chain.compute_failed_fraction(self.chain.usual) + NEGLIGIBLE_SHARE
+        raised = [period for period in periods if self.chain.compute_failed_fraction(period) > usual_share]
+        trickling = [period for period in raised if not self._is_failing(period)]
+        is_most = self._sum_failed_s(trickling) > self._sum_failed_s(raised) / 2
+        return sum(period.seconds for period in trickling) if is_most else 0.0
+
     def _summarize_run(self, periods: Sequence[Period]) -> RunSummary:
         chain, last = self.chain, periods[-1]
-        failed_s = sum(p.seconds * p.routing.load * chain.compute_failed_fraction(p) for p in periods)
+        failed_s = self._sum_failed_s(periods)
         unready_s = sum(period.seconds * period.step.unready for period in periods)
         # A queue that still grows at the horizon may not yet fail anything.
         is_too_small = self._is_failing(chain.settle_routing(last.routing))
@@ -116,11 +132,16 @@ class RequestCourse:
                 has_collapsed=False,
                 failing_s=end_s - start_s,
                 failing_total_s=sum(period.seconds for period in failing),
+                trickle_s=self._measure_trickle(periods),
             )
         is_lasting = math.isinf(last.step.seconds)
         can_persist = is_lasting or self._is_failing(chain.settle_routing(last.routing, overloaded=True))
         return RunSummary(
-            failed_s, unready_s, recovered_s=math.inf, has_collapsed=can_persist and not is_too_small
+            failed_s,
+            unready_s,
+            recovered_s=math.inf,
+            has_collapsed=can_persist and not is_too_small,
+            ends_unready=last.step.unready > 0,
         )
 
     @cached_property
@@ -162,8 +183,15 @@ class RequestCourse:
         downtimes = [timeline.downtime(self.chain.name) + run.unready_s for timeline, run in pairs]
         p05, p50, p95 = np.quantile(downtimes, [0.05, 0.5, 0.95]).tolist()
         mean = sum(downtimes) / len(downtimes)
+        ends_ready = sum(not run.ends_unready for run in self.runs) / len(self.runs)
         return replace(
-            outlook, mean=mean, p05=p05, p50=p50, p95=p95, availability=1 - mean / self._prediction.horizon
+            outlook,
+            mean=mean,
+            p05=p05,
+            p50=p50,
+            p95=p95,
+            availability=1 - mean / self._prediction.horizon,
+            recovered=min(outlook.recovered, ends_ready),
         )
 
     @cached_property
@@ -227,6 +255,9 @@ class RequestCourse:
                 return f"fails requests for {total} in total, spread over {period}"
             if manual_step := self._find_manual_step():
                 return f"recovers after {humanize_duration(failing_s)}, but not by itself ({manual_step})"
+            if trickle_s := median_high(run.trickle_s for run in self.runs):
+                period, trickle = humanize_duration(failing_s), humanize_duration(trickle_s)
+                return f"mostly recovers by itself after {period}, but fails a few requests for {trickle}"
             return f"recovers by itself after {humanize_duration(failing_s)}"
         runs = "" if len(stuck) == len(self.runs) else f" in {len(stuck)} of {len(self.runs)} runs"
         if any(run.has_collapsed for run in stuck):

@@ -7,16 +7,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from meshlab.model import Distribution, Topology
-from meshlab.model.components.settings import UserGroup
+from meshlab.model.components.settings import ASSUMED_USERS, UserGroup, add_assumed_users
 from meshlab.model.messages.sanitize import join_truncated
 from meshlab.model.platform.chain_service import ChainService
 from meshlab.model.tables.loading import load_latency_table
 from meshlab.model.units import humanize_duration
-
-ASSUMED_USERS = "other users"
-"""The users that the spec does not describe. The space keeps it apart from the names in a spec."""
-_MIN_UNSTATED_SHARE = 0.015
-"""Shares that leave less than this, such as three times 33 %, were rounded."""
 
 
 @dataclass(frozen=True)
@@ -58,7 +53,7 @@ def list_origins(topology: Topology, service: ChainService) -> tuple[Origin, ...
     sites = _list_sites(topology, machines)
     if not (topology.users or service.expose):
         return (Origin("pods", 1.0, nodes=tuple(machines), is_assumed=True),)
-    groups = _list_user_groups(topology)
+    groups = add_assumed_users(topology.users)
     total = sum(group.share for group in groups)
     return tuple(
         Origin(group.name, group.share / total, _complete_delays(group, sites), group.failover)
@@ -90,12 +85,6 @@ def _list_sites(topology: Topology, machines: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(topology.machine(name).site for name in machines))
 
 
-def _list_user_groups(topology: Topology) -> list[UserGroup]:
-    unstated = 1 - sum(group.share for group in topology.users)
-    others = [UserGroup(ASSUMED_USERS, unstated)] if unstated > _MIN_UNSTATED_SHARE else []
-    return [*topology.users, *others]
-
-
 def _get_assumed_delay_s() -> float:
     return load_latency_table()["user-one-way"].mid
 
@@ -118,7 +107,7 @@ def describe_origins(topology: Topology, service: ChainService, failover_s: floa
     notes = []
     sites = _list_sites(topology, list_replica_machines(service))
     delay = humanize_duration(_get_assumed_delay_s())
-    for group in _list_user_groups(topology):
+    for group in add_assumed_users(topology.users):
         if group.name == ASSUMED_USERS:
             who = f"The {group.share:.0%} of the users that are in no group" if topology.users else "Users"
             notes.append(

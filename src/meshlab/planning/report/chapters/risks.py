@@ -260,6 +260,22 @@ def _list_ordered_resources(results: Answers) -> set[tuple[str, str]]:
     return {(upgrade.subject, resource) for upgrade in upgrades for resource in upgrade.resources}
 
 
+def _gets_replicas_in_time(results: Answers, runout: Runout) -> bool:
+    """Return whether this is a chain's request capacity, and the orders raise it before it runs out."""
+    resource = runout.resource
+    if resource.resource != REQUESTS or results.schedule is None:
+        return False
+    members = set(results.topology.platform.list_service_members(resource.subject))
+    orders = [
+        order
+        for order in results.schedule.orders
+        if any(replica.workload in members for replica in order.change.replicas)
+    ]
+    if any(order.is_late for order in orders):
+        return runout.p10 > _MAX_WAIT_DAYS
+    return bool(orders)
+
+
 def _list_exhaustion_risks(results: Answers, sources: Sources) -> Iterator[Risk]:
     """Yield one risk per kind of resource that may run out within the horizon, unless the N+1 fix adds more of it."""
     fixed_resources = ("cores", "memory") if results.sizing and results.sizing.stages else ()
@@ -269,16 +285,16 @@ def _list_exhaustion_risks(results: Answers, sources: Sources) -> Iterator[Risk]
         resource = runout.resource
         name = resource.resource
         is_enlarged = (resource.subject, name) in ordered or name in fixed_resources
-        if resource.fits and resource.within_horizon > NOTABLE_RISK and not is_enlarged:
+        if is_enlarged or _gets_replicas_in_time(results, runout):
+            continue
+        if resource.fits and resource.within_horizon > NOTABLE_RISK:
             kind = f"volumes of {resource.subject}" if name.startswith("volume ") else name
             by_resource.setdefault(kind, []).append(runout)
     for first, *others in by_resource.values():
         resource = first.resource
-        noun = "request capacity" if resource.resource == REQUESTS else resource.resource
-        name = f"{resource.subject}'s {noun}"
-        verb = "run" if resource.resource == "cores" else "runs"
+        name = f"{resource.subject}'s {resource.noun}"
         problem = (
-            f"{name} {verb} out within {formatting.span(results.horizon)} with a probability of "
+            f"{name} runs out within {formatting.span(results.horizon)} with a probability of "
             f"{formatting.share(resource.within_horizon)}{_count_others(len(others))}; then {resource.consequence}"
         )
         action = f"Increase {name} within {formatting.years(first.p10)}"

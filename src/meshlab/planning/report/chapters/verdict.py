@@ -209,7 +209,7 @@ def _assess_availability(results: Answers, sources: Sources) -> Assessment | Non
         " per year",
     )
     if worst.cut_sets:
-        cause = f", mainly from failures of {availability.describe_main_cause(worst)}"
+        cause = f"; the main cause is {availability.describe_main_cause(worst)}"
         answer += numbered(cause, availability.get_service_basis(worst, sources))
     if results.topology.not_ready:
         answer += (", once the NotReady nodes are repaired",)
