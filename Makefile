@@ -44,7 +44,7 @@ demo: $(READY)
 	@$(BIN)/meshlab demo
 
 # With the long tests, which CI also runs: make test WHICH="not nightly and not vendor".
-QUICK := not long and not vendor
+QUICK := not long and not nightly and not vendor
 WHICH ?= $(QUICK)
 
 # Long tests wait for real processes, so four workers keep two cores busy. The longest files start first (tests/conftest.py).
@@ -83,7 +83,7 @@ crash-matrix: $(READY)
 
 # End-to-end tests: bring-up and destroy, notebooks in a browser, installation, and every script and benchmark.
 test-long: $(READY)
-	@$(PYTEST) -m long
+	@$(PYTEST) -m "long or (nightly and not vendor)"
 
 # Tests on real kubelets (docs/contributing.md). They need root, and download their programs into build/cluster.
 # Each worker starts a cluster. They run apart from the other tests, because a worker moves into its cluster's network.
