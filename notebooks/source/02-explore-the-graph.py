@@ -58,7 +58,7 @@ smallest = cuts.to_frame().nsmallest(1, "size", keep="all")["components"].explod
 with_users.plot(color=dict.fromkeys(smallest, "smallest cut"))
 
 # %% [markdown]
-# Each group is joined to its nearest site, and its delays are one way. A request pays that delay twice.
+# A group that states its delays is joined to its nearest site. Each delay is one way. A request pays it twice.
 #
 # ## Where does the latency come from?
 

@@ -1,29 +1,22 @@
 # %% [markdown]
 # # What do my users see?
 #
-# A chain can count as up while its requests fail. This notebook follows the chain that loses the largest share of them
-# when one server loses power for 20 minutes. The first cell tries each server, and plots the worst.
+# A chain can count as up while its requests fail. The first cell cuts the power of each chain's servers in turn, for 20
+# minutes, and plots the worst. The rest of the notebook follows that server and its chain.
 
 # %%
-import math
-
 import meshlab
 
 cluster = meshlab.load()
-chains = cluster.chains().to_frame()
-failed_s = {}
-for workload in chains.index:
-    chain = chains.loc[workload].get("service", workload)
-    for server in cluster[workload].machines:
-        outage = cluster.simulate(fail=server, duration="20m", replicates=1)
-        failed_s[chain, server] = outage.to_frame().loc[chain, "failed_p50_s"]
+failed = {}
+for chain in cluster.chains().to_frame().index:
+    for server in cluster[chain].machines:
+        outage = cluster.simulate(fail=server, duration="20m", replicates=1).to_frame()
+        failed[chain, server] = outage["failed_requests_p50"].fillna(outage["failed_p50_s"])[chain]
 
-WORST = sorted(failed_s, key=failed_s.get)[-1:]  # or your own choice: [("CHAIN", "SERVER")]
-followed = [chain for chain, _ in WORST]
-servers = [server for _, server in WORST]
-
-faults = [{"at": "1m", "fail": server, "for": "20m"} for server in servers]
-name = " ".join(["crash of", *servers])
+worst = dict(sorted(failed, key=failed.get)[-1:])  # or your own choice: {"CHAIN": "SERVER"}
+faults = [{"at": "1m", "fail": server, "for": "20m"} for server in worst.values()]
+name = " ".join(["crash of", *worst.values()])
 crash = cluster.simulate({"name": name, "horizon": "2h", "faults": faults}, replicates=20)
 crash.plot_requests()
 
@@ -31,7 +24,8 @@ crash.plot_requests()
 # The shaded requests fail. About a minute of them is a failover: Kubernetes
 # keeps the dead pod in the Service until the node's lease expires. A [proxy](../docs/proxy.md) with health checks
 # shortens it. If they fail until the server has caught up, the chain needs another replica.
-# `crash.requests()` has the series.
+# `crash.requests()` has the series, and `failed` a count for each server. Without a request rate, that count assumes
+# one request a second.
 #
 # ## A spike
 #
@@ -40,6 +34,9 @@ crash.plot_requests()
 
 # %%
 LIMIT = 1000  # requests per second of one replica
+
+chains = cluster.chains().to_frame()
+followed = [chains.loc[chain].get("service", chain) for chain in worst]
 
 limits = {chain: cluster[chain].max_requests_per_second or LIMIT for chain in chains.index}
 busy = cluster
@@ -80,6 +77,8 @@ retrying.simulate(spike | {"name": "spike with retries"}, replicates=1).plot_req
 # A proxy rejects at once what the replicas cannot take. This one allows each replica a quarter of a second of work.
 
 # %%
+import math
+
 protected = retrying
 for chain in followed:
     proxy = {"max-in-flight": math.ceil(limits[chain] / 4), "retries": 1, "health-check": "2s"}
@@ -96,7 +95,7 @@ protected.simulate(spike | {"name": "spike behind a proxy"}, replicates=1).plot_
 # Back at the load in your spec, the server loses its disk, and gets a new one two hours later.
 
 # %%
-faults = [{"at": "1h", "lose-disk": server, "for": "2h"} for server in servers]
+faults = [{"at": "1h", "lose-disk": server, "for": "2h"} for server in worst.values()]
 cluster.simulate({"name": "resync", "horizon": "4d", "faults": faults}, replicates=5).plot_requests()
 
 # %% [markdown]
@@ -111,7 +110,7 @@ cluster.simulate({"name": "resync", "horizon": "4d", "faults": faults}, replicat
 
 # %%
 faults = [{"at": "5m", "fail": node.name, "for": "1h"} for node in cluster.control_plane]
-faults += [{"at": "20m", "fail": server, "for": "2h"} for server in servers]
+faults += [{"at": "20m", "fail": server, "for": "2h"} for server in worst.values()]
 both = {"name": "control plane, then server", "horizon": "3h", "faults": faults}
 cluster.simulate(both, replicates=5).plot_requests()
 
