@@ -7,8 +7,10 @@ from dataclasses import replace
 import pytest
 
 import meshlab
+from meshlab.api.live.backup_status import Backup, BackupStatus
 from meshlab.api.live.cluster_status import ClusterStatus
 from meshlab.api.live.managed_state import ManagedState
+from meshlab.commands.screen import format_result
 from meshlab.model import Disk
 from meshlab.model.hardware.missing_disks import find_missing_disks
 from meshlab.model.snapshot import Coverage, Outcome, Snapshot
@@ -41,6 +43,21 @@ def test_an_unreadable_omni_has_a_remedy_for_its_cause(topology, outcome, remedi
     status = ClusterStatus(topology, Snapshot((), [Coverage("OmniMachine", outcome)]))
     warnings = " ".join(status.format_warnings(str))
     assert [name for name in ("--break-glass", "meshlab doctor") if name in warnings] == remedies
+
+
+def test_the_screen_names_the_backups_while_etcd_cannot_be_read(topology):
+    etcd, vault = (Backup(f"{name}-20261220T151201Z", 60, "bucket") for name in ("etcd", "vault"))
+    problem = "no server answers: " + "; ".join(
+        f"https://10.20.{n}.11:6443: Read timed out" for n in range(9)
+    )
+    reads = [
+        Coverage(kind, Outcome.FAILED, "", problem) for kind in ("OmniMachine", "TalosMachine", "Node", "Pod")
+    ]
+    status = ClusterStatus(
+        topology, Snapshot((), reads), ManagedState(backups=BackupStatus(etcd, vault, 3600))
+    )
+    for screen in (format_result(status, verbose=False), repr(status)):
+        assert etcd.name in screen and vault.name in screen
 
 
 def test_omni_precedes_the_systems_that_are_read_through_it(topology):

@@ -49,6 +49,7 @@ class ClusterStatus(Status):
 
     What a bring-up has yet to create has the state ``not-built``. The title starts with what is wrong. `notes` starts
     with the warnings about etcd alarms, disks, clocks, volumes, expiry dates and forks, which precede the table.
+    So do the last backups, while etcd or Vault is down or cannot be read.
 
     Attributes
     ----------
@@ -93,6 +94,9 @@ class ClusterStatus(Status):
         self.coverage_notes = (*assessment.notes, *stored.notes)
         warnings = self.format_warnings(PlanRequest.format_call)
         self._leading_note_count = len(warnings)  # They appear above the table.
+        if any(group.name in self.failing_services for group in topology.raft_groups):
+            # A restore needs the names of the backups, and an outage leaves no room for them below the table.
+            self._leading_note_count += len(self._describe_backups(PlanRequest.format_call))
         problems = []
         if self.unreadable_systems and not self._awaits_bring_up:
             problems.append(f"cannot read {join_names(self.unreadable_systems)}")
@@ -108,7 +112,9 @@ class ClusterStatus(Status):
             summary = f"{'; '.join(problems)}. {summary[0].upper()}{summary[1:]}"
         notes = self._list_notes(PlanRequest.format_call)
         # An operator at a terminal must see every reminder and address. Only what is in order is left out.
-        self._max_command_notes = len(notes) - len(warnings) - len(self._describe_chains_and_certificate())
+        self._max_command_notes = (
+            len(notes) - self._leading_note_count - len(self._describe_chains_and_certificate())
+        )
         super().__init__(f"{topology.name}: {summary}.", readings, notes)
 
     def _display_frame(self) -> pd.DataFrame:
@@ -180,16 +186,22 @@ class ClusterStatus(Status):
     def format_reminders(self, format_request: Callable[[PlanRequest], str]) -> Sequence[str]:
         """Return the lines about backups, the state's revision, earlier kills and forks that are not warnings."""
         managed = self.managed or ManagedState()
-        lines = []
-        if managed.backups and not managed.backups.is_failing:
-            lines.append(managed.backups.describe(format_request))
-        if managed.backups and managed.backups.vault:
-            lines.append(f"last Vault snapshot by meshlab: {managed.backups.vault}")
+        lines = self._describe_backups(format_request)
         if managed.outdated_backup:
             lines.append(WarningNote(managed.outdated_backup))
         if managed.is_revision_unchecked:
             lines.append(WarningNote(UNCHECKED_REVISION_MESSAGE))
         return [*lines, *describe_memory_kills(self.memory_kills, recent=False), *self.forks.reminders]
+
+    def _describe_backups(self, format_request: Callable[[PlanRequest], str]) -> list[str]:
+        """Name the last backups. An overdue one of etcd is a warning instead."""
+        backups = (self.managed or ManagedState()).backups
+        lines = []
+        if backups and not backups.is_failing:
+            lines.append(backups.describe(format_request))
+        if backups and backups.vault:
+            lines.append(f"last Vault snapshot by meshlab: {backups.vault}")
+        return lines
 
     def format_addresses(self) -> Sequence[str]:
         """Return a line for each chain's address inside the cluster, and for each one outside."""
