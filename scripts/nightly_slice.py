@@ -38,6 +38,7 @@ SHARES = {
     "test_standalone_examples.py": 3,
     "test_through_omni.py": 3,
     "test_two_operators.py": 2,
+    "test_worker_replacement.py": 2,
 }
 """The number of slices of each file that takes more than about four minutes. Each must pass without the others."""
 EXCLUDED = {
