@@ -43,7 +43,7 @@ class Image:
 
     def build(self) -> Path:
         """Return the image as an archive, which is cached until its inputs change."""
-        times = [path.stat().st_mtime_ns for path in self.files.values()]
+        times = [_find_last_change_ns(path) for path in self.files.values()]
         key = hashlib.sha256(f"{self}{times}{Path(__file__).read_text()}".encode()).hexdigest()[:16]
         archive = programs.FOLDER / "images" / f"{key}.tar"
         archive.parent.mkdir(exist_ok=True)
@@ -122,6 +122,12 @@ def qualify(name: str) -> str:
     if "/" not in name:
         return f"docker.io/library/{name}"
     return name if "." in name.partition("/")[0] else f"docker.io/{name}"
+
+
+def _find_last_change_ns(source: Path) -> int:
+    """A folder's own time does not change with the files below it."""
+    paths = [source, *source.rglob("*")] if source.is_dir() else [source]
+    return max(path.stat().st_mtime_ns for path in paths)
 
 
 def _is_large(path: Path) -> bool:
