@@ -27,6 +27,7 @@ IN_CHAINS = "--namespace=chains"
 POD = "pod/ethereum-0"
 DEADLINE_S = 600
 SMALL_CACHE = {"--engine.cross-block-cache-size": 64}
+PRUNER_RUNS = "reth_consensus_engine_persistence_prune_before_duration_seconds_count"
 
 
 @pytest.fixture(scope="session")
@@ -74,6 +75,14 @@ class Replica:
     def get_height(self):
         return int(self.call("eth_blockNumber")["result"], 16)
 
+    def read_metrics(self):
+        return programs.run(
+            "curl", "-sf", f"http://{self.get_address()}:{RETH.metrics.port}{RETH.metrics.path}"
+        )
+
+    def has_pruned(self):
+        return re.search(rf"(?m)^{PRUNER_RUNS} [1-9]", self.read_metrics())
+
     def call_service(self, method, *parameters):
         """Call the Service from another node."""
         [service] = self.cluster.get("service/ethereum", IN_CHAINS)
@@ -91,9 +100,7 @@ def check_service_has_a_new_block(replica):
 
 
 def check_metrics_and_admin_api(replica):
-    text = programs.run(
-        "curl", "-sf", f"http://{replica.get_address()}:{RETH.metrics.port}{RETH.metrics.path}"
-    )
+    text = replica.read_metrics()
     values = {
         metric.quantity: float(re.search(rf"(?m)^{metric.name} (\S+)$", text)[1])
         for metric in load_metrics()
@@ -152,6 +159,8 @@ def test_reth_follows_a_private_network_and_restarts_on_its_data(geth, reth, rea
             advertised = read_advertised_node(replica, "first")
             assert f"@{replica.node.address}:30303" in advertised
 
+            # Reth may never start again if it stops during its first pruning (docs/conformance-live.md).
+            until(replica.has_pruned, "the first pruning", DEADLINE_S, pause_s=2)
             before, stored = restart(replica, delete_pod)
             assert stored >= before
             check_service_has_a_new_block(replica)
