@@ -17,8 +17,8 @@ GO_MODULE = "golang.zx2c4.com/wireguard"
 
 MISSING_GO_MESSAGE = (
     f"mesh validation needs WireGuard, but neither go nor {BINARY_NAME}"
-    f" is on PATH. Install Go 1.23 or later (conda install "
-    "-c conda-forge go; apt install golang-go; brew install go) and rerun to build the userspace wireguard-go once. "
+    f" is on PATH. Install Go 1.27 or later (conda install "
+    "-c conda-forge go; brew install go) and rerun to build the userspace wireguard-go once. "
     f"Or build it elsewhere (go build -o {BINARY_NAME} . in"
     f" meshlab/validation/mesh/wireguard) and put it on PATH. No root "
     "access or network device is needed"
@@ -60,7 +60,7 @@ def ensure_wireguard_binary() -> Path:
     )
     if result.returncode != 0:
         raise CannotValidate(
-            f"mesh: wireguard-go could not be built with {go}: {result.stderr.strip()[-400:]}; the build needs Go 1.23 "
+            f"mesh: wireguard-go could not be built with {go}: {result.stderr.strip()[-400:]}; the build needs Go 1.27 "
             "or later and, the first time, network access (GOPROXY)"
         )
     temporary_path.replace(cached_path)  # Atomic, so concurrent builds are safe.

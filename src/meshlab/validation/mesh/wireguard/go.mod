@@ -1,12 +1,12 @@
 module meshlab/wireguardpairs
 
-go 1.23.1
+go 1.27.0
 
-require golang.zx2c4.com/wireguard v0.0.0-20260522210424-ecfc5a8d5446
+require golang.zx2c4.com/wireguard v0.0.0-20261024220952-b3bc704ef0ee
 
 require (
-	golang.org/x/crypto v0.37.0 // indirect
-	golang.org/x/net v0.39.0 // indirect
-	golang.org/x/sys v0.32.0 // indirect
+	golang.org/x/crypto v0.62.0 // indirect
+	golang.org/x/net v0.65.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
 	golang.zx2c4.com/wintun v0.0.0-20230126152724-0fa3db229ce2 // indirect
 )
