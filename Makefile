@@ -1,10 +1,15 @@
 # Every target creates the virtual environment if it is missing.
-CHECK_VERSION := -c 'import sys; sys.exit(sys.version_info < (3, 11))'
-PYTHON ?= $(shell for p in python3 python3.14 python3.13 python3.12 python3.11; do \
-            $$p $(CHECK_VERSION) 2>/dev/null && echo $$p && break; done)
+# The lock files cover only the version in .python-version.
+CHECK_VERSION := -c 'import sys; sys.exit(sys.version_info[:2] != (3, 14))'
+PYTHON ?= $(shell for p in python3 python3.14; do $$p $(CHECK_VERSION) 2>/dev/null && echo $$p && break; done)
+# Two optional solvers have wheels only for older versions, so they get a virtual environment of their own.
+CHECK_SOLVER_VERSION := -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 14))'
+SOLVER_PYTHON ?= $(shell for p in python3.13 python3.12 python3.11 /usr/bin/python3; do \
+                   $$p $(CHECK_SOLVER_VERSION) 2>/dev/null && echo $$p && break; done)
 VENV ?= .venv
 BIN := $(VENV)/bin
 READY := $(VENV)/.ready
+SOLVERS := $(VENV)/solvers
 
 # Always cache bytecode: these commands start many Python processes.
 export PYTHONDONTWRITEBYTECODE :=
@@ -12,32 +17,37 @@ export PYTHONDONTWRITEBYTECODE :=
 .PHONY: demo docs compiled test test-core test-all test-busy test-cluster cluster-programs test-slice test-long test-vendor test-talos crash-matrix lab bench incidents fuzz lint lint-platforms lock wheel wheel-check clean
 
 # --no-compile: most installed modules are never imported.
-PIP = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps
+PIP = $(BIN)/python -m pip --python $(1)/bin/python install --quiet --disable-pip-version-check --no-compile --no-deps
 # uv does not read pip's settings, so pass on the package index that pip is configured to use.
 PIP_INDEX = $${PIP_INDEX_URL:-$$($(BIN)/python -m pip config get global.index-url 2>/dev/null)}
 WITH_INDEX = UV_INDEX_URL="$${UV_INDEX_URL:-$(PIP_INDEX)}"
-UV = $(WITH_INDEX) $(BIN)/uv pip install --quiet --python $(BIN)/python --no-deps
-LOCK_FILES := locks/installer.txt locks/dev.txt locks/counting.txt locks/compare.txt
+UV = $(WITH_INDEX) $(BIN)/uv pip install --quiet --python $(1)/bin/python --no-deps
+LOCK_FILES := locks/installer.txt locks/dev.txt locks/counting.txt locks/solver-build.txt locks/compare.txt
 
-# Install with uv, or with pip if uv fails. Both check the hashes. To use only pip: make UV=false.
-install = { $(UV) $(1) 2>$(VENV)/uv.log || { echo "using pip instead of uv; see $(VENV)/uv.log" >&2; $(PIP) $(1); }; }
+# Install the packages $(2) into the environment $(1) with uv, or with pip if uv fails. Both check the hashes.
+# To use only pip: make UV=false.
+install = { $(UV) $(2) 2>$(VENV)/uv.log || { echo "using pip instead of uv; see $(VENV)/uv.log" >&2; $(PIP) $(2); }; }
 
-# Install a package that some platforms lack. A hash mismatch still fails the build.
-optional = $(call install,--no-build-isolation --require-hashes -r locks/$(1).txt) 2>$(VENV)/$(1).log || \
+# Install a solver that some platforms lack. A hash mismatch still fails the build.
+optional = $(call install,$(SOLVERS),--no-build-isolation --require-hashes -r locks/$(1).txt) 2>$(VENV)/$(1).log || \
 	  { ! grep -q 'DO NOT MATCH THE HASHES' $(VENV)/$(1).log || { cat $(VENV)/$(1).log >&2; exit 1; }; false; }
 
 $(READY): pyproject.toml $(LOCK_FILES)
 	@test -n "$(PYTHON)" && $(PYTHON) $(CHECK_VERSION) || \
-	  { echo "meshlab needs Python 3.11 or later; set its path: make PYTHON=/path/to/python3.12"; exit 2; }
+	  { echo "meshlab needs Python 3.14; set its path: make PYTHON=/path/to/python3.14"; exit 2; }
+	@test ! -x $(BIN)/python || $(BIN)/python $(CHECK_VERSION) || \
+	  { echo "$(VENV) has another version of Python than 3.14; delete that folder and run make again"; exit 2; }
 	@echo "installing meshlab into $(VENV) (once)"
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
-	@$(PIP) -r locks/installer.txt
-	@$(call install,--require-hashes -r locks/dev.txt)
-	@$(call install,--no-build-isolation --editable .)
+	@$(call PIP,$(VENV)) -r locks/installer.txt
+	@$(call install,$(VENV),--require-hashes -r locks/dev.txt)
+	@$(call install,$(VENV),--no-build-isolation --editable .)
+	@test -z "$(SOLVER_PYTHON)" || $(SOLVER_PYTHON) -m venv --without-pip $(SOLVERS)
+	@$(call optional,solver-build) || true
 	@$(call optional,counting) || \
-	  echo "no model counter for this machine (optional; needed only for very large fault trees)"
+	  echo "no model counter for this machine (optional; needs Python 3.11 to 3.13; only for very large fault trees)"
 	@$(call optional,compare) || \
-	  echo "no CUDD for this machine (optional; needed only for one test and one benchmark)"
+	  echo "no CUDD for this machine (optional; needs Python 3.11 to 3.13; only for two tests and one benchmark)"
 	@touch $@
 
 demo: $(READY)

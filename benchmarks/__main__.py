@@ -20,7 +20,7 @@ from common import Document, Row, describe_environment
 
 FOLDER = Path(__file__).parent
 NAMES = sorted(path.stem for path in FOLDER.glob("*.py") if path.stem not in ("__main__", "common"))
-PACKAGES = ("numpy", "numba", "scipy", "networkx", "simpy", "dd")
+PACKAGES = ("numpy", "numba", "scipy", "networkx", "simpy")
 BUSY_LOAD_PER_CPU = 0.5
 """Wall times are unreliable above this load."""
 

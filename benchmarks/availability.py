@@ -21,7 +21,6 @@ Positional arguments select models; the default is all of them. Options:
 from __future__ import annotations
 
 import argparse
-import importlib.util
 import json
 import os
 import re
@@ -29,6 +28,7 @@ import resource
 import shutil
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -39,7 +39,9 @@ from common import Document, Row, parse_options, print_results
 from meshlab.availability import availability
 from meshlab.availability.diagrams.compiler import compile_circuit
 from meshlab.availability.diagrams.cut_sets import minimal_cut_sets
+from meshlab.availability.diagrams.ordering import order_depth_first
 from meshlab.availability.exact.solve import solve
+from meshlab.availability.exact.solver_venv import find_solver_python
 from meshlab.availability.trees.circuit import CircuitBuilder
 from meshlab.availability.trees.open_psa.read import read_open_psa
 from meshlab.model.spec import reference
@@ -107,60 +109,32 @@ def run_scram(model: str, timeout: float) -> dict[str, Any]:
     return {"s": round(wall_s, 3), "cpu_s": round(cpu_s, 3), "p": float(match[1]) if match else None}
 
 
-CUDD_SCRIPT = """
-import sys, time
-from pathlib import Path
-from dd.cudd import BDD
-from meshlab.availability.trees.open_psa.read import read_open_psa
-from meshlab.availability.diagrams.ordering import order_depth_first
-start = time.process_time()
-tree = read_open_psa(Path(sys.argv[1]))
-c = tree.circuit()
-m = BDD(memory_estimate=4 * 2**30)
-m.configure(reordering=True, max_memory=4 * 2**30)
-order = order_depth_first(c)
-m.declare(*(c.events[n - 2] for n in order))
-nodes = [None, m.true, *(m.var(e) if n + 2 in set(order) else m.false for n, e in enumerate(c.events))]
-for gate in c.gates:
-    args = [nodes[a] if a > 0 else ~nodes[-a] for a in gate.args]
-    if gate.op == "and":
-        output = m.true
-        for a in args:
-            output &= a
-    elif gate.op == "xor":
-        output = m.apply("xor", *args)
-    else:
-        row = [m.true] + [m.false] * gate.k
-        for a in args:
-            for j in range(gate.k, 0, -1):
-                row[j] = row[j] | (a & row[j - 1])
-        output = row[gate.k]
-    nodes.append(output)
-root = nodes[c.top] if c.top > 0 else ~nodes[-c.top]
-down = tree.events
-cache = {}
-def evaluate(edge):
-    if edge == m.true or edge == m.false:
-        return (1.0, 0.0) if edge == m.true else (0.0, 1.0)
-    plain = ~edge if edge.negated else edge
-    if int(plain) not in cache:
-        q = down[plain.var]
-        (a, b), (c, d) = evaluate(plain.low), evaluate(plain.high)
-        cache[int(plain)] = ((1 - q) * a + q * c, (1 - q) * b + q * d)
-    p_true, p_false = cache[int(plain)]
-    return (p_false, p_true) if edge.negated else (p_true, p_false)
-sys.setrecursionlimit(10000)
-print(evaluate(root)[0], time.process_time() - start)
-"""
-
-
 def run_cudd(model: str, timeout: float) -> dict[str, Any]:
-    output, wall_s, cpu_s = run_subprocess(
-        [sys.executable, "-c", CUDD_SCRIPT, str(DATA / f"{model}.xml")], timeout
-    )
+    """Solve a model with CUDD. Its CPU time includes reading the file, as that of the other solvers does."""
+    start = time.process_time()
+    tree = read_open_psa(DATA / f"{model}.xml")
+    circuit = tree.circuit()
+    order = [circuit.events[node - 2] for node in order_depth_first(circuit)]
+    reading_cpu_s = time.process_time() - start
+    gates = [(gate.op, gate.args, gate.k) for gate in circuit.gates]
+    request = {
+        "events": circuit.events,
+        "order": order,
+        "gates": gates,
+        "top": circuit.top,
+        "cases": [dict(tree.events)],
+    }
+    with tempfile.NamedTemporaryFile("w") as file:
+        json.dump(request, file)
+        file.flush()
+        command = [str(find_solver_python("dd")), str(Path(__file__).parent / "cudd" / "solve.py"), file.name]
+        output, wall_s, cpu_s = run_subprocess(command, timeout)
+    probability = None
     if output:
-        probability, cpu_s = map(float, output.split())
-    return {"s": round(wall_s, 3), "cpu_s": round(cpu_s, 3), "p": probability if output else None}
+        result = json.loads(output)
+        [probability] = result["probabilities"]
+        cpu_s = result["cpu_s"]
+    return {"s": round(wall_s, 3), "cpu_s": round(reading_cpu_s + cpu_s, 3), "p": probability}
 
 
 def compare_with_published(
@@ -201,8 +175,8 @@ def find_baselines(no_cudd: bool) -> tuple[dict[str, Callable[[str, float], Docu
         missing.append("SCRAM: not on PATH")
     if no_cudd:
         missing.append("dd.cudd: skipped (--no-cudd)")
-    elif importlib.util.find_spec("dd") is None or importlib.util.find_spec("dd.cudd") is None:
-        missing.append("dd.cudd: not installed (pip install dd)")
+    elif find_solver_python("dd") is None:
+        missing.append("dd.cudd: not installed (make installs it on x86-64 Linux with Python 3.11 to 3.13)")
     else:
         baselines["cudd"] = run_cudd
     return baselines, missing
@@ -313,4 +287,4 @@ def build_parser() -> argparse.ArgumentParser:
 
 
 if __name__ == "__main__":
-    print_results(measure(parse_options(build_parser())), "dd", "numba")
+    print_results(measure(parse_options(build_parser())), "numba")

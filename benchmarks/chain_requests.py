@@ -17,7 +17,6 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 from common import Document, Row, parse_options, print_results
 
@@ -27,14 +26,13 @@ sys.path.insert(0, str(Path(__file__).parents[1] / "tests"))
 from support.chain_designs import add_replica, build_pair
 from support.simpy_requests import Outage, Replica, run_requests
 
-T = TypeVar("T")
 MEDIAN_S, SIGMA = 0.002, 1.0
 WORKERS = 8
 LIMIT = WORKERS / (MEDIAN_S * math.exp(SIGMA**2 / 2))
 CRASH = {"horizon": "1h", "faults": [{"at": "10m", "fail": "worker-2", "for": "20m"}]}
 
 
-def time_call(call: Callable[[], T]) -> tuple[float, T]:
+def time_call[T](call: Callable[[], T]) -> tuple[float, T]:
     start = time.process_time()
     result = call()
     return time.process_time() - start, result

@@ -34,7 +34,7 @@ def run_simpy_timers(gaps: Floats, until: float) -> tuple[float, int, float]:
     env = simpy.Environment()
     totals = [0, 0.0]
 
-    def timer(waits: list[float]) -> Generator[simpy.Event, None, None]:
+    def timer(waits: list[float]) -> Generator[simpy.Event]:
         timeout = env.timeout
         while True:
             for wait in waits:
@@ -63,14 +63,14 @@ def run_simpy_server(interarrival: Floats, service: Floats) -> tuple[float, Floa
     server = simpy.Resource(env)
     waits: list[float] = []
 
-    def customer(service_time: float) -> Generator[simpy.Event, None, None]:
+    def customer(service_time: float) -> Generator[simpy.Event]:
         arrival = env.now
         with server.request() as request:
             yield request
             waits.append(env.now - arrival)
             yield env.timeout(service_time)
 
-    def arrivals() -> Generator[simpy.Event, None, None]:
+    def arrivals() -> Generator[simpy.Event]:
         for gap, service_time in zip(interarrival.tolist(), service.tolist(), strict=True):
             yield env.timeout(gap)
             env.process(customer(service_time))

@@ -29,7 +29,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version: "3.14"
       - name: Install meshlab
         run: pip install "meshlab @ ${MESHLAB_URL:?set it at the top of this workflow}"
       - name: Check the change

@@ -26,34 +26,30 @@ LOCKS = ROOT / "locks"
 
 @dataclass(frozen=True)
 class LockFile:
-    """The contents of one lock file. `marker` restricts it to the platforms that have its wheels."""
+    """The contents of one lock file."""
 
     name: str
     extras: tuple[str, ...]
     base: bool = True
     """Whether to include meshlab's required dependencies as well as the extras."""
-    marker: str = ""
+    python: str = "3.14"
+    """The oldest Python that installs it."""
     source_packages: tuple[str, ...] = ()
-    """Packages without wheels, built from hashed source with a hashed setuptools."""
+    """Packages without wheels, built from hashed source with the setuptools of ``solver-build``."""
     tools: tuple[str, ...] = ()
     """Installation tools that meshlab does not depend on."""
 
 
 FILES = (
     LockFile("dev", ("dask", "dev")),
-    # uv installs the other files. pip is the fallback; the one bundled with Python 3.11 is four times as slow.
+    # uv installs the other files. pip is the fallback.
     LockFile("installer", (), base=False, tools=("pip", "uv")),
     LockFile("run", ("live", "emulate", "lab", "dask")),
-    LockFile("counting", ("counting",), base=False, marker="python_version < '3.14'"),
-    LockFile(
-        "compare",
-        ("compare",),
-        base=False,
-        marker="python_version < '3.14' and sys_platform == 'linux' and platform_machine == 'x86_64'",
-        source_packages=("astutils", "ply"),
-    ),
+    LockFile("counting", ("counting",), base=False, python="3.11"),
+    LockFile("solver-build", (), base=False, python="3.11", tools=("setuptools",)),
+    LockFile("compare", ("compare",), base=False, python="3.11", source_packages=("astutils", "ply")),
 )
-"""The later files take their versions from the first."""
+"""The later files take their versions from the first, unless they are for an older Python."""
 
 
 def main() -> int:
@@ -89,15 +85,13 @@ def read_requirements(lock: LockFile) -> list[str]:
                 pending_extras += extras_match[1].split(",")
             else:
                 requirements.add(requirement)
-    requirements |= {*lock.tools, *(("setuptools",) if lock.source_packages else ())}
-    return sorted(
-        f"{requirement} ; {lock.marker}" if lock.marker else requirement for requirement in requirements
-    )
+    requirements |= set(lock.tools)
+    return sorted(requirements)
 
 
 def compile_into(path: Path, lock: LockFile, uv: str, *, upgrade: bool) -> None:
     """Have uv resolve one file; versions already in it are kept unless they are to be upgraded."""
-    command = [uv, "pip", "compile", "-", "--quiet", "--universal", "--python-version", "3.11"]
+    command = [uv, "pip", "compile", "-", "--quiet", "--universal", "--python-version", lock.python]
     command += ["--generate-hashes", "--no-header", "--fork-strategy", "fewest", "--output-file", str(path)]
     command += ["--upgrade"] if upgrade else []
     if lock.source_packages:
@@ -106,7 +100,7 @@ def compile_into(path: Path, lock: LockFile, uv: str, *, upgrade: bool) -> None:
     else:
         command += ["--only-binary", ":all:"]
     with tempfile.NamedTemporaryFile("w", suffix=".txt") as versions:
-        if lock is not FILES[0]:
+        if lock is not FILES[0] and lock.python == FILES[0].python:
             versions.write(strip_options((LOCKS / "dev.txt").read_text()))
             versions.flush()
         command += ["--constraints", versions.name]

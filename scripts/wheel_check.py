@@ -57,12 +57,9 @@ SMOKE_COMMANDS: dict[str, list[list[str]]] = {
         [PYTHON, "-c", "import meshlab.views.panels.whatif, meshlab.views.panels.components.heartbeat"],
     ],
     "dask": [[PYTHON, "-c", "import distributed, meshlab.simulate.run.dask_jobs"]],
+    # The extra installs nothing on this Python, but a requirement that names it must keep working.
     "counting": [
-        [
-            PYTHON,
-            "-c",
-            "from meshlab.availability.exact import counting; assert counting.is_counter_installed()",
-        ],
+        [PYTHON, "-c", "import meshlab.availability.exact.counting"],
     ],
 }
 """The commands that exercise each extra."""

@@ -26,6 +26,15 @@ jobs:
         with:
           persist-credentials: false
           fetch-depth: 0 # the number of commits selects the slice of the nightly tests
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.27"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
       # .ci/run uses micromamba to install Kubernetes, talosctl, Vault, Prometheus and SeaweedFS.
       - uses: mamba-org/setup-micromamba@v3
         with:
@@ -42,4 +51,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: make lint-platforms

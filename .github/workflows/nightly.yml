@@ -21,6 +21,15 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.27"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
@@ -28,20 +37,16 @@ jobs:
       - run: sudo systemd-run --scope --property=Delegate=yes env "PATH=$PATH" .ci/run ${{ matrix.part }}
 
   demo:
-    name: demo and quick tests on Python ${{ matrix.python }}
+    name: demo and quick tests
     runs-on: ubuntu-24.04
     timeout-minutes: 45
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.14"]
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: ${{ matrix.python }}
+          python-version-file: .python-version
       - run: make demo
       - run: make test
 
@@ -62,7 +67,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.12"
+          python-version-file: .python-version
       - run: python -m pip install '.[lab,live]'
       - run: |
           meshlab init my-cluster

@@ -149,7 +149,7 @@ class Recorder:
                     return True
                 client.request("GET", "/ok")
                 return client.getresponse().status == 200
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 return False
 
 

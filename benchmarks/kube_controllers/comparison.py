@@ -152,7 +152,9 @@ def compare(cases: Sequence[Case], stagger_s: float = 12.0, patience_s: float = 
                     )
                     for number, (case, prediction) in enumerate(zip(cases, predictions, strict=True))
                 ]
-                return list(map(Comparison, cases, (future.result() for future in futures), predictions))
+                return list(
+                    map(Comparison, cases, (future.result() for future in futures), predictions, strict=True)
+                )
 
 
 def _create_clusters(

@@ -133,7 +133,7 @@ class ControlPlane:
         """Return whether the API server has created the default namespace."""
         try:
             return bool(self.call("GET", "namespaces/default"))
-        except (OSError, RuntimeError):
+        except OSError, RuntimeError:
             self.connection.close()
             return False
 

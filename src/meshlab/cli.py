@@ -193,7 +193,7 @@ def main() -> None:
         missing_extra = to_missing_extra_error(error)
         print_error(missing_extra)
         sys.exit(missing_extra.exit_code)
-    except (KeyboardInterrupt, typer.Abort):
+    except KeyboardInterrupt, typer.Abort:
         print_notice("interrupted")
         sys.exit(130)
     except Exception as error:

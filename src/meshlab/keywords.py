@@ -5,12 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 from inspect import Parameter, Signature, cleandoc, get_annotations, signature
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 if TYPE_CHECKING:
     from pydantic import BaseModel
 
-Function = TypeVar("Function", bound=Callable[..., Any])
 _KIND_TITLES = {
     "component": "any component",
     "application": "any workload",
@@ -40,11 +39,11 @@ class _BriefSignature(Signature):
         return str(Signature(parameters, return_annotation=self.return_annotation))
 
     def format(self, **_options: Any) -> str:
-        """Return the text for ``help()``, which calls this from Python 3.13."""
+        """Return the text for ``help()``."""
         return str(self)
 
 
-def accepts_keywords(names: Iterable[str]) -> Callable[[Function], Function]:
+def accepts_keywords[Function: Callable[..., Any]](names: Iterable[str]) -> Callable[[Function], Function]:
     """Add keywords to the signature of a function whose last parameter is ``**``."""
 
     def decorate(function: Function) -> Function:
@@ -64,7 +63,9 @@ def accepts_keywords(names: Iterable[str]) -> Callable[[Function], Function]:
     return decorate
 
 
-def accepts_spec_keys(*models: type[BaseModel], omit: Collection[str] = ()) -> Callable[[Function], Function]:
+def accepts_spec_keys[Function: Callable[..., Any]](
+    *models: type[BaseModel], omit: Collection[str] = ()
+) -> Callable[[Function], Function]:
     """Add the keys of spec sections to a function's signature, and to its docstring before ``Raises``."""
 
     def decorate(function: Function) -> Function:

@@ -87,7 +87,7 @@ def test_a_call_that_does_not_match_is_a_meshlab_error_and_a_type_error(call, pa
 
 def test_an_internal_error_is_not_blamed_on_valid_arguments():
     @explain_call_errors
-    def add(number: "float"):
+    def add(number: float):
         return number + "a"
 
     with pytest.raises(TypeError) as raised:

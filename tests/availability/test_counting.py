@@ -18,6 +18,7 @@ from meshlab.availability.diagrams.compiler import ModuleDecomposition, SolverLi
 from meshlab.availability.exact import counting, solve
 from meshlab.availability.exact.counting import CnfFormula, encode_cnf, solve_by_counting
 from meshlab.availability.exact.evaluate import evaluate_probabilities
+from meshlab.availability.exact.solver_venv import find_solver_python, format_install_command
 from meshlab.availability.trees.circuit import Circuit, CircuitBuilder
 from meshlab.availability.trees.fault_tree import FaultTree
 from meshlab.availability.trees.open_psa.read import read_open_psa
@@ -85,7 +86,7 @@ def test_at_least_encoding(k: int) -> None:
 
 @pytest.fixture
 def forced_counter(monkeypatch: pytest.MonkeyPatch) -> None:
-    needs.package("pyganak", "pyganak")
+    needs.solver("pyganak", "pyganak")
 
     def raise_too_many_nodes(*_: object) -> None:
         raise TooManyNodes("as if")
@@ -111,7 +112,7 @@ def test_counter_matches_enumeration() -> None:
 def test_counter_matches_bdd_on_aralia_trees(
     name: str, aralia: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    needs.package("pyganak", "pyganak")
+    needs.solver("pyganak", "pyganak")
     monkeypatch.setattr(counting, "_MAX_BDD_NODES", 40)
     counted_sizes: list[int] = []
     run_counter = counting._run_counter
@@ -207,7 +208,7 @@ def tree(tmp_path) -> FaultTree:  # type: ignore[no-untyped-def]
 
 @pytest.mark.long
 def test_counter_fallback_is_checked_against_bounds(tree: FaultTree, monkeypatch: pytest.MonkeyPatch) -> None:
-    needs.package("pyganak", "pyganak")
+    needs.solver("pyganak", "pyganak")
     monkeypatch.setattr(counting, "_MAX_BDD_NODES", 10)
     exact = solve.solve(tree)
     result = solve.solve(tree, timeout=WAIT_TIMEOUT_S, max_nodes=10)
@@ -223,7 +224,21 @@ def test_missing_counter_returns_bounds_and_hint(tree: FaultTree, monkeypatch: p
     monkeypatch.setattr(solve, "is_counter_installed", lambda: False)
     result = solve.solve(tree, timeout=WAIT_TIMEOUT_S, max_nodes=10)
     assert result.status == "bounds"
-    assert "meshlab[counting]" in result.to_dict()["note"]
+    assert format_install_command("pyganak") in result.to_dict()["note"]
+
+
+def test_solver_is_found_only_in_a_complete_environment(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("meshlab.availability.exact.solver_venv.SOLVER_VENV", tmp_path)
+    python = tmp_path / "bin/python"
+    python.parent.mkdir()
+    python.touch()
+    assert find_solver_python("solver") is None
+    (tmp_path / "lib/python3.13/site-packages/solver-1.dist-info").mkdir(parents=True)
+    assert find_solver_python("solver") == str(python)
+    python.unlink()
+    assert find_solver_python("solver") is None
 
 
 def test_failed_counter_returns_bounds_and_reason(tree: FaultTree, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -69,43 +71,31 @@ def test_service_probability_matches_scram(service: str, tmp_path: Path) -> None
     assert [actual] == pytest.approx(list(run_scram(file).values()), rel=5e-6)
 
 
-def test_probability_and_derivatives_match_cudd(aralia: Path) -> None:
+def test_probability_and_derivatives_match_cudd(aralia: Path, tmp_path: Path) -> None:
     """CUDD, through the dd package, uses an independent variable order and traversal."""
-    cudd = needs.package("dd.cudd", "dd with CUDD")
+    python = needs.solver("dd", "dd with CUDD")
     tree = read_open_psa(aralia / "isp9603.xml")
     circuit = tree.circuit()
-    down = tree.events
-    manager = cudd.BDD()
-    manager.configure(reordering=True)
-    manager.declare(*circuit.events)
-    functions = [None, manager.true, *(manager.var(name) for name in circuit.events)]
-    for gate in circuit.gates:
-        conjunction = manager.true
-        for arg in gate.args:
-            conjunction &= functions[arg] if arg > 0 else ~functions[-arg]
-        functions.append(conjunction)
-    root = functions[circuit.top] if circuit.top > 0 else ~functions[-circuit.top]
-
-    def compute_probability(node: object, q: dict[str, float]) -> float:
-        cache: dict[int, float] = {}
-
-        def visit(edge: object) -> float:
-            if edge == manager.true or edge == manager.false:
-                return float(edge == manager.true)
-            if int(edge) not in cache:
-                p = q[edge.var]
-                low, high = (~edge.low, ~edge.high) if edge.negated else (edge.low, edge.high)
-                cache[int(edge)] = (1 - p) * visit(low) + p * visit(high)
-            return cache[int(edge)]
-
-        return visit(node)
-
+    down = dict(tree.events)
     total, measures = compute_importance(compile_circuit(circuit), down)
-    assert total == pytest.approx(compute_probability(root, down), rel=1e-9)
+    cases = [down]
     for measure in measures[:5]:
-        u1 = compute_probability(root, {**down, measure.component: 1.0})
-        u0 = compute_probability(root, {**down, measure.component: 0.0})
-        assert measure.birnbaum == pytest.approx(u1 - u0, rel=1e-7)
+        cases += [down | {measure.component: 1.0}, down | {measure.component: 0.0}]
+    gates = [(gate.op, gate.args, gate.k) for gate in circuit.gates]
+    request = {
+        "events": circuit.events,
+        "order": circuit.events,
+        "gates": gates,
+        "top": circuit.top,
+        "cases": cases,
+    }
+    (tmp_path / "tree.json").write_text(json.dumps(request))
+    script = Path(__file__).parents[2] / "benchmarks/cudd/solve.py"
+    output = subprocess.check_output([python, script, tmp_path / "tree.json"])
+    expected, *conditional = json.loads(output)["probabilities"]
+    assert total == pytest.approx(expected, rel=1e-9)
+    for measure, failed, working in zip(measures[:5], conditional[::2], conditional[1::2], strict=True):
+        assert measure.birnbaum == pytest.approx(failed - working, rel=1e-7)
 
 
 @pytest.mark.long

@@ -35,7 +35,7 @@ def parameters(value: Any, released_names: Container[str] = ()) -> list[str]:
         return []  # an enum's signature depends on the Python version
     try:
         signature = inspect.signature(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return []
     found: list[str] = []
     function = value

@@ -44,7 +44,6 @@ MEASURING_CELL = "await accuracy.measure()"
 @pytest.fixture
 def project(release: str, tmp_path: Path) -> Path:
     with tarfile.open(DATA / release / "project.tar.gz") as tar:
-        tar.extraction_filter = getattr(tarfile, "data_filter", None)  # added in Python 3.11.4
         tar.extractall(tmp_path)
     return tmp_path
 

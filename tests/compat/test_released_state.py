@@ -74,7 +74,6 @@ def release() -> str:
 @pytest.fixture
 def state(release: str, tmp_path: Path) -> Path:
     with tarfile.open(DATA / release / "state.tar.xz") as tar:
-        tar.extraction_filter = getattr(tarfile, "data_filter", None)  # added in Python 3.11.4
         tar.extractall(tmp_path / "state")
     return tmp_path / "state"
 

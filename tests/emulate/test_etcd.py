@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from itertools import permutations
 from pathlib import Path
-from typing import TypeVar
 
 import aiohttp
 import pytest
@@ -35,7 +34,6 @@ from support.clock import WAIT_TIMEOUT_S, until
 
 MACHINES = {f"m{i}": f"{network(0)}.20.{i}" for i in (1, 2, 3)}
 CUT = LinkPolicy(cut=True)
-T = TypeVar("T")
 
 
 class EtcdLab:
@@ -112,7 +110,7 @@ def run(directory: Path, scenario: Callable[[EtcdLab], Awaitable[None]]) -> None
     asyncio.run(main())
 
 
-async def retry_until_available(request: Callable[[], Awaitable[T]]) -> T:
+async def retry_until_available[T](request: Callable[[], Awaitable[T]]) -> T:
     """Retry a request while the member may still be waiting for a leader."""
     while True:
         try:
@@ -230,7 +228,7 @@ def test_learner_joins_and_is_promoted(tmp_path: Path) -> None:
             try:
                 await etcd.member_promote(added.id)
                 break
-            except (EtcdError, EtcdUnavailable):  # The learner has not caught up yet.
+            except EtcdError, EtcdUnavailable:  # The learner has not caught up yet.
                 await asyncio.sleep(0.05)
         while True:  # The name is published through Raft, possibly after the promotion.
             (listed,) = (m for m in await retry_until_available(etcd.member_list) if m.id == added.id)

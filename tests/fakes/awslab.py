@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Coroutine, Iterator
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 import boto3
 import pytest
@@ -23,7 +23,6 @@ from meshlab.live.aws.credentials import AwsCredentials
 from meshlab.live.secret import Secret
 from support.clock import WAIT_TIMEOUT_S, ManualClock
 
-T = TypeVar("T")
 UNKNOWN_CREDENTIALS = AwsCredentials("AKIAANYBODYANYBODYAN", Secret("guessed"))
 
 
@@ -35,7 +34,7 @@ class BackgroundLoop:
         self.thread = threading.Thread(target=self.loop.run_forever, daemon=True)
         self.thread.start()
 
-    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result(300)
 
     def close(self) -> None:

@@ -11,7 +11,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from fakes import pki
 from meshlab.emulate.etcd.client import EtcdClient
@@ -40,7 +40,6 @@ from meshlab.emulate.processes.processes import ProcessTable
 from support.addresses import network, to_loopback_prefix
 from support.clock import WAIT_TIMEOUT_S
 
-T = TypeVar("T")
 ETCD_HOST = f"{to_loopback_prefix(network(3))}.0.1"
 
 
@@ -181,7 +180,7 @@ class KubeLab:
         self._managers: list[EmulatedManagers] = []
         self._ports: dict[str, int] = {}
 
-    def run(self, work: Coroutine[Any, Any, T], timeout_s: float = WAIT_TIMEOUT_S) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T], timeout_s: float = WAIT_TIMEOUT_S) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(timeout_s)
 
     # --- etcd

@@ -104,7 +104,7 @@ class FuzzWorker:
                     self._start()
                     return FuzzOutcome("hang", "no answer", CPU_TIMEOUT_S, peak - before)
             status, text = self._pipe.recv()
-        except (EOFError, psutil.Error):
+        except EOFError, psutil.Error:
             self._stop()
             self._start()
             return FuzzOutcome("traceback", "the process ended")

@@ -111,7 +111,7 @@ def _mutate_structure(text: str, syntax: str, rng: random.Random) -> str:
         serialized = json.dumps(tree, ensure_ascii=False)
         if indent:
             serialized = json.dumps(tree, indent=indent, ensure_ascii=False)
-    except (RecursionError, TypeError, ValueError):
+    except RecursionError, TypeError, ValueError:
         return _nest(text, rng)
     return serialized + (f"\n{rest}" if syntax == "jsonl" else "")
 

@@ -60,7 +60,7 @@ def test_benchmark_reports_valid_rows(name: str, runner: ModuleType) -> None:
 def test_cudd_baseline_evaluates_xor(
     runner: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    needs.package("dd.cudd", "dd with CUDD")
+    needs.solver("dd", "dd with CUDD")
     benchmark = importlib.import_module("availability")
     events = "".join(
         f'<define-basic-event name="{name}"><float value="{probability}"/></define-basic-event>'

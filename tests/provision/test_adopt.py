@@ -49,7 +49,7 @@ def list_sized_components(config: Talosconfig, target: Target) -> set[str]:
     """Return the nodes and workloads for which Kubernetes reports CPU, once its API is up."""
     try:
         discovered = discover_cluster(config, target)
-    except (InputError, TalosError):
+    except InputError, TalosError:
         return set()
     parts = (
         part

@@ -5,9 +5,6 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 WAIT_TIMEOUT_S = 300.0
 """The timeout for waits in tests. It only guards against hangs, and no assertion depends on it."""
@@ -49,7 +46,7 @@ def until(
         time.sleep(pause_s)
 
 
-def retry_timeouts(call: Callable[[], T], timed_out: Callable[[T], object], attempts: int = 3) -> T:
+def retry_timeouts[T](call: Callable[[], T], timed_out: Callable[[T], object], attempts: int = 3) -> T:
     """Return the first result that did not time out. The few attempts allow for a slow host, not for a flaky call."""
     for _ in range(attempts):
         if not timed_out(result := call()):

@@ -147,7 +147,7 @@ class Isolation:
         try:
             folder, file = os.path.split(os.fsdecode(name).rstrip("/"))
             path = f"{os.path.realpath(folder).rstrip('/')}/{file}"
-        except (OSError, ValueError):  # the call itself reports an invalid path
+        except OSError, ValueError:  # the call itself reports an invalid path
             return
         if "\0" in file or TOOL_FOLDERS.intersection(path.split("/")) or f"/{TEST_CLUSTER_PREFIX}" in path:
             return
@@ -172,7 +172,7 @@ class Isolation:
         sys.addaudithook(audit)
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_teardown(self) -> Generator[None, None, None]:
+    def pytest_runtest_teardown(self) -> Generator[None]:
         yield
         traced, self._traced = self._traced, {}
         changed = sorted(str(path) for path, before in list(traced.items()) if read_signature(path) != before)

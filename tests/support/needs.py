@@ -22,8 +22,8 @@ os.environ["MESHLAB_OFFLINE"] = "1"
 NEEDS = {
     "shared data": "published models and traces in $MESHLAB_TEST_DATA",
     "SCRAM": "apt install scram",
-    "dd with CUDD": "pip install dd",
-    "pyganak": "pip install pyganak",
+    "dd with CUDD": "make installs it on x86-64 Linux, if it finds Python 3.11 to 3.13",
+    "pyganak": "make installs it, if it finds Python 3.11 to 3.13",
     "distributed": "pip install '.[dask]'",
     "jsonschema": "pip install jsonschema",
     "grpcio-tools": "pip install grpcio-tools",
@@ -135,6 +135,13 @@ def skip(name: str, detail: str = "") -> NoReturn:
 def package(module: str, name: str) -> Any:
     """Import a module, or skip the test if it is not installed."""
     return pytest.importorskip(module, reason=format_skip_reason(name))
+
+
+def solver(module: str, name: str) -> str:
+    """Return the Python that has a solver, or skip the test."""
+    from meshlab.availability.exact.solver_venv import find_solver_python
+
+    return find_solver_python(module) or skip(name)
 
 
 def find_program(name: str) -> str | None:

@@ -11,7 +11,7 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -23,7 +23,6 @@ from meshlab.live.vault import InitKeys, VaultClient, VaultError
 from meshlab.provision.manifests.vault_maintenance import AUDIT_FILE
 from support import clock, needs
 
-T = TypeVar("T")
 SERVERS = ("bao", pytest.param("vault", marks=pytest.mark.vendor))
 """Parameters that run a test against both implementations."""
 IMAGES = {"bao": "openbao/openbao:2.7.2", "vault": "hashicorp/vault:2.0.4"}
@@ -249,7 +248,7 @@ def _try_unseal(client: VaultClient, keys: InitKeys) -> bool:
         return False
 
 
-def until(condition: Callable[[], T]) -> T:
+def until[T](condition: Callable[[], T]) -> T:
     """Poll a condition and return its first true value. Retry on any Vault error except permission denied."""
     values: list[T] = []
 

@@ -11,7 +11,7 @@ from datetime import date, timedelta
 from functools import wraps
 from numbers import Integral, Real
 from pathlib import Path
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from meshlab.keywords import OMITTED
 from meshlab.model import Component, InputError, MeshlabError, Topology, UnknownComponent
@@ -32,11 +32,9 @@ _CHECKED_TYPES = frozenset(
     | {"Comparison", "Component", "Prometheus", "Topology", "Workload"}
 )
 """Class names that annotations use. They are compared as text, because most classes are imported lazily."""
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
-def explain_call_errors(function: Callable[P, T]) -> Callable[P, T]:
+def explain_call_errors[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Make a function raise `CallError` if it fails because the arguments do not match its signature.
 
     The signature is examined only after a failure, so any value that works is accepted and costs nothing.

@@ -31,7 +31,7 @@ from meshlab.model.spec.schemas.component import ComponentSpec
 from meshlab.model.spec.schemas.workloads import WorkloadSpec
 from meshlab.model.spec.talos_options import without_private_patches
 from meshlab.model.tables.loading import find_table_files
-from meshlab.model.topology import C, get_stated_components
+from meshlab.model.topology import get_stated_components
 from meshlab.planning.reference_date import resolve_date
 
 if TYPE_CHECKING:
@@ -84,7 +84,7 @@ class Design(Topology):
             object.__setattr__(self, name, Records(getattr(self, name)))
         super().__post_init__()
 
-    def _collect(self, components: Iterable[C]) -> tuple[C, ...]:
+    def _collect[C: Component](self, components: Iterable[C]) -> tuple[C, ...]:
         return Components(components)
 
     @cached_property
@@ -93,7 +93,8 @@ class Design(Topology):
         plain_tuples = {
             name: tuple(getattr(self, name)) for name in ("components", "candidates", *_RECORD_FIELDS)
         }
-        return Topology(**get_topology_fields(self) | plain_tuples)
+        fields: dict[str, Any] = get_topology_fields(self) | plain_tuples
+        return Topology(**fields)
 
     @cached_property
     def _validated_topology(self) -> Topology:
@@ -110,7 +111,8 @@ class Design(Topology):
 
     def _with_topology(self, topology: Topology) -> Self:
         """Return a copy with another design, keeping the binding and the tables from `with_inputs`."""
-        return replace(self, **get_topology_fields(topology) | {"inputs": self.inputs})
+        fields: dict[str, Any] = get_topology_fields(topology) | {"inputs": self.inputs}
+        return replace(self, **fields)
 
     @accepts_spec_keys(schema.MachineSpec)
     def add_machine(self, name: str, *, like: str | Component | None = None, **fields: Any) -> Self:

@@ -328,7 +328,7 @@ class _NodeAttributes(dict[str, Any]):
         return self.component
 
     def get(self, key: str, default: Any = None) -> Any:
-        return self[key] if key in self else default  # noqa: SIM401 - this is `get`
+        return self[key] if key in self else default
 
     def copy(self) -> _NodeAttributes:
         return copy(self)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import asdict
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, SupportsIndex, TypeVar, overload
+from typing import TYPE_CHECKING, Any, SupportsIndex, overload
 
 from meshlab.api.result import Table, build_frame
 from meshlab.model import Component, Link, Machine, Workload
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
 
     from meshlab.simulate import Scenario
 
-T = TypeVar("T", covariant=True)
 Columns = Mapping[str, tuple[type, Callable[[Any], object]]]
 """The type of each column, and the function that gives its value for an item."""
 _GIB = 2**30
@@ -100,7 +99,7 @@ class _DisplayedAsTable:
         return self._to_table()._repr_html_()
 
 
-class Records(_DisplayedAsTable, tuple[T, ...]):
+class Records[T](_DisplayedAsTable, tuple[T, ...]):
     """Dataclasses with plain fields, the first of which is the index."""
 
     def to_frame(self) -> pd.DataFrame:
@@ -121,7 +120,7 @@ class Records(_DisplayedAsTable, tuple[T, ...]):
         return type(self)(items) if isinstance(index, slice) else items
 
 
-class Components(Records[T]):
+class Components[T](Records[T]):
     """Components of a cluster. The columns depend on their kind."""
 
     def to_frame(self) -> pd.DataFrame:

@@ -369,7 +369,7 @@ def render_table(frame: pd.DataFrame) -> str:
             return make_message_cell(text)
         return Cell(text, style=_STYLE_BY_MARK[text[0]]) if text[:1] in _STYLE_BY_MARK else text
 
-    cells = [list(map(make_cell, headings, row)) for row in rows]
+    cells = [list(map(make_cell, headings, row, strict=True)) for row in rows]
     html = link_manual(html_table("dataframe", "", headings, cells, live=False))
     if len(frame) > MAX_HTML_ROWS:
         html += f"<p><small>{format_count(len(frame) - MAX_HTML_ROWS, 'more row')}</small></p>"

@@ -130,7 +130,8 @@ def join_other_racks(spec: Entry, machine: Entry) -> None:
 
 def _get_reference_link(is_internal: bool) -> Entry:
     ends = ["dc-1" if is_internal else "us-east-1", "dc-1"]
-    return next(link for link in to_spec_dict(reference())["links"] if link["between"] == ends)
+    links: list[Entry] = to_spec_dict(reference())["links"]
+    return next(link for link in links if link["between"] == ends)
 
 
 def _get_reference_reliability(*, is_internal: bool) -> Entry:

@@ -171,7 +171,7 @@ def _find_dimension(key: str) -> str | None:
         return "frequency"
     try:
         text = dump_value(key.replace("-", "_"), 1.0)
-    except (TypeError, AttributeError):  # the key does not take a number
+    except TypeError, AttributeError:  # the key does not take a number
         return None
     unit = str(text)[1:]  # what follows the 1
     return next((dimension for dimension in _BASE_UNITS if unit in UNITS[dimension]), None)

@@ -11,11 +11,9 @@ import sys
 import threading
 from collections.abc import Callable, Coroutine
 from types import FrameType
-from typing import Any, TypeVar
+from typing import Any
 
 RETRY_DELAY_S = 0.02
-
-T = TypeVar("T")
 
 
 class InterruptHandler:
@@ -59,7 +57,7 @@ def install() -> None:
         signal.signal(signal.SIGINT, InterruptHandler())
 
 
-def run(coroutine: Coroutine[Any, Any, T]) -> T:
+def run[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Call `asyncio.run` with the default SIGINT handler, so that Ctrl-C cancels the coroutine at an ``await``.
 
     asyncio takes over SIGINT only from the default handler. Any other handler raises inside the event loop,

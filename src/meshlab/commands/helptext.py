@@ -103,9 +103,9 @@ class Group(TyperGroup):
 
 
 def _hide_types(parameters: list[Any]) -> None:
-    # Typer has no setting for this. Versions without `display_type` do not print Python types.
-    for parameter in (parameter for parameter in parameters if hasattr(parameter, "display_type")):
-        parameter._get_number_range_help_str = lambda: None
+    # Typer has no setting for this.
+    for parameter in parameters:
+        parameter._get_constraint_help = lambda: []
         if parameter.param_type_name == "argument":
             parameter.metavar = parameter.metavar or parameter.name.upper()
             parameter.display_type_rich = lambda ctx: None

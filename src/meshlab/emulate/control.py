@@ -38,7 +38,7 @@ class SupervisorClient:
         try:
             data = json.loads((state / CONTROL_FILE).read_text())
             return cls(data["url"], data["token"])
-        except (OSError, ValueError, KeyError):
+        except OSError, ValueError, KeyError:
             raise EmulatorNotRunningError(
                 "no embedded cluster is running; start one with `meshlab emulate up`"
             ) from None

@@ -41,5 +41,5 @@ class JwtSigner:
 
         try:
             return jwt.decode(token, self._key, algorithms=[self._header["alg"]]).claims
-        except (JoseError, TypeError, ValueError):
+        except JoseError, TypeError, ValueError:
             return {}

@@ -46,7 +46,7 @@ class Emulator:
         try:
             argv = psutil.Process(pid).cmdline()
             directory, spec = argv[argv.index(SUPERVISOR_MODULE) + 1 :][:2]
-        except (psutil.Error, ValueError):
+        except psutil.Error, ValueError:
             return None
         try:
             return cls(Path(directory), load(spec))
@@ -127,7 +127,7 @@ def supervisor_pid(folder: Path) -> int | None:
         # The start time distinguishes the supervisor from a later process that reuses its pid.
         is_same_process = abs(process.create_time() - float(record["started"])) < 1.0
         return process.pid if is_same_process and process.status() != psutil.STATUS_ZOMBIE else None
-    except (OSError, ValueError, KeyError, psutil.Error):
+    except OSError, ValueError, KeyError, psutil.Error:
         return None
 
 
@@ -135,7 +135,7 @@ def warn_about_other_release(directory: Path) -> None:
     """Log a warning if another release started the emulator in a state directory. It still runs that code."""
     try:
         version = json.loads((directory / SUPERVISOR_FILE).read_text()).get("version", "0.3.0 or earlier")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return
     if version != __version__ and supervisor_pid(directory) is not None:
         _LOG.warning(

@@ -209,7 +209,7 @@ def _review_access(body: bytes) -> Object:
         spec = (protobuf.decode(body) if body.startswith(protobuf.MAGIC) else json.loads(body))["spec"]
         attributes = spec.get("resourceAttributes") or spec["nonResourceAttributes"]
         is_read = attributes.get("verb") in ("get", "list", "watch")
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except ValueError, KeyError, TypeError, AttributeError, RecursionError:
         raise status.bad_request("invalid SelfSubjectAccessReview: attributes are missing") from None
     verdict = (
         {"allowed": True} if is_read else {"allowed": False, "denied": True, "reason": _READ_ONLY_MESSAGE}

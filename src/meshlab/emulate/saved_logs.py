@@ -56,7 +56,7 @@ class SavedLogOptions:
         if text := query.get("sinceTime"):
             try:
                 since = datetime.fromisoformat(text).timestamp()
-            except (ValueError, OverflowError):
+            except ValueError, OverflowError:
                 raise status.bad_request(f"sinceTime must be an RFC 3339 timestamp, got {text!r}") from None
         counts = [parse_count(query, name) for name in ("sinceSeconds", "tailLines", "limitBytes")]
         return cls(parse_flag(query, "timestamps"), since, *counts)

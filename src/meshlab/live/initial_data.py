@@ -111,7 +111,7 @@ def inspect_snapshot(source: SnapshotSource, url: str, mode: str) -> RemoteArchi
         contents = source.inspect(url, mode, _fetch_json)
     except (OSError, HTTPException) as error:
         return _describe_failure(error)
-    except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
+    except ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError:
         return RemoteArchive(
             error="the response describes no snapshot, and may be a login or maintenance page"
         )

@@ -46,7 +46,7 @@ def _load_through_encrypted_file(context: ssl.SSLContext, certificate: bytes, ke
 
     try:
         private_key = serialization.load_pem_private_key(key, password=None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         raise ValueError("the certificate does not match the private key") from None
     password = secrets.token_hex(32).encode()
     encrypted_key = private_key.private_bytes(

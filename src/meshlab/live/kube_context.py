@@ -190,7 +190,7 @@ def _read_document(path: Path) -> dict[str, Any]:
 def _create_tls_context(cluster: _KubeconfigEntry, user: _KubeconfigEntry) -> ssl.SSLContext:
     try:
         tls = ssl.create_default_context(cadata=cluster.read_pem("certificate-authority").decode() or None)
-    except (ssl.SSLError, ValueError, TypeError):
+    except ssl.SSLError, ValueError, TypeError:
         raise cluster.make_error("certificate-authority-data", "the CA certificate is invalid") from None
     tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # see `Kubeconfig.create_tls_context`
     if cluster.values.get("insecure-skip-tls-verify") is True:

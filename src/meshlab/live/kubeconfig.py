@@ -70,7 +70,7 @@ class Kubeconfig:
         try:
             claims = json.loads(base64.urlsafe_b64decode(body[0] + "=" * (-len(body[0]) % 4)))
             return datetime.fromtimestamp(float(claims["exp"]), UTC)
-        except (IndexError, ValueError, KeyError, TypeError):
+        except IndexError, ValueError, KeyError, TypeError:
             return None
 
     def create_tls_context(self) -> ssl.SSLContext:
@@ -85,7 +85,7 @@ class Kubeconfig:
             context = ssl.create_default_context(cadata=self.authority or None)
         except ssl.SSLError:
             raise ValueError("the kubeconfig has an invalid CA certificate") from None
-        # From Python 3.13 the default rejects CAs that kubectl accepts, such as one without a key usage extension.
+        # The default rejects CAs that kubectl accepts, such as one without a key usage extension.
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if self.certificate:
             load_key_pair(context, self.certificate.encode(), self.key.reveal_bytes())

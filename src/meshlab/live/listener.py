@@ -64,7 +64,7 @@ class SocketListener:
         for _ in range(self._backlog):
             try:
                 client_socket, peer = self._socket.accept()
-            except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+            except BlockingIOError, InterruptedError, ConnectionAbortedError:
                 return
             except OSError as error:
                 if error.errno not in _EXHAUSTION_ERRNOS:
@@ -101,18 +101,12 @@ class SocketListener:
         self.close()
         self.drop_connections()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        # From Python 3.12, `gather` of finished tasks returns before their callbacks have closed the sockets.
+        # `gather` of finished tasks returns before their callbacks have closed the sockets.
         await asyncio.sleep(0)
 
 
 def _close(client_socket: socket.socket, _: object) -> None:
     client_socket.close()
-
-
-def abort(transport: asyncio.WriteTransport) -> None:
-    """Abort a connection. On Python 3.11.2 a TLS transport closed twice raises AttributeError, which is ignored."""
-    with contextlib.suppress(AttributeError):
-        transport.abort()
 
 
 async def attach_protocol(

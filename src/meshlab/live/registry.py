@@ -130,7 +130,7 @@ def fetch_architectures(
         return frozenset(
             str(platform["architecture"])[:20] for platform in platforms if platform["os"] == "linux"
         )
-    except (AttributeError, KeyError, RecursionError, TypeError, ValueError):
+    except AttributeError, KeyError, RecursionError, TypeError, ValueError:
         raise RegistryError("unavailable", f"{image.host} did not respond like an OCI registry") from None
 
 

@@ -84,7 +84,7 @@ def _parse_login(entry: Any) -> RegistryLogin | None:
     if entry.get("auth"):
         try:
             username, _, password = base64.b64decode(entry["auth"]).decode().partition(":")
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return None
     if not (isinstance(username, str) and isinstance(password, str) and username and password):
         return None

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Callable
-from typing import Any, Generic, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 MASK = "********"
-
-T = TypeVar("T", bound=str | bytes)
 
 
 class SecretLeak(TypeError):
     """A secret was used in an operation that could expose it, such as iteration or concatenation."""
 
 
-class Secret(Generic[T]):
+class Secret[T: str | bytes]:
     """A secret string or byte string that shows ``********`` wherever it is shown.
 
     ``repr``, ``str``, formatting, tracebacks and ``pickle`` all contain the mask instead of the value. ``json``
@@ -128,7 +126,7 @@ class Secret(Generic[T]):
         print(repr(self))
 
 
-def _wrap_in_closure(value: T) -> Callable[[], T]:
+def _wrap_in_closure[T: str | bytes](value: T) -> Callable[[], T]:
     return lambda: value
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, fields, replace
 from difflib import get_close_matches
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from meshlab.model.components import (
     Application,
@@ -48,7 +48,6 @@ from meshlab.model.platform.profiles import PlatformProfile
 if TYPE_CHECKING:
     import networkx as nx
 
-C = TypeVar("C", bound=Component)
 
 # The field that lists each component's machines. Removing the last of them also removes the component.
 _MEMBER_FIELDS = {
@@ -140,7 +139,7 @@ class Topology:
     def __getitem__(self, name: str) -> Component:
         try:
             return self._by_name[name]
-        except (KeyError, TypeError):
+        except KeyError, TypeError:
             if isinstance(name, Component):
                 return self[name.name]
             if implied := next((provider for provider in self.providers if provider.name == name), None):
@@ -155,11 +154,11 @@ class Topology:
     def __iter__(self) -> Iterator[Component]:
         return iter(self.components)
 
-    def _collect(self, components: Iterable[C]) -> tuple[C, ...]:
+    def _collect[C: Component](self, components: Iterable[C]) -> tuple[C, ...]:
         """Return components as a tuple. A `Cluster` returns one that displays as a table."""
         return tuple(components)
 
-    def get_components(self, cls: type[C]) -> tuple[C, ...]:
+    def get_components[C: Component](self, cls: type[C]) -> tuple[C, ...]:
         """Return the components of one kind, in spec order. Applications are a kind of their own."""
         if cls not in self._components_by_class:
             instances = [component for component in self.components if isinstance(component, cls)]
@@ -350,7 +349,7 @@ class Topology:
         """Return the workloads that must have a ready pod before a pod of this one can be created."""
         return self.platform.list_webhook_servers(workload)
 
-    def _get_typed(self, name: str, cls: type[C]) -> C:
+    def _get_typed[C: Component](self, name: str, cls: type[C]) -> C:
         if name not in self:
             raise UnknownComponent(name, (candidate.name for candidate in self.get_components(cls)))
         component = self[name]
@@ -526,7 +525,7 @@ def _find_unused_candidates(components: tuple[Component, ...]) -> set[str]:
     return unused | {c.name for c in components if isinstance(c, Link) and {c.a, c.b} & unused}
 
 
-def get_stated_components(topology: Topology, cls: type[C]) -> tuple[C, ...]:
+def get_stated_components[C: Component](topology: Topology, cls: type[C]) -> tuple[C, ...]:
     """Return the components of one kind, followed by those of unused candidate sites."""
     return (*topology.get_components(cls), *(c for c in topology.candidates if isinstance(c, cls)))
 

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Callable
-from typing import TypeVar
 
 from meshlab.model.topology import Topology
 
-T = TypeVar("T")
 
-
-def cache_per_topology(build: Callable[[Topology], T]) -> Callable[[Topology], T]:
+def cache_per_topology[T](build: Callable[[Topology], T]) -> Callable[[Topology], T]:
     """Return `build` with a cache. Its result must not refer to the topology, or neither is ever freed."""
     # Keyed by identity, because hashing a large topology is slow.
     cache: dict[int, T] = {}

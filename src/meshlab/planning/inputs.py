@@ -9,7 +9,7 @@ from dataclasses import replace
 from datetime import UTC, date, datetime
 from itertools import groupby, islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Topology
 from meshlab.model.components.settings import UsageFiles
@@ -34,18 +34,17 @@ if TYPE_CHECKING:
     from meshlab.planning.usage.series import Usage
     from meshlab.prometheus.client import Prometheus
 
-TableSource: TypeAlias = "str | os.PathLike[str] | pd.DataFrame | Sequence[dict[str, Any]]"
-UsageSource: TypeAlias = (
-    "str | os.PathLike[str] | pd.DataFrame | Usage | Sequence[str | os.PathLike[str] | pd.DataFrame]"
+type TableSource = str | os.PathLike[str] | pd.DataFrame | Sequence[dict[str, Any]]
+type UsageSource = (
+    str | os.PathLike[str] | pd.DataFrame | Usage | Sequence[str | os.PathLike[str] | pd.DataFrame]
 )
-T = TypeVar("T", bound=Topology)
 DEFAULT_HISTORY_S = 30 * 86_400.0
 _MAX_LISTED = 3
 """Notes of one kind are listed up to this number, and counted beyond it."""
 _MAX_SPELL_CHECKED = 200
 
 
-def with_inputs(
+def with_inputs[T: Topology](
     topology: T,
     *,
     prices: TableSource | None = None,
@@ -101,7 +100,7 @@ def with_inputs(
     )
 
 
-def with_spec_usage(topology: T) -> T:
+def with_spec_usage[T: Topology](topology: T) -> T:
     """Return the topology with the measurements that its spec names under ``usage``, unless it has read them.
 
     Plain file names are read together. Each entry with ``measured-on`` then overrides what precedes it.

@@ -53,6 +53,6 @@ def resolve_date(value: date | timedelta | str, argument: str) -> date:
         if re.match(r"\d{4}-", str(value)):
             return date.fromisoformat(value)
         return today() + timedelta(round(parse_with_unit(str(value), "duration") / 86_400))
-    except (UnitError, TypeError, ValueError, OverflowError):
+    except UnitError, TypeError, ValueError, OverflowError:
         hint = "use a date such as 2027-06-30, or a duration such as 12mo"
         raise InputError.single(argument, f"{value!r} is not a date or a duration", hint) from None

@@ -190,7 +190,7 @@ class Prometheus:
     def _build_error(self, status: int, text: str) -> PrometheusError:
         try:
             document = dict(json.loads(text))
-        except (ValueError, TypeError, RecursionError):
+        except ValueError, TypeError, RecursionError:
             document = {"error": "" if text.startswith("<") else text}
         reason = self._redact(document.get("error") or document.get("message") or "")
         hint = self._hint(status, reason)

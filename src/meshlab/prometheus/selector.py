@@ -53,7 +53,7 @@ def parse_selector(selector: str | Mapping[str, str] | None) -> Selector:
     while text:
         try:
             matcher, text = _parse_first_matcher(text)
-        except (ValueError, re.error):
+        except ValueError, re.error:
             hint = 'use PromQL label matchers, such as cluster="prod"'
             raise InputError.single("selector", f"invalid label matcher {text[:80]!r}", hint) from None
         matchers.append(matcher)

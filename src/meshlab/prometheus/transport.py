@@ -62,7 +62,7 @@ def direct_get(url: str, headers: Mapping[str, str], timeout_s: float) -> tuple[
             compressed = response.headers.get("Content-Encoding") == "gzip"
             stream = gzip.GzipFile(fileobj=response, mode="rb") if compressed else response
             return response.status, read_body(stream.read1, deadline)
-    except (HTTPException, ValueError, EOFError, zlib.error):  # their messages may quote the URL
+    except HTTPException, ValueError, EOFError, zlib.error:  # their messages may quote the URL
         raise OSError("invalid URL or HTTP response") from None
 
 

@@ -14,7 +14,6 @@ import hashlib
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from meshlab.model import LiveError
 from meshlab.provision.manifests import vault
@@ -40,7 +39,6 @@ from meshlab.provision.systems.outcome import MissingPrerequisiteError, StepFail
 from meshlab.provision.systems.workloads import require_same_cluster
 from meshlab.single_flight import SingleFlightCache
 
-T = TypeVar("T")
 _READER_THREADS = 4
 
 
@@ -53,7 +51,7 @@ class NotOwned(CannotPlan):
 
 
 @dataclass(frozen=True)
-class StepFindings(Generic[T]):
+class StepFindings[T]:
     """A check's findings by step id, and the error for each system that could not be read."""
 
     by_step: dict[str, list[T]]
@@ -184,7 +182,7 @@ def _list_locks(operation: Operation, context: OperationContext) -> list[str]:
     return [locks.machines[uuid] for uuid in sorted(affected)]
 
 
-def _check_steps(
+def _check_steps[T](
     steps: Iterable[Step], context: OperationContext, check: Callable[[Operation, OperationContext], list[T]]
 ) -> StepFindings[T]:
     """Run a check on all steps concurrently. A system that did not respond is not called again."""
@@ -197,7 +195,7 @@ def _check_steps(
             return []
         try:
             return check(create_operation(step), cached_context)
-        except (MissingPrerequisiteError, SecretStoreError):
+        except MissingPrerequisiteError, SecretStoreError:
             return []  # No credentials for the system have been issued yet.
         except LiveError as error:
             if isinstance(error, StepFailed) and not (error.silent or error.reaction == "retry"):

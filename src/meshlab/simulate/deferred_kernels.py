@@ -8,14 +8,11 @@ from contextlib import contextmanager, suppress
 from functools import cached_property, update_wrapper
 from pathlib import Path
 from types import FunctionType
-from typing import Any, Generic, ParamSpec, TypeVar
+from typing import Any
 
 import numpy as np
 
 from meshlab.simulate.kernels.compiling import compiled, get_cache_dir
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 MAX_INTERPRETED_CELLS = 60_000
 MAX_INTERPRETED_S = 0.7
@@ -83,7 +80,7 @@ class SharedPythonBudget(PythonBudget):
                 record.write(bytes(round(seconds * 1000)))
 
 
-class DeferredKernel(Generic[P, R]):
+class DeferredKernel[**P, R]:
     """Declares a kernel that Python interprets until it gets a large array or has used up its budget.
 
     Other kernels call its `kernel`.

@@ -6,13 +6,9 @@ import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 from itertools import chain
-from typing import Generic, TypeVar
-
-V = TypeVar("V")
-W = TypeVar("W")
 
 
-class Track(Generic[V]):
+class Track[V]:
     """A piecewise-constant history from time 0: `values[i]` holds from `times[i]`, because of `causes[i]`.
 
     Examples
@@ -96,7 +92,7 @@ def subtract_track(track: Track[bool], other: Track[bool]) -> Track[bool]:
     return difference
 
 
-def collect_change_times(*groups: Iterable[Track[V]]) -> list[float]:
+def collect_change_times[V](*groups: Iterable[Track[V]]) -> list[float]:
     """Return the sorted times at which any of the tracks changes, including 0."""
     times: set[float] = set()
     for track in chain(*groups):

@@ -13,22 +13,19 @@ import subprocess
 import threading
 import time
 import warnings
-from asyncio import sslproto
 from collections.abc import Coroutine, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
 from meshlab.live.key_pair import load_key_pair
-from meshlab.live.listener import abort
 from meshlab.live.talos import pki, tls_tunnel
 from meshlab.live.talos.fingerprint import fingerprint, parse_console_fingerprint
 from meshlab.live.talos.tls_tunnel import TlsTunnel, tls_context
 from support.clock import WAIT_TIMEOUT_S, until
 from support.needs import format_skip_reason
 
-T = TypeVar("T")
 LOOP_ITERATIONS = range(6)
 """Event loop iterations between connecting and closing. asyncio needs three to register a connection."""
 
@@ -73,7 +70,7 @@ def is_closed_by_peer(client: socket.socket) -> bool:
             return True
 
 
-def run_in_tunnel_loop(work: Coroutine[Any, Any, T]) -> T:
+def run_in_tunnel_loop[T](work: Coroutine[Any, Any, T]) -> T:
     return asyncio.run_coroutine_threadsafe(work, tls_tunnel._SharedLoop.get()).result(WAIT_TIMEOUT_S)
 
 
@@ -236,18 +233,3 @@ def test_fingerprint_matches_openssl(tmp_path: Path) -> None:
         ["openssl", "dgst", "-sha256", "-binary"], input=der, capture_output=True, check=True
     )
     assert fingerprint(ssl.PEM_cert_to_DER_cert(certificate)) == base64.b64encode(digest.stdout).decode()
-
-
-def test_abort_after_double_close() -> None:
-    """aiohttp closes twice as it shuts down; Python 3.11.2 then raises AttributeError in `abort`."""
-
-    async def close_twice_and_abort() -> None:
-        loop = asyncio.get_running_loop()
-        context = ssl.create_default_context()
-        protocol = sslproto.SSLProtocol(loop, asyncio.Protocol(), context, None, server_hostname="localhost")
-        transport = protocol._get_app_transport()
-        transport.close()
-        transport.close()
-        abort(transport)
-
-    asyncio.run(close_twice_and_abort())

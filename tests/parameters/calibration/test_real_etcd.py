@@ -50,7 +50,7 @@ def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
             try:
                 if "true" in request(f"{client}/health"):
                     break
-            except (urllib.error.URLError, OSError):
+            except urllib.error.URLError, OSError:
                 assert time.monotonic() < deadline, (folder / "log").read_text()
                 time.sleep(0.05)
         yield client

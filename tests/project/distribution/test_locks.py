@@ -32,6 +32,7 @@ EXTRAS = {
     "counting": ["counting"],
     "compare": ["compare"],
     "installer": [],
+    "solver-build": [],
 }
 SOURCE_PACKAGES = {"compare": {"astutils", "ply"}}
 """The only packages that may be built from source. They have no wheels."""
@@ -79,7 +80,7 @@ def test_lock_requires_hashed_wheels_without_index(name: str) -> None:
 
 
 def test_no_two_files_lock_different_versions() -> None:
-    for name in ("run", "compare", "installer"):
+    for name in ("run", "installer"):
         for package, pinned in parse_versions(name).items():
             assert pinned == parse_versions("dev").get(package, pinned), package
     assert set(parse_versions("run")) <= set(parse_versions("dev"))
@@ -159,6 +160,7 @@ class SampleProject:
         self.lock("counting", "counter")
         self.lock("compare")
         self.lock("installer")
+        self.lock("solver-build")
 
     def lock(self, file: str, *packages: str, **altered: str) -> None:
         """Write a lock file with meshlab's pip options. ``altered`` overrides hashes by package."""
@@ -172,7 +174,7 @@ class SampleProject:
         environment |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(self.wheels), "PIP_NO_CACHE_DIR": "1"}
         environment |= {"UV_OFFLINE": "1", "UV_FIND_LINKS": str(self.wheels), "UV_NO_CACHE": "1"}
         return subprocess.run(
-            ["make", f"PYTHON={sys.executable}", ".venv/.ready"],
+            ["make", f"PYTHON={sys.executable}", f"SOLVER_PYTHON={sys.executable}", ".venv/.ready"],
             cwd=self.folder,
             env=environment,
             capture_output=True,
@@ -180,8 +182,8 @@ class SampleProject:
             check=False,
         )
 
-    def has_module(self, module: str) -> bool:
-        python = self.folder / ".venv/bin/python"
+    def has_module(self, module: str, venv: str = ".venv") -> bool:
+        python = self.folder / venv / "bin/python"
         code = f"import importlib.util as u, sys; sys.exit(u.find_spec({module!r}) is None)"
         return subprocess.run([python, "-c", code], cwd=self.folder.parent, check=False).returncode == 0
 
@@ -221,7 +223,7 @@ def test_locked_packages_are_installed(project: SampleProject, installer: str) -
     assert result.returncode == 0, result.stdout + result.stderr
     assert project.ready
     assert project.has_module("backend")
-    assert project.has_module("counter")
+    assert project.has_module("counter", ".venv/solvers")
     assert project.read_installer("backend") == installer
 
 
@@ -243,7 +245,7 @@ def test_altered_optional_hash_stops_install(project: SampleProject) -> None:
     assert result.returncode != 0
     assert "DO NOT MATCH THE HASHES" in result.stderr
     assert not project.ready
-    assert not project.has_module("counter")
+    assert not project.has_module("counter", ".venv/solvers")
 
 
 def test_optional_package_may_be_missing(project: SampleProject) -> None:

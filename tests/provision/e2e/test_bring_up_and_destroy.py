@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -52,7 +52,6 @@ from meshlab.provision.systems.vault.verification import check_kubernetes_login
 from support.clock import WAIT_TIMEOUT_S, until
 from support.e2e_cluster import kill_runner_at, load_isolated_reference, start
 
-T = TypeVar("T")
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
 
 
@@ -214,7 +213,7 @@ def test_status_reports_chain_lag(topology: Topology, embedded: Target) -> None:
     until(all_report_lag, "every chain node's word: in bad weather one may not be heard")
 
 
-def retry_call(call: Callable[[], T]) -> T:
+def retry_call[T](call: Callable[[], T]) -> T:
     """Repeat a call until no injected fault interrupts it."""
     results: list[T] = []
 

@@ -141,7 +141,7 @@ class UnreliableNetwork:
             return
         try:
             host.node.step(replace(message))
-        except (UnknownPeer, ProposalDropped):
+        except UnknownPeer, ProposalDropped:
             return
         self.process_ready(message.to)
 

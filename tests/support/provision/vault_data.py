@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
@@ -17,11 +17,10 @@ from meshlab.provision.systems.vault.operations import connect_to_active
 from support.doc_snippets import find_block
 from support.vault_servers import VaultSite, until
 
-T = TypeVar("T")
 PODS = ["vault-0", "vault-1", "vault-2"]
 
 
-def retry_on_leader(action: Callable[[], T]) -> T:
+def retry_on_leader[T](action: Callable[[], T]) -> T:
     """Retry `action` until it succeeds, to ride out leader changes."""
     results: list[T] = []
 

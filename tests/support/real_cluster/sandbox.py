@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ctypes
 import fcntl
 import json
 import os
@@ -26,7 +25,6 @@ UNIFIED = "unified"
 V2_CONTROLLERS = {"cpu", "cpuset", "memory", "pids"}
 V1_CONTROLLERS = V2_CONTROLLERS | {"cpuacct", "devices", "freezer"}
 NAMESPACES = ("--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup")
-_CLONE_NEWNET = 0x40000000
 
 
 def explain_missing_support() -> str | None:
@@ -164,17 +162,11 @@ def enter_network(pid: int | None = None) -> Iterator[None]:
     """
     with Path("/proc/thread-self/ns/net").open() as original:
         if pid is None:
-            _call_libc("unshare", _CLONE_NEWNET)
+            os.unshare(os.CLONE_NEWNET)
         else:
             with Path(f"/proc/{pid}/ns/net").open() as target:
-                _call_libc("setns", target.fileno(), _CLONE_NEWNET)
+                os.setns(target.fileno(), os.CLONE_NEWNET)
         try:
             yield
         finally:
-            _call_libc("setns", original.fileno(), _CLONE_NEWNET)
-
-
-def _call_libc(function: str, *arguments: int) -> None:
-    """Call a function that the os module has only since Python 3.12."""
-    if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments):
-        raise OSError(ctypes.get_errno(), f"{function}: {os.strerror(ctypes.get_errno())}")
+            os.setns(original.fileno(), os.CLONE_NEWNET)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from meshlab.api.editor.fields import PLACE_KEY, DesignT, Field, to_spec_changes
+from meshlab.api.design import Design
+from meshlab.api.editor.fields import PLACE_KEY, Field, to_spec_changes
 from meshlab.model import InputError, Machine, Topology
 from meshlab.model.profiles import CHAINS
 
@@ -49,7 +50,7 @@ def list_new_fields(topology: Topology, kind: str) -> list[Field]:
     return [Field("name", "name", ""), *fields[kind]]
 
 
-def add_component(design: DesignT, kind: str, values: Mapping[str, str]) -> DesignT:
+def add_component[DesignT: Design](design: DesignT, kind: str, values: Mapping[str, str]) -> DesignT:
     """Return the design with the component that the typed values describe.
 
     Raises

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from meshlab.api import edits
 from meshlab.api.design import Design
@@ -14,8 +14,6 @@ from meshlab.model.components import Site, Uplink, Workload, is_specified
 from meshlab.model.constraints import Volume
 from meshlab.model.spec.writing.write import dump_value
 from meshlab.model.units import humanize_bandwidth, humanize_size
-
-DesignT = TypeVar("DesignT", bound=Design)
 
 PLACE_KEY = "place"
 _DISK_PREFIX = "disk:"
@@ -158,7 +156,9 @@ def _format_size(size_bytes: float) -> str:
     return humanize_size(size_bytes) if size_bytes else ""
 
 
-def apply_fields(design: DesignT, names: Sequence[str], values: Mapping[str, str]) -> DesignT:
+def apply_fields[DesignT: Design](
+    design: DesignT, names: Sequence[str], values: Mapping[str, str]
+) -> DesignT:
     """Return the design with the typed values applied to one component, or to all machines of a pool.
 
     Raises

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from html import escape
 from pathlib import Path
-from typing import Generic, NamedTuple
+from typing import NamedTuple
 
 import ipywidgets as widgets
 
@@ -26,7 +26,7 @@ from meshlab.api.comparison import DesignComparison, EvaluatedDesign
 from meshlab.api.design import Design
 from meshlab.api.editor.additions import add_component
 from meshlab.api.editor.difference import render_difference
-from meshlab.api.editor.fields import DesignT, apply_fields, choose_copy_name
+from meshlab.api.editor.fields import apply_fields, choose_copy_name
 from meshlab.api.editor.form import ComponentForm
 from meshlab.api.editor.purchases import render_purchases
 from meshlab.api.project.input_files import describe_stranded_rows
@@ -57,7 +57,7 @@ _UNCHANGED = Change()
 
 
 @dataclass(frozen=True)
-class _Revision(Generic[DesignT]):
+class _Revision[DesignT: Design]:
     """One state of the design: the edited cluster and its edits, then the worker and delay sliders on top of it."""
 
     design: DesignT
@@ -89,7 +89,7 @@ class _Purchases(NamedTuple):
     markup: str
 
 
-class DesignEditor(WhatIfPanel, Generic[DesignT]):
+class DesignEditor[DesignT: Design](WhatIfPanel):
     """Fail components by clicking, edit the design, compare it with the original, and save it.
 
     The diagram and the service states update at once. The comparison and the what-if results follow in the

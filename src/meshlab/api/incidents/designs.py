@@ -121,7 +121,7 @@ class Counterfactuals(Table):
             return unchanged
         try:
             return _to_cluster(changes[best](unchanged))
-        except (InputError, UnknownComponent):
+        except InputError, UnknownComponent:
             _log.warning("Nothing was changed: %r does not fit the cluster %s.", best, cluster.name)
             return unchanged
 

@@ -72,6 +72,6 @@ def parse_timestamp(argument: str, value: str | datetime) -> float:
     try:
         time = value if isinstance(value, datetime) else datetime.fromisoformat(value)
         return (time if time.tzinfo else time.replace(tzinfo=UTC)).timestamp()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         hint = "pass a datetime or ISO 8601 text, such as '2026-11-28 03:00'"
         raise InputError.single(argument, f"{value!r} is not a date and time", hint) from None

@@ -3,20 +3,14 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from meshlab.api.incidents.inputs import PathArgument
 from meshlab.api.result import render_fold
 from meshlab.model import InputError
 from meshlab.views.links import render_link
 
-if TYPE_CHECKING:
-    from pathlib import Path as _ConcretePath
-else:
-    _ConcretePath = type(Path())  # Path itself cannot be subclassed before Python 3.12.
 
-
-class _LinkedPath(_ConcretePath):
+class _LinkedPath(Path):
     """A path that a notebook displays as a link, followed by the folded HTML of its `preview`."""
 
     preview = ""

@@ -10,7 +10,6 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TypeVar
 
 from meshlab.api.live import expiry
 from meshlab.api.live.backup_status import BackupStatus, read_backup_status
@@ -40,7 +39,6 @@ from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.disks import read_member_disks
 from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport, read_node_health
 
-ValueT = TypeVar("ValueT")
 PEER_DISCOVERY_S = 1800.0
 """The time that peers are assumed to need to find a replica that has started."""
 
@@ -97,7 +95,7 @@ def is_managed(topology: Topology, target: Target) -> bool:
         return KUBECONFIG in connections.secret_store and not connections.is_foreign_cluster
 
 
-def read_managed_state(
+def read_managed_state[ValueT](
     topology: Topology, target: Target, snapshot: Snapshot, timeout_s: float
 ) -> ManagedState:
     """Read the state within one deadline. Only the machines that responded in `snapshot` are contacted."""

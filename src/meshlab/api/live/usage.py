@@ -182,7 +182,7 @@ def _proxy_get(
                 return response.status, read_body(partial(response.read1, decode_content=True), deadline)
         finally:
             response.release_conn()
-    except (LiveError, HTTPError):
+    except LiveError, HTTPError:
         raise OSError("no complete response from the API server's service proxy in time") from None
 
 

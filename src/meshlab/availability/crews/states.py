@@ -260,5 +260,6 @@ def _assemble_chain(blocks: list[_ExploredBlock]) -> MarkovChain:
     targets = np.concatenate([block.targets for block in blocks])
     rates = np.concatenate([block.rates for block in blocks])
     matrix = coo_array((rates, (new_index[sources], new_index[targets])), (order.size, order.size)).tocsr()
-    truncation_rates, failed_counts = (np.concatenate([block[i] for block in blocks]) for i in (3, 4))
+    truncation_rates = np.concatenate([block.truncation_rates for block in blocks])
+    failed_counts = np.concatenate([block.failed_counts for block in blocks])
     return MarkovChain(matrix, truncation_rates[order], failed_counts[order])

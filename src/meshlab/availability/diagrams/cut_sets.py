@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 _INT64_SAFE_LIMIT = 9.0e18
 _CACHE_ENTRIES_PER_NODE = 1 / 2  # the compiler's 1/8 slows the Aralia tree edfpa14r by a third
 
+type _PartialCutSet = tuple[float, tuple[int, ...], tuple[tuple[int, int], ...]]
+"""The probability so far, the chosen events, and the pending (module, node) pairs."""
+
 
 @dataclass(frozen=True)
 class SetFamily:
@@ -100,13 +103,12 @@ class CutSets:
             return
         top_index = len(self.families) - 1
         tie_breaker = 0
-        # Entries: (-best completion, tie-breaker, probability so far, chosen events, pending (module, node)
-        # pairs).
-        heap: list[tuple[float, int, float, tuple[int, ...], tuple[tuple[int, int], ...]]] = [
-            (-probabilities[-1], 0, 1.0, (), ((top_index, self.families[top_index].root),))
+        # Entries: (-best completion, tie-breaker, partial cut set).
+        heap: list[tuple[float, int, _PartialCutSet]] = [
+            (-probabilities[-1], 0, (1.0, (), ((top_index, self.families[top_index].root),)))
         ]
         while heap:
-            _, _, probability, chosen_events, pending = heappop(heap)
+            _, _, (probability, chosen_events, pending) = heappop(heap)
             while pending:
                 (module_index, node), pending = pending[-1], pending[:-1]
                 if node == 1:
@@ -120,6 +122,7 @@ class CutSets:
                     other_factors *= best_products[pending_module][pending_node]
                 best_without = float(best_products[module_index][low])
                 pending_with = (*pending, (module_index, int(family.highs[node])))
+                included: _PartialCutSet
                 if variable < len(events):
                     included = (
                         probability * probabilities[variable],
@@ -136,12 +139,12 @@ class CutSets:
                 if low == 0:
                     probability, chosen_events, pending = included
                     continue
-                excluded = (probability, chosen_events, (*pending, (module_index, low)))
+                excluded: _PartialCutSet = (probability, chosen_events, (*pending, (module_index, low)))
                 (probability, chosen_events, pending), deferred = (
                     (included, excluded) if best_with >= best_without else (excluded, included)
                 )
                 tie_breaker += 1
-                heappush(heap, (-other_factors * min(best_with, best_without), tie_breaker, *deferred))
+                heappush(heap, (-other_factors * min(best_with, best_without), tie_breaker, deferred))
             yield RankedCutSet(probability, tuple(sorted(events[v] for v in chosen_events)))
 
 

@@ -45,7 +45,7 @@ def compile_workload(shapes: ShapeCompiler, service: str, formula: Formula) -> C
             to_failure_circuit(formula),
             SolverLimits(_MAX_WORKLOAD_NODES, time.monotonic() + _SEARCH_SECONDS),
         )
-    except (TooManyNodes, SolverStopped):
+    except TooManyNodes, SolverStopped:
         raise TooManyNodes(
             f"{service} is too large to solve exactly: it depends on too many pods that share nodes. "
             "Shorten its `needs`, select another service, or use `simulate`"
@@ -100,7 +100,7 @@ def _compile_with_restarts(topology: Topology, service: str, formula: Formula) -
         return compile_in_order(circuit, _order_by_machine(topology, circuit.events), _MAX_WORKLOAD_NODES)
     try:
         return compile_circuit(circuit, SolverLimits(_MAX_MESH_NODES, time.monotonic() + _SEARCH_SECONDS))
-    except (TooManyNodes, SolverStopped):
+    except TooManyNodes, SolverStopped:
         raise TooManyNodes(
             f"{service} is too large to solve exactly: it needs many replicas, and has planned restarts. "
             "Lower its `min-ready`, remove its `planned-restarts`, or use `simulate`"

@@ -13,10 +13,8 @@ Tseitin, On the complexity of derivation in propositional calculus, 1968.
 
 from __future__ import annotations
 
-import importlib.util
 import json
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
@@ -28,6 +26,7 @@ import numpy as np
 from meshlab.availability.diagrams.bdd import TooManyNodes
 from meshlab.availability.diagrams.compiler import ModuleDecomposition, SolverLimits, compile_module
 from meshlab.availability.exact.evaluate import evaluate_diagram
+from meshlab.availability.exact.solver_venv import find_solver_python, format_install_command
 from meshlab.availability.trees.circuit import Circuit
 from meshlab.model.errors import MeshlabError
 
@@ -36,8 +35,11 @@ _POLL_INTERVAL_S = 0.1
 _MAX_CLAUSE_ARGS = 20
 """Wider gates are split. A chain of 500 pairs takes Ganak 16 s with this limit and over a minute without."""
 WORKER = str(Path(__file__).with_name("counter_process.py"))
-"""It is run as a script. As a module, it would first spend a second on importing its package."""
-INSTALL_HINT = "install meshlab[counting] for a slower solver that may find the exact probability"
+"""It is run as a script, because the solver's Python may not have meshlab."""
+INSTALL_HINT = (
+    "a slower solver may find the exact probability; install it with Python 3.11 to 3.13: "
+    + format_install_command("pyganak")
+)
 
 
 class CounterFailed(MeshlabError):
@@ -47,7 +49,7 @@ class CounterFailed(MeshlabError):
 
 
 def is_counter_installed() -> bool:
-    return importlib.util.find_spec("pyganak") is not None
+    return find_solver_python("pyganak") is not None
 
 
 def solve_by_counting(circuit: Circuit, p_down: Mapping[str, float], limits: SolverLimits) -> float:
@@ -156,9 +158,12 @@ def encode_cnf(module: Circuit) -> CnfFormula:
 
 
 def _run_counter(module: Circuit, probabilities: list[float], limits: SolverLimits) -> float:
+    python = find_solver_python("pyganak")
+    if python is None:
+        raise CounterFailed(INSTALL_HINT)
     cnf = encode_cnf(module)
     start = time.monotonic()
-    command = [sys.executable, "-P", WORKER]
+    command = [python, "-P", WORKER]
     # Use a file: input that does not fit into a pipe before `communicate` times out would be lost.
     with tempfile.TemporaryFile("w+") as request_file:
         json.dump({"variables": cnf.variables, "clauses": cnf.clauses, "q": probabilities}, request_file)

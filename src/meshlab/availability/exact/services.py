@@ -421,9 +421,7 @@ class _ServiceSolver:
             return [names.get(event, event) for event in numbered]
 
         importance = (
-            Importance(**vars(measure) | {"component": names[measure.component]})
-            if measure.component in names
-            else measure
+            replace(measure, component=names[measure.component]) if measure.component in names else measure
             for measure in result.importance
         )
         importance_limit = self._max_listed if service in self._applications and not detailed else None

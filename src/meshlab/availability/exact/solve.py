@@ -27,7 +27,6 @@ from meshlab.availability.exact.counting import (
 from meshlab.availability.exact.importance import Importance, compute_importance
 from meshlab.availability.trees.circuit import Circuit
 from meshlab.availability.trees.fault_tree import FaultTree
-from meshlab.model.environment.extras import install_command
 from meshlab.model.errors import MeshlabError
 
 DEFAULT_TIMEOUT_S = 60.0
@@ -99,7 +98,7 @@ def solve(
     limits = SolverLimits(max_nodes, start + _BDD_TIME_FRACTION * timeout, None, progress)
     try:
         diagrams = compile_circuit(circuit, limits)
-    except (SolverStopped, TooManyNodes):
+    except SolverStopped, TooManyNodes:
         result = _solve_large_tree(circuit, p_down, SolverLimits(max_nodes, start + timeout, None, progress))
         return replace(result, file=str(file), top=tree.top, elapsed_s=time.monotonic() - start)
     if not diagrams.coherent:
@@ -137,9 +136,7 @@ def _solve_large_tree(circuit: Circuit, p_down: Mapping[str, float], limits: Sol
             counter_succeeded.set()
 
     if not is_counter_installed():
-        return _to_bounds_result(
-            compute_bounds(circuit, p_down, limits), f"{INSTALL_HINT}: {install_command('counting')}"
-        )
+        return _to_bounds_result(compute_bounds(circuit, p_down, limits), INSTALL_HINT)
     with ThreadPoolExecutor(1, "counter") as pool:
         probability_future = pool.submit(solve_by_counting, circuit, p_down, replace(limits, stop=cancel))
         probability_future.add_done_callback(on_counter_done)
@@ -175,5 +172,5 @@ def _count_cut_sets(diagrams: CompiledCircuit, limits: SolverLimits) -> int | No
         limits.max_nodes = min(limits.max_nodes, _MAX_HULL_NODES + diagrams.nodes)
     try:
         return minimal_cut_sets(diagrams, limits).count()
-    except (SolverStopped, TooManyNodes):
+    except SolverStopped, TooManyNodes:
         return None

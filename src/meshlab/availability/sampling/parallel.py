@@ -10,15 +10,14 @@ from collections.abc import Generator, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from itertools import count
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from meshlab.model.errors import InputError
 
-T = TypeVar("T", covariant=True)
 _MAX_BLOCK_CHUNKS = 64
 
 
-class SamplingTask(Protocol[T]):
+class SamplingTask[T](Protocol):
     """A picklable job whose chunks are deterministic, whichever worker runs them."""
 
     def run_chunk(self, number: int) -> T:
@@ -26,7 +25,7 @@ class SamplingTask(Protocol[T]):
         ...
 
 
-def run_chunks(task: SamplingTask[T], workers: int = 1, scheduler: str = "") -> Generator[T, None, None]:
+def run_chunks[T](task: SamplingTask[T], workers: int = 1, scheduler: str = "") -> Generator[T]:
     """Yield chunk results in order until the generator is closed.
 
     Workers run a few chunks ahead. Unconsumed results are discarded, so the worker count does not affect the output.
@@ -57,7 +56,7 @@ def run_chunks(task: SamplingTask[T], workers: int = 1, scheduler: str = "") -> 
         yield from _run_on_threads(task, workers)
 
 
-def _run_block(task: SamplingTask[T], numbers: range) -> list[T]:
+def _run_block[T](task: SamplingTask[T], numbers: range) -> list[T]:
     return [task.run_chunk(number) for number in numbers]
 
 
@@ -70,7 +69,7 @@ def _iter_blocks() -> Iterator[range]:
         first_chunk += size
 
 
-def _run_on_threads(task: SamplingTask[T], workers: int) -> Generator[T, None, None]:
+def _run_on_threads[T](task: SamplingTask[T], workers: int) -> Generator[T]:
     pool = ThreadPoolExecutor(workers)
     pending: deque[Future[T]] = deque()
     try:

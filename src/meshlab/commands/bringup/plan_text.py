@@ -46,7 +46,7 @@ def format_steps(plan: Plan, rows: Sequence[dict[str, Any]], *, show_all: bool, 
         *(["why"] if show_reasons else []),
         "step",
     ]
-    visible_rows = [
+    visible_rows: list[dict[str, Any]] = [
         row | {"irreversible": is_irreversible(plan, plan[row["step"]])}
         for row in rows
         if row not in hidden_rows

@@ -38,7 +38,7 @@ async def merge_template(call: AwsRequest, context: RuleContext) -> None:
             "ec2", "DescribeLaunchTemplateVersions", Versions=[version], **template_ref
         )
         template_data = response["LaunchTemplateVersions"][0]["LaunchTemplateData"]
-    except (AwsFault, IndexError):
+    except AwsFault, IndexError:
         raise AwsFault(
             "InvalidLaunchTemplateId.NotFound",
             f"The specified launch template, with {' '.join(template_ref.values())} version {version}, does not "

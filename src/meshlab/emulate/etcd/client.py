@@ -164,7 +164,7 @@ class EtcdClient:
 
     async def _stream(
         self, path: str, body: dict[str, Any], idle_s: float | None
-    ) -> AsyncGenerator[dict[str, Any], None]:
+    ) -> AsyncGenerator[dict[str, Any]]:
         """Yield the results of a streaming call. Raise `EtcdUnavailable` after ``idle_s`` seconds without data."""
         import aiohttp
 
@@ -254,7 +254,7 @@ class EtcdClient:
         prev_kv: bool = True,
         progress: bool = False,
         idle_s: float | None = None,
-    ) -> AsyncGenerator[WatchBatch, None]:
+    ) -> AsyncGenerator[WatchBatch]:
         """Yield changes to a key, or to [key, range_end), from ``start_revision`` (0 means now).
 
         To continue from a read without gaps, start at its revision + 1.
@@ -368,7 +368,7 @@ class EtcdClient:
         """Release this member's free database pages to the filesystem. The member blocks meanwhile."""
         await self._call("/v3/maintenance/defragment", {}, timeout_s=120.0)
 
-    async def snapshot(self) -> AsyncGenerator[bytes, None]:
+    async def snapshot(self) -> AsyncGenerator[bytes]:
         """Yield the member's database in chunks, followed by etcd's SHA-256 checksum."""
         stream = self._stream("/v3/maintenance/snapshot", {}, self._timeout_s)
         async with contextlib.aclosing(stream):
@@ -381,7 +381,7 @@ class EtcdClient:
         """Return whether a quorum read succeeds. Unlike `health`, this passes during a NOSPACE alarm."""
         try:
             await self._call("/v3/kv/range", encode_key_range(key, None), headers=REQUIRE_LEADER_HEADERS)
-        except (EtcdUnavailable, EtcdError):
+        except EtcdUnavailable, EtcdError:
             return False
         return True
 
@@ -393,7 +393,7 @@ class EtcdClient:
         try:
             async with self._get_session().get(self.base_url + "/health", timeout=timeout) as response:
                 return bool(json.loads(await response.text()).get("health") == "true")
-        except (TimeoutError, aiohttp.ClientError, OSError, ValueError):
+        except TimeoutError, aiohttp.ClientError, OSError, ValueError:
             return False
 
     async def wait_healthy(self, deadline_s: float = 30.0) -> None:
@@ -406,7 +406,7 @@ class EtcdClient:
             await asyncio.sleep(0.05)
 
 
-async def _iter_lines(content: aiohttp.StreamReader) -> AsyncGenerator[bytes, None]:
+async def _iter_lines(content: aiohttp.StreamReader) -> AsyncGenerator[bytes]:
     """Yield lines of any length. Snapshot chunks exceed aiohttp's line limit."""
     line_fragments: list[bytes] = []
     async for chunk in content.iter_any():

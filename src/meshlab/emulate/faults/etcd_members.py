@@ -242,7 +242,7 @@ async def _disarm(cluster: EmulatedCluster) -> None:
             for alarm in await client.alarms():
                 await client.disarm(alarm)
             return
-        except (EtcdUnavailable, EtcdError):
+        except EtcdUnavailable, EtcdError:
             await asyncio.sleep(RETRY_INTERVAL_S)
 
 

@@ -47,7 +47,7 @@ def can_identify_users() -> bool:
             socket.create_connection(server.getsockname()) as client,
         ):
             return find_client_uid(client.getsockname(), server.getsockname()) == os.geteuid()
-    except (OwnerLookupUnavailable, OSError):
+    except OwnerLookupUnavailable, OSError:
         return False
 
 
@@ -103,7 +103,7 @@ def _find_client_socket(client: Address, server: Address) -> _SocketInfo | None:
     """Look up the client socket with sock_diag, falling back to /proc/net/tcp."""
     try:
         return _query_sock_diag(client, server)
-    except (OSError, AttributeError, struct.error):
+    except OSError, AttributeError, struct.error:
         return _scan_proc_net_tcp(client, server)
 
 

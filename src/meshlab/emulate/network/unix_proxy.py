@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from meshlab.emulate.network.sockets import Listener
-from meshlab.live.listener import StreamPair, abort, open_streams, relay_streams
+from meshlab.live.listener import StreamPair, open_streams, relay_streams
 
 _MAX_DIRECTORY_LENGTH = 80
 """Leaves space for a file name within macOS's limit of 104 bytes for a Unix socket path."""
@@ -107,7 +107,7 @@ class UnixSocketProxy:
                 if identity is not None:
                     await self._forward((reader, writer), identity)
         finally:
-            abort(writer.transport)
+            writer.transport.abort()
 
     async def _forward(self, downstream: StreamPair, identity: object) -> None:
         client_path = self._folder.allocate_path()
@@ -117,7 +117,7 @@ class UnixSocketProxy:
             try:
                 await relay_streams(downstream, upstream)
             finally:
-                abort(upstream[1].transport)
+                upstream[1].transport.abort()
         finally:
             self._identities.pop(str(client_path), None)
 

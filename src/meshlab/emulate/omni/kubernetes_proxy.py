@@ -157,7 +157,7 @@ class KubernetesProxy:
                     timeout=aiohttp.ClientTimeout(total=REQUEST_TIMEOUT_S, sock_connect=CONNECT_TIMEOUT_S),
                 ) as response:
                     return response.status, await response.json()
-            except (aiohttp.ClientError, TimeoutError):
+            except aiohttp.ClientError, TimeoutError:
                 continue
         return 503, {"message": f"no API server of {cluster} is reachable"}
 
@@ -202,7 +202,7 @@ class KubernetesProxy:
                 if timeout_s < HANDSHAKE_TIMEOUT_S:
                     attempts.append((address, HANDSHAKE_TIMEOUT_S))
                 continue
-            except (aiohttp.ClientConnectorError, aiohttp.ServerDisconnectedError):
+            except aiohttp.ClientConnectorError, aiohttp.ServerDisconnectedError:
                 continue
             except aiohttp.ClientError:  # the request may have taken effect, so do not retry
                 break

@@ -195,7 +195,7 @@ def _run_jq(expression: str, text: str) -> str:
         value = value / int(divisor) if divisor else value
         compare = {"==": operator.eq, "<": operator.lt, ">": operator.gt}[comparison]
         passed = compare(value, expected)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         passed = False
     if not passed:
         raise ProbeCommandError(f"jq: {expression} is false")

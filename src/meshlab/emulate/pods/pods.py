@@ -322,7 +322,7 @@ class LocalPodRuntime:
 
     async def logs(
         self, pod_key: str, container: str | None, options: ContainerLogOptions
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Stream complete log lines of a container, by default the first. Following stops when the pod does.
 
         Raise `LookupError` if the pod, container or requested run does not exist.

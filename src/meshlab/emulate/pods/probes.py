@@ -127,7 +127,7 @@ async def fetch_http_status(port: int, path: str, *, https: bool, timeout_s: flo
             reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
             writer.write(request.encode())
             line = await reader.readline()
-    except (TimeoutError, OSError, ValueError):
+    except TimeoutError, OSError, ValueError:
         return None
     finally:
         if writer is not None:

@@ -214,7 +214,7 @@ def _format_etcd_warning(reported_version: tuple[int, int, int]) -> str:
 def _try_read_version(path: Path) -> tuple[int, int, int] | None:
     try:
         return version(path)
-    except (OSError, RuntimeError, subprocess.SubprocessError):
+    except OSError, RuntimeError, subprocess.SubprocessError:
         return None
 
 
@@ -229,7 +229,7 @@ def list_available() -> list[SelectedBinary]:
     for select in selectors:
         try:
             available.append(select())
-        except (MissingBinary, OSError, RuntimeError, subprocess.SubprocessError):
+        except MissingBinary, OSError, RuntimeError, subprocess.SubprocessError:
             continue
     return available
 

@@ -11,7 +11,7 @@ CHUNK_BYTES = 64 * 1024
 POLL_S = 0.1
 
 
-async def stream_chunks(log: Path, tail: int, follow: Callable[[], bool]) -> AsyncGenerator[bytes, None]:
+async def stream_chunks(log: Path, tail: int, follow: Callable[[], bool]) -> AsyncGenerator[bytes]:
     """Yield a log in chunks that may split lines.
 
     Parameters

@@ -312,7 +312,7 @@ def find_orphans(state_dir: Path) -> list[OrphanProcess]:
             record = json.loads(entry.read_text())
             pid, started_at = int(record["pid"]), record["started"]
             name, machine = str(record["name"]), record["machine"]
-        except (OSError, ValueError, KeyError, TypeError):
+        except OSError, ValueError, KeyError, TypeError:
             continue
         actual_start = _read_start_time(pid)
         if (

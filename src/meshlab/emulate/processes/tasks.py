@@ -14,8 +14,7 @@ async def cancel_and_wait(task: asyncio.Task[Any] | None) -> None:
     """Cancel a task and wait for it to finish, ignoring its outcome.
 
     Awaiting the task under ``suppress(CancelledError)`` would also swallow a cancellation of the caller. The
-    task can also lose a cancellation that races with a result (`asyncio.wait_for` before Python 3.12, CPython
-    issue 86296), so it is cancelled again every `CANCEL_RETRY_S`.
+    task can also swallow its own cancellation, so it is cancelled again every `CANCEL_RETRY_S`.
     """
     if task is None or task is asyncio.current_task():
         return

@@ -11,7 +11,7 @@ import contextlib
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
@@ -28,8 +28,6 @@ _POLL_INTERVAL_S = 5.0
 """The emulator polls the Node, whereas Talos watches it."""
 _RETRY_DELAY_S = 0.5
 _MAX_BACKOFF_S = 30.0
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -101,7 +99,7 @@ def apply_node_spec(node: Object, spec: NodeSpec) -> Object:
     }
 
 
-def _merge_owned(
+def _merge_owned[T](
     current: Mapping[str, T], owned_keys: set[str], desired: Mapping[str, T]
 ) -> tuple[dict[str, T], set[str]]:
     """Return the merged entries and the keys that Talos now owns. Conflicting values set by others are preserved."""

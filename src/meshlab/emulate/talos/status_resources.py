@@ -8,6 +8,7 @@ from __future__ import annotations
 import ipaddress
 import uuid
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
@@ -365,15 +366,11 @@ def build_affiliate(
     )
     if identity is None:
         return affiliate
-    return Affiliate(
-        **(
-            affiliate.__dict__
-            | {
-                "addresses": (*addresses, str(identity.address)),
-                "kubespan_public_key": identity.public_key,
-                "kubespan_address": str(identity.address),
-                "endpoints": tuple(endpoints),
-                "excluded_networks": tuple(filters.get("excludeAdvertisedNetworks") or ()),
-            }
-        )
+    return replace(
+        affiliate,
+        addresses=(*addresses, str(identity.address)),
+        kubespan_public_key=identity.public_key,
+        kubespan_address=str(identity.address),
+        endpoints=tuple(endpoints),
+        excluded_networks=tuple(filters.get("excludeAdvertisedNetworks") or ()),
     )

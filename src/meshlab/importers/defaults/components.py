@@ -7,12 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from meshlab.importers.partial_spec import PartialComponent
 from meshlab.model.components import Component
-
-C = TypeVar("C", bound=Component)
 
 FROM_REFERENCE = "copied from meshlab's reference cluster"
 NO_RATES = f"fails: the design gives no failure rates; {FROM_REFERENCE}"
@@ -26,7 +24,7 @@ class FieldDefault(NamedTuple):
     gap: str
 
 
-def build_component(
+def build_component[C: Component](
     template: C,
     part: PartialComponent,
     missing: Iterable[FieldDefault] = (),

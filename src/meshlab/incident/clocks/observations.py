@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Iterator
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from meshlab.incident.clocks.streams import TimestampStream, TimestampStretch
 from meshlab.incident.clocks.zones import QUARTER_HOUR_S
@@ -30,7 +30,6 @@ MAX_SIGHTINGS = 16
 
 SharedEventKey = tuple[Any, ...]
 """An event's description, followed by values that distinguish it from similar events."""
-T = TypeVar("T")
 
 
 class ClockReading(NamedTuple):
@@ -77,7 +76,7 @@ class ClockDifference(NamedTuple):
     reason: str
 
 
-class DownsampledList(Generic[T]):
+class DownsampledList[T]:
     """A list that halves its contents and sampling rate whenever it exceeds `capacity`."""
 
     def __init__(self, capacity: int) -> None:

@@ -51,7 +51,7 @@ def parse_zone(name: str) -> ZoneOffsetFunction | None:
     else:
         try:
             return _wrap_zone_info(ZoneInfo(name))
-        except (KeyError, ValueError, OSError):
+        except KeyError, ValueError, OSError:
             pass
     raise InputError.single(
         "--zone",

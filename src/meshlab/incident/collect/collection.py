@@ -16,7 +16,6 @@ from enum import StrEnum
 from functools import partial
 from math import inf
 from pathlib import Path
-from typing import TypeVar
 
 from meshlab.incident.collect.collectors.background import BackgroundCall, StreamedResponse
 from meshlab.incident.collect.collectors.interface import (
@@ -36,8 +35,6 @@ from meshlab.model import MeshlabError
 from meshlab.model.masking.kubernetes import MAX_SECRET_BYTES
 from meshlab.model.masking.text import mask_text
 from meshlab.model.units import humanize_duration
-
-T = TypeVar("T")
 
 COLLECTION_TIMEOUT_S = 50.0
 """The overall time limit, chosen so that the user waits less than a minute."""
@@ -191,7 +188,7 @@ class _CollectionRun:
             outcome, reason = FetchOutcome.CUT_SHORT, "; ".join(filter(None, (reason, withheld)))
         return FetchResult(source, artifact.description, name, outcome, size, reason, dict(masked_counts))
 
-    def _run_request(
+    def _run_request[T](
         self, request: Callable[[], Iterable[T]], max_bytes: float = inf
     ) -> tuple[StreamedResponse[T], FetchOutcome, str]:
         """Run a request with a timeout and return its response, outcome and failure reason."""

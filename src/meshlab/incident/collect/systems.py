@@ -12,7 +12,7 @@ from concurrent.futures import Future
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.collect.collectors.interface import LiveSources
 from meshlab.incident.collect.observe.connections import create_api_probe_client, load_talosconfig
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from meshlab.live.talos.pki import CertificateAndKey
     from meshlab.prometheus.client import Prometheus
 
-T = TypeVar("T")
 CALL_TIMEOUT_S, RETRY_TIMEOUT_S = 8.0, 5.0
 """Limits for one call and for retrying a throttled call. They are short because collection is urgent."""
 
@@ -124,7 +123,7 @@ def open_live_sources(
         )
 
 
-def _memoize(factory: Callable[[], T]) -> Callable[[], T]:
+def _memoize[T](factory: Callable[[], T]) -> Callable[[], T]:
     """Wrap a factory so that it runs once. Concurrent callers wait and share its result or exception."""
     lock = threading.Lock()
     future = Future[T]()

@@ -10,7 +10,7 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S, FaultDefinition
 from meshlab.incident.catalogue.table import FAULTS
@@ -29,9 +29,6 @@ from meshlab.model.states import State
 
 NORMAL_RESTART_S = 120.0
 """A state that recovers within this time is part of an ordinary restart."""
-
-Item = TypeVar("Item")
-Key = TypeVar("Key")
 
 
 class RowBurst(list[EvidenceRow]):
@@ -65,7 +62,7 @@ class RowBurst(list[EvidenceRow]):
         return get_time_bounds(self.recovery) if self.recovery else None
 
 
-def group_by(items: Iterable[Item], key: Callable[[Item], Key]) -> dict[Key, list[Item]]:
+def group_by[Item, Key](items: Iterable[Item], key: Callable[[Item], Key]) -> dict[Key, list[Item]]:
     """Group items by key, keeping their order."""
     groups: dict[Key, list[Item]] = defaultdict(list)
     for item in items:
@@ -102,7 +99,7 @@ def split_bursts(
     return result
 
 
-def group_bursts(
+def group_bursts[Key](
     rows: Iterable[EvidenceRow],
     key: Callable[[EvidenceRow], Key],
     max_gap_s: float = BURST_GAP_S,
@@ -121,7 +118,7 @@ def get_subject(row: EvidenceRow) -> str:
     return row.component or row.actor
 
 
-def group_overlapping(items: Iterable[Item], period: Callable[[Item], TimeBounds]) -> list[list[Item]]:
+def group_overlapping[Item](items: Iterable[Item], period: Callable[[Item], TimeBounds]) -> list[list[Item]]:
     """Group items whose periods overlap, directly or through others, in chronological order."""
     groups: list[list[Item]] = []
     until = -math.inf

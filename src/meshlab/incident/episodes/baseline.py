@@ -153,7 +153,9 @@ class Baseline:
         lines = template.lines[dated]
         starts = times
         if template.first_times:
-            starts = np.array(list(map(template.first_times.get, lines.tolist(), times.tolist())))
+            starts = np.array(
+                list(map(template.first_times.get, lines.tolist(), times.tolist(), strict=True))
+            )
 
         def build_burst(run: np.ndarray, reason: str) -> Burst:
             start = float(starts[run].min())

@@ -50,7 +50,7 @@ class ParsedFile(NamedTuple):
     counts: LineCounts
 
 
-def parse_files(sources: Iterable[EvidenceFile], folder: Path) -> Generator[ParsedFile, None, None]:
+def parse_files(sources: Iterable[EvidenceFile], folder: Path) -> Generator[ParsedFile]:
     """Yield each file with its records. Close the generator to stop the workers.
 
     The result does not depend on the number of cores.

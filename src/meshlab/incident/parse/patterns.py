@@ -21,6 +21,6 @@ class _LazyPattern:
         return re.compile, (self.pattern, self._flags)
 
 
-def lazy_regex(pattern: AnyStr, flags: int = 0) -> re.Pattern[AnyStr]:
+def lazy_regex[AnyStr: (bytes, str)](pattern: AnyStr, flags: int = 0) -> re.Pattern[AnyStr]:
     """Return an object with the methods of ``re.compile(pattern, flags)``. It cannot be passed to `re` itself."""
     return cast("re.Pattern[AnyStr]", _LazyPattern(pattern, flags))

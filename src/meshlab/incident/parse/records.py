@@ -525,7 +525,7 @@ def _parse_json_line(text: str) -> dict[str, object] | None:
     """
     try:
         item = orjson.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         if "\n" in text:
             return _parse_json_line(text.replace("\n", ""))
         return None if text.rstrip()[-1:] in "{[," else _salvage_pairs(text) or None

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 from meshlab.incident.store.rows import EvidenceRow
@@ -122,10 +122,7 @@ def define_quotes(quotes: Mapping[str, str]) -> Section:
     return Section("Cited evidence", (Definitions(entries),), anchor="evidence")
 
 
-PageT = TypeVar("PageT", bound=Page)
-
-
-def anonymize_accounts(page: PageT, rows: Sequence[EvidenceRow]) -> PageT:
+def anonymize_accounts[PageT: Page](page: PageT, rows: Sequence[EvidenceRow]) -> PageT:
     """Return the page with user names replaced by ``account 1``, ``account 2``. Quoted lines are unchanged."""
     ignored = {*_SHARED_ACCOUNTS, *(name for row in rows for name in (row.component, row.actor))}
     actors = (

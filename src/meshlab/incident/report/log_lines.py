@@ -34,7 +34,7 @@ def format_log_line(text: str) -> str:
         return text
     try:
         fields = json.loads(text[start:])
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
     message_key = next((key for key in _MESSAGE_KEYS if isinstance(fields.get(key), str)), None)
     if message_key is None:

@@ -75,7 +75,7 @@ def _locate_records(
         rows = (
             parquet.read_table(path, columns=columns, filters=wanted).to_pylist() if numbers_by_file else []
         )
-    except (OSError, pa.ArrowException):  # Without the index, single lines are quoted.
+    except OSError, pa.ArrowException:  # Without the index, single lines are quoted.
         return {}
     rows.sort(key=lambda row: (not row["kind"], row["offset"]), reverse=True)
     return {(row["file"], row["line"]): (row["offset"], row["length"]) for row in rows}
@@ -90,5 +90,5 @@ def _is_inside(path: Path, folder: Path) -> bool:
     """Return whether a path is a file in the folder. A damaged incident can name any path."""
     try:
         return path.is_file() and path.resolve().is_relative_to(folder.resolve())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False

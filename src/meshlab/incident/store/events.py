@@ -219,7 +219,7 @@ def require_unchanged_sources(folder: Path) -> None:
         raise InputError.single(folder / SOURCES / name, "is missing or was changed since it was read", hint)
 
 
-def iter_events_at(folder: Path, indices: np.ndarray) -> Generator[dict[str, Any], None, None]:
+def iter_events_at(folder: Path, indices: np.ndarray) -> Generator[dict[str, Any]]:
     """Yield the events at these row indices, in the given order, each with its original text."""
     entries = read_columns(folder / ENTRIES_FILE, _EVENT_COLUMNS)
     resolutions = read_columns(folder / RESOLUTIONS_FILE, EntryResolution._fields)

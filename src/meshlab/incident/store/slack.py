@@ -116,7 +116,7 @@ def _iter_objects(text: str) -> Iterator[tuple[int, int, dict[str, Any] | None]]
         start = gap.end()
         try:
             item, end = decoder.raw_decode(text, start)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             # With one object per line, the others are still readable.
             item, end = None, text.find("\n{", start) + 1 or len(text)
         yield start, end, item

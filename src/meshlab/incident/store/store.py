@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, get_type_hints
+from typing import TYPE_CHECKING, Any, NamedTuple, get_type_hints
 
 import orjson
 
@@ -33,7 +33,6 @@ _FREE_TEXT_COLUMNS = ("text", "fields")
 """All other string columns have few distinct values and are dictionary-encoded."""
 _COLUMN_DEFAULTS: dict[str, str | int] = {"form": "", "writer": "", "node": "", "duplicate": 0}
 """Columns that stores of earlier releases lack, with the value that readers get instead."""
-T = TypeVar("T", bound=tuple)  # type: ignore[type-arg]
 
 
 class StoredEntry(NamedTuple):
@@ -195,7 +194,7 @@ class EntryResolution(NamedTuple):
     duplicate: int = 0
 
 
-class ParquetRowWriter(Generic[T]):
+class ParquetRowWriter[T: tuple[Any, ...]]:
     """Write rows of one kind to a Parquet file. An unclosed file is invalid and must be rewritten."""
 
     def __init__(self, path: Path, row_type: type[T]) -> None:

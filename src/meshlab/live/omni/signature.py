@@ -68,7 +68,7 @@ class ServiceAccount:
         try:
             document = json.loads(base64.b64decode(text, validate=True))
             name, key = str(document["name"]), str(document["pgp_key"])
-        except (binascii.Error, ValueError, KeyError, TypeError):
+        except binascii.Error, ValueError, KeyError, TypeError:
             raise OmniKeyError(
                 "OMNI_SERVICE_ACCOUNT_KEY is not base64 of JSON with name and pgp_key"
             ) from None
@@ -157,7 +157,7 @@ def verify(
         payload = sidero_headers["x-sidero-payload"]
         age_s = (time.time() if now is None else now) - int(sidero_headers["x-sidero-timestamp"])
         signed_payload = json.loads(payload)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise InvalidSignature("invalid signature") from None
     if scheme != "siderov1" or abs(age_s) > CLOCK_SKEW_S or signed_payload.get("method") != method:
         raise InvalidSignature("invalid signature")

@@ -95,7 +95,7 @@ def load_key(key: Secret[str], *, validate_rsa: bool = True) -> Any:
         return serialization.load_pem_private_key(
             pem, password=None, unsafe_skip_rsa_key_validation=not validate_rsa
         )
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise ValueError(f"{key.name or 'private key'}: not a PEM private key") from None
 
 
@@ -124,7 +124,7 @@ def is_issued_by(pem: str, authorities: str) -> bool:
     for authority in x509.load_pem_x509_certificates(authorities.encode()):
         try:
             certificate.verify_directly_issued_by(authority)
-        except (ValueError, TypeError, InvalidSignature):
+        except ValueError, TypeError, InvalidSignature:
             continue
         return True
     return False
@@ -289,7 +289,7 @@ def issue(
         .add_extension(_authority_key_identifier(ca), critical=False)
     )
     if sans:
-        # RFC 5280, 4.2.1.6, which Python enforces from 3.13: without a subject, the extension is critical.
+        # RFC 5280, 4.2.1.6, which Python enforces: without a subject, the extension is critical.
         critical = not (organizations or common_name)
         builder = builder.add_extension(x509.SubjectAlternativeName(sans), critical=critical)
     certificate = builder.sign(ca_key, _signature_hash(ca_key))

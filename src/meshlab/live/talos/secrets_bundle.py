@@ -243,7 +243,7 @@ def _read_string(document: Mapping[str, Any], path: str, *, required: bool = Tru
 def _read_pem(document: Mapping[str, Any], path: str) -> str:
     try:
         return base64.b64decode(_read_string(document, path), validate=True).decode()
-    except (binascii.Error, UnicodeDecodeError):
+    except binascii.Error, UnicodeDecodeError:
         raise SecretsBundleError(f"secrets bundle: {path} is not base64-encoded PEM") from None
 
 

@@ -131,7 +131,7 @@ def _decode_pem(entry: Mapping[str, object], context: str, field: str) -> str:
         raise TalosconfigError(f"talosconfig: context {context!r} has no {field}")
     try:
         return base64.b64decode(value, validate=True).decode()
-    except (binascii.Error, UnicodeDecodeError):
+    except binascii.Error, UnicodeDecodeError:
         raise TalosconfigError(
             f"talosconfig: {field} of context {context!r} is not base64-encoded PEM"
         ) from None

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from meshlab.live.key_pair import load_key_pair
-from meshlab.live.listener import SocketListener, abort, relay_streams
+from meshlab.live.listener import SocketListener, relay_streams
 from meshlab.live.talos import pki
 from meshlab.live.talos.fingerprint import fingerprint
 from meshlab.live.talos.talosconfig import Talosconfig
@@ -222,7 +222,7 @@ async def _relay_connection(
     finally:
         for stream in (writer, remote_writer):
             if stream is not None:
-                abort(stream.transport)
+                stream.transport.abort()
 
 
 def _check_fingerprint(state: _TunnelState, tls: ssl.SSLObject) -> str:

@@ -59,7 +59,7 @@ class _ForwardingSession(requests.Session):
                     method, url.removeprefix(_PLACEHOLDER_URL), raise_exception=False, **forwarded_options
                 )
                 call.status = getattr(result, "status_code", 200)
-        except (requests.ConnectionError, requests.Timeout):
+        except requests.ConnectionError, requests.Timeout:
             raise
         except Exception as error:
             is_read = method.lower() in ("get", "list")

@@ -132,7 +132,7 @@ class InitKeys:
                 Secret(str(data["root_token"]), name="Vault root token"),
                 int(data.get("migrations", 0)),
             )
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except ValueError, KeyError, TypeError, AttributeError:
             raise VaultError("invalid", "the stored Vault keys and root token cannot be read") from None
 
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 import ssl
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from meshlab.live.kubernetes_transport import KubernetesError
 from meshlab.model.messages.call_log import log_call
 
-T = TypeVar("T")
 Dial = Callable[[bool], ssl.SSLSocket]
 """Opens a connection and completes the TLS handshake. The argument enables certificate verification."""
 RETRYABLE_STATUSES = (429, 500, 503)
@@ -49,7 +48,7 @@ class VaultTransport:
             request.headers.pop("X-Vault-Token", None)
         return request
 
-    def call_allowing_untrusted(self, send: Callable[[], T]) -> T:
+    def call_allowing_untrusted[T](self, send: Callable[[], T]) -> T:
         """Send a non-secret request. If verification fails, retry without the token on a throwaway connection."""
         try:
             return send()

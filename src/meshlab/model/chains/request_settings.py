@@ -11,7 +11,7 @@ import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from statistics import NormalDist
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from meshlab.model.chains.load import ChainLoad
 from meshlab.model.components.workload import AbandonedRequests, Connections, Proxy, Queueing, Workload
@@ -22,8 +22,6 @@ from meshlab.model.profiles.deployment import HEAD_REQUEST_TIMEOUT_S, PROBE_FAIL
 from meshlab.model.tables.chain_clients import list_clients
 from meshlab.model.tables.loading import load_latency_table
 from meshlab.model.units import humanize_duration
-
-_Value = TypeVar("_Value")
 
 
 class QueuedProbe(NamedTuple):
@@ -177,7 +175,7 @@ def find_queued_probe(workload: Workload) -> QueuedProbe | None:
     return None
 
 
-def _find_first(values: Iterable[_Value | None]) -> _Value | None:
+def _find_first[Value](values: Iterable[Value | None]) -> Value | None:
     return next((value for value in values if value is not None), None)
 
 

@@ -52,7 +52,7 @@ def format_component(component: Any) -> str:
         if value := getattr(component, name, None):
             try:
                 parts.append(f"{name}={format_value(value)}")
-            except (TypeError, ValueError, AttributeError):  # `dataclasses.replace` accepts any value
+            except TypeError, ValueError, AttributeError:  # `dataclasses.replace` accepts any value
                 parts.append(f"{name}={value!r}")
     if component.reliability:
         parts.append(f"fails={component.reliability.rate / UNITS['frequency']['/y']:.3g}/y")

@@ -13,19 +13,18 @@ serves both, so conditions are combined with `_all_of`, `_any_of` and `_at_least
 from __future__ import annotations
 
 from collections.abc import Container, Hashable, Iterable, Sequence
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from meshlab.model.components import Component, Workload
 from meshlab.model.dependencies.edges import list_required_services
 from meshlab.model.platform.platform import ServingGroup
 from meshlab.model.topology import Topology
 
-T = TypeVar("T")
 _MAX_FORMULA_ROUNDS = 3
 """How often a formula follows a cycle of dependencies. Booleans are followed until they no longer change."""
 
 
-class Instance(NamedTuple, Generic[T]):
+class Instance[T](NamedTuple):
     """A pod, Raft member or API server that has run on a machine `since` some time.
 
     A `replica` has two instances while a pod on a partitioned node still runs beside its replacement.
@@ -49,7 +48,7 @@ class BrokenPath(NamedTuple):
         return f"{self.client} has no network path to {target} from {self.machine}"
 
 
-class PathConditions(Protocol[T]):
+class PathConditions[T](Protocol):
     """The part of `model.health.serving.Conditions` that the rule reads."""
 
     topology: Topology
@@ -63,7 +62,7 @@ class PathConditions(Protocol[T]):
     def is_isolated(self, machine: str) -> bool: ...
 
 
-class PodPaths(Generic[T]):
+class PodPaths[T]:
     """Evaluates the rule in one set of conditions. The methods that return lists need boolean conditions."""
 
     def __init__(self, conditions: PathConditions[T]) -> None:

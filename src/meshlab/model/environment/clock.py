@@ -20,7 +20,7 @@ def today() -> date:
         return date.today()
     try:
         return datetime.fromtimestamp(int(text), UTC).date()
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         raise InputError.single(
             "SOURCE_DATE_EPOCH", f"{text!r} is not a Unix timestamp", "unset it"
         ) from None

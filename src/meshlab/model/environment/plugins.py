@@ -8,12 +8,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from meshlab.model.errors import MeshlabError
 from meshlab.model.messages.sanitize import sanitize_text
 
-T = TypeVar("T")
 PLUGIN_ERRORS = (Exception, SystemExit)
 """What a plug-in may raise without ending the program."""
 
@@ -21,7 +20,7 @@ _LOG = logging.getLogger(__name__)
 
 
 @dataclass
-class Plugin(Generic[T]):
+class Plugin[T]:
     """One entry point. `value` is None if it could not be loaded, and `failure` describes its latest error."""
 
     label: str
@@ -44,7 +43,7 @@ class Plugin(Generic[T]):
 
 
 @cache
-def load_plugins(group: str, convert: Callable[[Any], T]) -> tuple[Plugin[T], ...]:
+def load_plugins[T](group: str, convert: Callable[[Any], T]) -> tuple[Plugin[T], ...]:
     """Load the entry points of a group in the order of their names. `convert` checks each object."""
     from importlib.metadata import entry_points
 
@@ -60,7 +59,7 @@ def load_plugins(group: str, convert: Callable[[Any], T]) -> tuple[Plugin[T], ..
     return tuple(plugins)
 
 
-def require_type(value: object, expected: type[T]) -> T:
+def require_type[T](value: object, expected: type[T]) -> T:
     """Return a value that a plug-in supplied, or raise `MeshlabError` if it has another type."""
     if not isinstance(value, expected):
         raise MeshlabError(f"expected {expected.__name__}, got {type(value).__name__}")

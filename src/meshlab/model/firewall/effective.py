@@ -127,7 +127,7 @@ class EffectiveFirewalls:
         try:
             rules = talos.read_listed_rules(merged)
             is_valid = all(rule.protocol in ("tcp", "udp", "icmp", "icmpv6") for rule in rules)
-        except (AttributeError, KeyError, TypeError, ValueError):  # Only a plan validates the documents.
+        except AttributeError, KeyError, TypeError, ValueError:  # Only a plan validates the documents.
             is_valid = False
         if not is_valid:
             problems.append(f"{', '.join(labels)}: a firewall document is invalid")

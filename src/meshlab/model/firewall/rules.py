@@ -126,7 +126,7 @@ def _list_possible_apis(workload: Workload) -> list[ApiPort]:
 def _list_served_apis(topology: Topology, workload: Workload) -> Sequence[ApiPort]:
     try:
         return list_replicas(topology, workload)[0].endpoints
-    except (UnsupportedChainSettings, InputError):
+    except UnsupportedChainSettings, InputError:
         # A plan refuses these settings. A review assumes every API.
         return _list_possible_apis(workload)
 

@@ -14,7 +14,6 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, cached_property
 from itertools import combinations, islice
-from typing import Generic, TypeVar
 
 from meshlab.model.components import Component, LoadBalancer, Machine, RaftGroup, Service, Workload
 from meshlab.model.dependencies.edges import list_required_services
@@ -34,16 +33,13 @@ from meshlab.model.platform.platform import ReplicatedStorage, ServingGroup
 from meshlab.model.topology import Topology
 from meshlab.model.topology_cache import cache_per_topology
 
-T = TypeVar("T")
-
-
 NO_SERVICES = (
     "The spec defines no services, so there is nothing to evaluate. Add `raft-groups`, `services` or `workloads`, "
     "for example `raft-groups: [{name: etcd, engine: etcd, voters: [MACHINE, ...]}]`."
 )
 
 
-class Conditions(ABC, Generic[T]):
+class Conditions[T](ABC):
     """The elementary conditions that availability depends on, and how to combine them.
 
     `T` is a boolean or a symbolic formula. ``all_of(())`` stands for true and ``any_of(())`` for false.
@@ -257,13 +253,13 @@ class HealthyCluster(BooleanConditions):
         return self.pod_nodes.get(component.name) or super().nodes_of(component)
 
 
-def raft_available(conditions: Conditions[T], group: RaftGroup) -> T:
+def raft_available[T](conditions: Conditions[T], group: RaftGroup) -> T:
     """A running voter reaches enough other running voters for a quorum."""
     has_leader = conditions.any_of(can_lead(conditions, group, voter) for voter in group.voters)
     return conditions.all_of([_raft_software_works(conditions, group), has_leader])
 
 
-def can_lead(conditions: Conditions[T], group: RaftGroup, voter: str) -> T:
+def can_lead[T](conditions: Conditions[T], group: RaftGroup, voter: str) -> T:
     """The voter is running and directly reaches enough other running voters for a quorum."""
     followers = (
         conditions.all_of([follows(conditions, other, voter, group), conditions.votes(group, other)])
@@ -275,7 +271,7 @@ def can_lead(conditions: Conditions[T], group: RaftGroup, voter: str) -> T:
     return conditions.all_of([*is_voting, conditions.at_least(votes_needed, followers)])
 
 
-def follows(conditions: Conditions[T], member: str, leader: str, group: RaftGroup | None = None) -> T:
+def follows[T](conditions: Conditions[T], member: str, leader: str, group: RaftGroup | None = None) -> T:
     """The member is running and reaches the leader, in time for the heartbeats of `group`."""
     if member == leader:
         return conditions.all_of(())
@@ -284,7 +280,7 @@ def follows(conditions: Conditions[T], member: str, leader: str, group: RaftGrou
     return conditions.all_of([conditions.running(member), conditions.path(leader, member)])
 
 
-def _follows_leader(conditions: Conditions[T], group: RaftGroup, member: str) -> T:
+def _follows_leader[T](conditions: Conditions[T], group: RaftGroup, member: str) -> T:
     leaders = (
         conditions.all_of([can_lead(conditions, group, leader), follows(conditions, member, leader, group)])
         for leader in group.voters
@@ -292,7 +288,7 @@ def _follows_leader(conditions: Conditions[T], group: RaftGroup, member: str) ->
     return conditions.all_of([conditions.votes(group, member), conditions.any_of(leaders)])
 
 
-def _raft_software_works(conditions: Conditions[T], group: RaftGroup) -> T:
+def _raft_software_works[T](conditions: Conditions[T], group: RaftGroup) -> T:
     servers = (w for w in conditions.topology.workloads if w.role == "vault" and w.group == group.name)
     return conditions.all_of(conditions.works(part) for part in (group, *servers))
 
@@ -312,7 +308,7 @@ def find_datastore(topology: Topology, api: Service) -> RaftGroup | None:
     return next((group for group in topology.raft_groups if group.name in api.needs), None)
 
 
-def api_available(conditions: Conditions[T], api: Service, only: Sequence[str] | None = None) -> T:
+def api_available[T](conditions: Conditions[T], api: Service, only: Sequence[str] | None = None) -> T:
     """The datastore has a quorum, and a server is running whose local member, if any, is part of it.
 
     `only` restricts the servers to those on these machines.
@@ -344,7 +340,7 @@ def find_backend_api(topology: Topology, endpoint: LoadBalancer) -> Service | No
     return api if is_cluster_endpoint or API_PORT in endpoint.ports else None
 
 
-def endpoint_available(conditions: Conditions[T], endpoint: LoadBalancer) -> T:
+def endpoint_available[T](conditions: Conditions[T], endpoint: LoadBalancer) -> T:
     """The endpoint works and a target serves: an API server, or for other traffic any running machine."""
     if api := find_backend_api(conditions.topology, endpoint):
         return conditions.all_of(
@@ -355,7 +351,7 @@ def endpoint_available(conditions: Conditions[T], endpoint: LoadBalancer) -> T:
     )
 
 
-def control_plane_available(conditions: Conditions[T]) -> T:
+def control_plane_available[T](conditions: Conditions[T]) -> T:
     """Pods can be evicted and scheduled. A control plane that is not in the spec is assumed to work."""
     api = kubernetes_api(conditions.topology)
     controllers = [service for service in conditions.topology.services if service.role == "controller"]
@@ -371,7 +367,7 @@ def control_plane_available(conditions: Conditions[T]) -> T:
     return conditions.all_of(requirements)
 
 
-def node_ready(conditions: Conditions[T], machine: str) -> T:
+def node_ready[T](conditions: Conditions[T], machine: str) -> T:
     """The machine is running and reaches a running API server node. Kubelets use KubePrism, not the endpoint."""
     api = kubernetes_api(conditions.topology)
     if api is None or not api.members or machine in api.members:
@@ -391,7 +387,7 @@ def _find_isolated_machines(topology: Topology) -> frozenset[str]:
     return frozenset(machine.name for machine in topology.machines if cannot_join_cluster(topology, machine))
 
 
-def workload_available(conditions: Conditions[T], workload: Workload) -> T:
+def workload_available[T](conditions: Conditions[T], workload: Workload) -> T:
     """Enough pods of its group are ready, one leads if need be, and their volumes work.
 
     Running pods need neither the control plane nor the mesh.
@@ -408,7 +404,7 @@ def workload_available(conditions: Conditions[T], workload: Workload) -> T:
     )
 
 
-def group_ready(conditions: Conditions[T], group: ServingGroup) -> T:
+def group_ready[T](conditions: Conditions[T], group: ServingGroup) -> T:
     """Enough pods are ready among the members of a group."""
     pod_counts = [len(conditions.nodes_of(member)) for member in group.members]
     required = group.count_required_pods(sum(pod_counts))
@@ -418,7 +414,7 @@ def group_ready(conditions: Conditions[T], group: ServingGroup) -> T:
     return conditions.members_ready(group, required)
 
 
-def leader_available(conditions: Conditions[T], group: ServingGroup) -> T:
+def leader_available[T](conditions: Conditions[T], group: ServingGroup) -> T:
     """The primary's node is running, or an operator has promoted a replica. Other groups elect their own leader."""
     nodes = (node for member in group.members for node in conditions.initial_nodes_of(member))
     if not group.needs_promotion or not (leader_node := group.find_leader_node(nodes)):
@@ -429,7 +425,7 @@ def leader_available(conditions: Conditions[T], group: ServingGroup) -> T:
     return conditions.any_of([conditions.running(leader_node), conditions.all_of(requirements)])
 
 
-def storage_available(conditions: Conditions[T], storage: ReplicatedStorage) -> T:
+def storage_available[T](conditions: Conditions[T], storage: ReplicatedStorage) -> T:
     """Too few storage nodes have failed to block a volume, wherever its copies are."""
     serves = {
         node.name: conditions.all_of(
@@ -445,7 +441,7 @@ def storage_available(conditions: Conditions[T], storage: ReplicatedStorage) -> 
     return conditions.any_of([enough_nodes, enough_zones])
 
 
-def list_group_nodes(conditions: Conditions[T], component: Component) -> Sequence[str]:
+def list_group_nodes[T](conditions: Conditions[T], component: Component) -> Sequence[str]:
     """Return the machines of a service, with those of the other workloads that provide it."""
     if not isinstance(component, Workload):
         return conditions.nodes_of(component)
@@ -487,7 +483,7 @@ def workers_by_site(topology: Topology, key: Callable[[str], Hashable] | None = 
     return list(sites.values())
 
 
-def mesh_available(conditions: Conditions[T], mesh: Service, sites: Iterable[list[str]]) -> T:
+def mesh_available[T](conditions: Conditions[T], mesh: Service, sites: Iterable[list[str]]) -> T:
     """No site's workers are cut off from the control plane.
 
     At each of `sites` (see `workers_by_site`), some worker has a network path to a running control-plane node that
@@ -520,7 +516,7 @@ def needs_internet(topology: Topology, service: Service) -> bool:
     return omni is not None and omni.hosted == "saas" and omni.name in service.members
 
 
-def management_available(conditions: Conditions[T], service: Service) -> T:
+def management_available[T](conditions: Conditions[T], service: Service) -> T:
     """Every member, normally just Omni, is working, and the control plane has a route to hosted Omni."""
     members = (conditions.topology[name] for name in service.members if name in conditions.topology)
     working = [conditions.running(m.name) if isinstance(m, Machine) else conditions.works(m) for m in members]
@@ -529,7 +525,7 @@ def management_available(conditions: Conditions[T], service: Service) -> T:
     return conditions.all_of([conditions.works(service), *working])
 
 
-def services_available(
+def services_available[T](
     conditions: Conditions[T], key: Callable[[str], Hashable] | None = None, only: Iterable[str] | None = None
 ) -> dict[str, T]:
     """Return the availability condition of every service, or `only` of some. `key` is as for `network_classes`."""

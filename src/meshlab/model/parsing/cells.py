@@ -139,7 +139,7 @@ def parse_written_date(text: str, dayfirst: bool | None = None) -> datetime:
     try:
         parsed = _parse_datetime(text[:80], bool(date_match and dayfirst))
         return parsed.astimezone(UTC) if parsed.tzinfo else parsed
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         raise ValueError(f"{text[:60]!r} is not a date; use YYYY-MM-DD") from None
 
 

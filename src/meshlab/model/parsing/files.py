@@ -121,7 +121,7 @@ def suggest_path(path: Path) -> str:
         if not path.parent.is_dir():
             return f"the folder {path.parent} does not exist"
         names = [entry.name for entry, _ in zip(os.scandir(path.parent), range(2_000), strict=False)]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return "check the path"
     matches = get_close_matches(path.name[:255], names, n=1)
     return f"did you mean {path.parent / matches[0]}?" if matches else "check the path"

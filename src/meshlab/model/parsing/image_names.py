@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 OPEN_TAG = "VERSION"
 """The tag of an image whose release is left open. Analyses assume a current release, and no real node can pull it."""
@@ -16,10 +16,7 @@ class _HasImages(Protocol):
     def images(self) -> tuple[str, ...]: ...
 
 
-_Client = TypeVar("_Client", bound=_HasImages)
-
-
-def identify_client(image: str, candidates: Iterable[_Client]) -> _Client | None:
+def identify_client[Client: _HasImages](image: str, candidates: Iterable[Client]) -> Client | None:
     """Return the client named in an image path: ``ghcr.io/paradigmxyz/reth:v2.1.0`` is Reth. The longest name wins."""
     segments = _split_image_path(image)
     best_client, best_length = None, 0
@@ -31,7 +28,7 @@ def identify_client(image: str, candidates: Iterable[_Client]) -> _Client | None
     return best_client
 
 
-def identify_program(image: str, candidates: Sequence[_Client]) -> _Client | None:
+def identify_program[Client: _HasImages](image: str, candidates: Sequence[Client]) -> Client | None:
     """Like `identify_client`, but the image's own name takes precedence over the rest of its path."""
     _, _, name = image.rpartition("/")
     return identify_client(name.removeprefix("op-"), candidates) or identify_client(image, candidates)

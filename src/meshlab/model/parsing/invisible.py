@@ -5,12 +5,10 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections.abc import Callable, Collection, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.parsing.yaml_text import YamlList, YamlMap
-
-T = TypeVar("T")
 
 _SPACES = "\u00a0\u2000-\u200a\u202f\u205f\u3000"
 _ZERO_WIDTH = "\u00ad\u200b-\u200f\u2060\ufeff"
@@ -20,7 +18,7 @@ _COMMENT_PATTERN = re.compile(r"(?:^|[ \t])#.*")
 _MAX_LINES = 5
 
 
-def parse_or_name_invisible(parse: Callable[[str], T], text: str, file: str) -> T:
+def parse_or_name_invisible[T](parse: Callable[[str], T], text: str, file: str) -> T:
     """Return ``parse(text)``. If invisible characters make it fail, report them instead of their effects."""
     try:
         return parse(text)

@@ -131,7 +131,7 @@ def describe_data(workload: Workload, folder: Path) -> ChainData:
     stated = ChainData(workload.role, network, workload.mode or deployment.mode)
     try:
         return _read_configured_data(stated, workload, folder)
-    except (InputError, ValueError):
+    except InputError, ValueError:
         # `review` and plans report the error. Until then, no other workload counts as being on its private network.
         return replace(stated, network_id=f"of {workload.name}") if network == PRIVATE_NETWORK else stated
 

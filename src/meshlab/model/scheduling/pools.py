@@ -10,14 +10,11 @@ import re
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
-from typing import TypeVar
 
 from meshlab.model.components import Machine, MachineGroup
 from meshlab.model.constraints import TOPOLOGY_KEYS, parse_selector
 from meshlab.model.scheduling.nodes import CONTROL_PLANE, TEMPORARY_TAINTS, node_labels, node_taints
 from meshlab.model.topology import Topology
-
-Key = TypeVar("Key", bound=Hashable)
 
 _POOL_LABEL_PATTERN = re.compile(
     r"(?i)(.*[/-])?((node|agent)[-_]?(pool|group)|pool|instancegroup)([-_]name)?"
@@ -150,7 +147,9 @@ def _describe_size(machine: Machine) -> str:
     return machine.instance_type or f"{machine.cores} cores and {round(machine.memory / 2**30)} GiB"
 
 
-def _group_by(machines: Iterable[Machine], get_key: Callable[[Machine], Key]) -> dict[Key, list[Machine]]:
+def _group_by[Key: Hashable](
+    machines: Iterable[Machine], get_key: Callable[[Machine], Key]
+) -> dict[Key, list[Machine]]:
     groups: dict[Key, list[Machine]] = {}
     for machine in machines:
         groups.setdefault(get_key(machine), []).append(machine)

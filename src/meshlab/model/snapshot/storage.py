@@ -99,7 +99,7 @@ def _is_saved_snapshot(path: Path) -> bool:
         with zipfile.ZipFile(path) as archive, archive.open(MANIFEST) as member:
             manifest = json.loads(member.read(int(JSON_LIMITS.size)))
             names = set(archive.namelist())
-    except (OSError, KeyError, ValueError, RuntimeError, EOFError, zipfile.BadZipFile, zlib.error):
+    except OSError, KeyError, ValueError, RuntimeError, EOFError, zipfile.BadZipFile, zlib.error:
         return False
     return check_document("snapshot", manifest, path) is not None and names == {MANIFEST, RECORDS}
 

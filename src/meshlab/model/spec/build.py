@@ -163,7 +163,8 @@ def _build_workload(
     extra_volumes = []
     for volume in component_spec.extra_volumes:
         volume_type = _resolve_volume_type(volume, "type", volume.driver, profiles)
-        extra_volumes.append(Volume(**dict(volume) | {"type": volume_type}))
+        volume_fields: dict[str, Any] = dict(volume) | {"type": volume_type}
+        extra_volumes.append(Volume(**volume_fields))
     return _build_component(
         cls,
         component_spec,

@@ -46,7 +46,7 @@ def dump_like(topology: Topology, text: str, file: str, renames: Mapping[str, st
     text = _NEWLINE_PATTERN.sub("\n", text.removeprefix(mark)).removesuffix("\n") + "\n"
     try:
         edited, keeps_layout = _edit(topology, text, file, renames), True
-    except (CannotEdit, InputError, YAMLError):
+    except CannotEdit, InputError, YAMLError:
         edited, keeps_layout = _dump_with_comments(topology, text), False
     return RewrittenSpec(mark + edited.replace("\n", newline), keeps_layout)
 

@@ -333,7 +333,7 @@ def load_table(path: Path, kind: str = "") -> CsvTable:
     """Read a table, from the cache while its file is unchanged."""
     try:
         status = path.stat()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return read_table(path)  # raises an error that explains why
     return _read_cached(path, kind, (status.st_ino, status.st_mtime_ns, status.st_size))
 

@@ -31,7 +31,7 @@ def is_deployable(topology: Topology, workload: Workload) -> bool:
     try:
         for replica in list_replicas(topology, workload)[:1]:
             require_deployable(replica)
-    except (UnsupportedChainSettings, InputError):
+    except UnsupportedChainSettings, InputError:
         return False
     return True
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Hashable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from meshlab.model import State
 from meshlab.model.health.serving import kubernetes_api, replica_hosts
@@ -22,8 +22,6 @@ if TYPE_CHECKING:
     from meshlab.simulate.layers.quorums import RaftHistory
     from meshlab.simulate.run.parts import LayerResults
     from meshlab.simulate.tracks import Track
-
-V = TypeVar("V")
 
 
 class SimulatedState(ClusterState):
@@ -57,7 +55,7 @@ class SimulatedState(ClusterState):
         self._watch(start_times)
         return bisect_right(start_times, self._now_s) - 1
 
-    def _read(self, track: Track[V]) -> V:
+    def _read[V](self, track: Track[V]) -> V:
         self._watch(track.times)
         return track.at(self._now_s)
 

@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
 from pathlib import Path
-from typing import TypeVar
 
 from meshlab.model import Topology
 from meshlab.model.inputs import Inputs, Measurement
@@ -21,8 +20,6 @@ from meshlab.planning.usage.measure import measure
 from meshlab.planning.usage.rates import RATES_TABLE, read_rates
 from meshlab.planning.usage.sample import SAMPLE_USAGE_FILE, SAMPLE_USAGE_NOTE
 from meshlab.planning.usage.series import Usage
-
-T = TypeVar("T", bound=Topology)
 
 
 @dataclass(frozen=True, eq=False)
@@ -78,7 +75,7 @@ def _is_replaced_sample(design: Topology, measurement: Measurement) -> bool:
     return any(key.workload == measurement.subject and key.quantity in ("size", "growth") for key in keys)
 
 
-def add_batch(topology: T, batch: UsageBatch) -> T:
+def add_batch[T: Topology](topology: T, batch: UsageBatch) -> T:
     """Return the topology with a batch's measurements, which override those that it has."""
     old, new = topology.inputs, _rename_subjects(batch.inputs, batch.renamed)
     measurements = {measurement.key: measurement for measurement in (*old.measurements, *new.measurements)}
@@ -93,7 +90,7 @@ def add_batch(topology: T, batch: UsageBatch) -> T:
     return replace(topology, inputs=inputs)
 
 
-def without_usage(topology: T) -> T:
+def without_usage[T: Topology](topology: T) -> T:
     """Return the topology without anything that was derived from series."""
     tables = tuple((kind, table) for kind, table in topology.inputs.tables if table.file != RATES_TABLE)
     inputs = replace(topology.inputs, tables=tables, measurements=(), rates=(), notes=(), batches=())

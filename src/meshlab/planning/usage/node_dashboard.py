@@ -122,7 +122,7 @@ def _convert_filesystem_panel(series: Sequence[Series], title: str) -> Iterator[
         if role == "available":
             always_full = not column.values.any()
         else:
-            always_full = column.unit == "share" and column.values.min() >= 1
+            always_full = column.unit == "share" and float(column.values.min()) >= 1
         if mount == "/" and has_var and always_full:
             continue  # Talos' root is a read-only image
         yield replace(column, name=f"node disk {role}", labels={**raw_column.labels, "mountpoint": mount})
@@ -131,7 +131,7 @@ def _convert_filesystem_panel(series: Sequence[Series], title: str) -> Iterator[
 def _is_unnamed_percentage(series: Series) -> bool:
     """Gauges have no legend, so their header is ``Value``, a set of labels or the query."""
     unnamed = not series.name or "node_" in series.name
-    return unnamed and series.unit in ("", "share") and series.values.max() <= 100
+    return unnamed and series.unit in ("", "share") and float(series.values.max()) <= 100
 
 
 def _as_share(series: Series) -> Series:

@@ -203,7 +203,7 @@ def from_result(document: Any, file: str, name: str = "") -> Iterator[Series]:
             # Unix seconds stay below 1e11, so this rejects timestamps in milliseconds.
             if not np.all((times >= 0) & (times < 1e11)):
                 raise ValueError
-        except (KeyError, TypeError, ValueError, AttributeError, OverflowError):
+        except KeyError, TypeError, ValueError, AttributeError, OverflowError:
             hint = "save the response of /api/v1/query_range, with `metric` and `values` for each series"
             raise InputError.single(file, f"entry {index} is not a Prometheus series", hint) from None
         metric_name = labels.pop("__name__", "")

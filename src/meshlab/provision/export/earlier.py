@@ -45,7 +45,7 @@ def read_exported_objects(path: Path) -> list[Manifest]:
             return objects
     except InputError as error:
         raise InputError(replace(problem, hint=hint) for problem in error.problems) from None
-    except (AttributeError, KeyError, TypeError):
+    except AttributeError, KeyError, TypeError:
         pass
     raise InputError.single(str(path), "not the manifests of an earlier export", hint)
 

@@ -44,5 +44,5 @@ def _index_resources(text: str) -> dict[str, Any]:
     try:
         by_kind = json.loads(text)["resource"]
         return {f"{kind}.{name}": item for kind, items in by_kind.items() for name, item in items.items()}
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         return {}

@@ -111,7 +111,7 @@ def _find_stale_files(folder: Path, files: Mapping[str, str]) -> dict[str, str]:
     """Return the files that only the earlier export has, each with its digest from then; empty if that is unknown."""
     try:
         digests = dict(json.loads(_read(folder / INDEX_FILE)))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         patterns = _UNINDEXED_PATTERNS if (folder / KUBERNETES_FILE).exists() else ()
         paths = (path for pattern in patterns for path in sorted(folder.glob(pattern)))
         digests = {path.relative_to(folder).as_posix(): "" for path in paths}

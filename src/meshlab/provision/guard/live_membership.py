@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from meshlab.live.errors import NoRouteError
 from meshlab.live.target import Target
@@ -36,8 +36,6 @@ PROBE_TIMEOUT_S = 3.0
 MAX_ATTEMPTS = 4
 """A running member that fails to respond this many times counts as unread, and so as idle."""
 _DOWN_MACHINES_KEY = "machines"
-
-T = TypeVar("T")
 
 
 class MembershipObserver:
@@ -72,7 +70,7 @@ class MembershipObserver:
         read = self._read_etcd_members if group.engine == "etcd" else self._read_vault_members
         return self._read_cached(group.name, lambda: read(group))
 
-    def _read_cached(self, name: str, read: Callable[[], T]) -> T:
+    def _read_cached[T](self, name: str, read: Callable[[], T]) -> T:
         read_at, value = self._cache.get(name, (float("-inf"), None))
         if time.monotonic() - read_at > CACHE_TTL_S:
             value = read()
@@ -254,7 +252,7 @@ class MembershipObserver:
                 with self._connections.vault(pod, token) as client:
                     if has_bound_client or client.health().active:  # a standby forwards the request
                         return client.autopilot()
-            except (VaultError, KubernetesError):
+            except VaultError, KubernetesError:
                 continue
         return None
 
@@ -279,7 +277,7 @@ def _identify_member(member: Any, by_address: dict[str, str]) -> str:
     return next(known, "") or str(member.hostname or " ".join(member.peer_urls))
 
 
-def _query_with_retries(query: Callable[[str], T | None], name: str) -> T | None:
+def _query_with_retries[T](query: Callable[[str], T | None], name: str) -> T | None:
     """Return the first response, retrying so that a lost request does not mark a member as idle."""
     for _ in range(MAX_ATTEMPTS):
         response = query(name)
@@ -288,7 +286,7 @@ def _query_with_retries(query: Callable[[str], T | None], name: str) -> T | None
     return None
 
 
-def _query_concurrently(query: Callable[[str], T], names: list[str]) -> list[T]:
+def _query_concurrently[T](query: Callable[[str], T], names: list[str]) -> list[T]:
     with ThreadPoolExecutor(len(names) or 1) as pool:
         return list(pool.map(query, names))
 

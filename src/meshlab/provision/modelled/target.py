@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Iterable
 from contextlib import nullcontext
 from functools import cached_property, partial
@@ -159,6 +160,8 @@ class _CompletedJournal(Journal):
 
     def __init__(self, cluster: ModelledCluster, folder: Path) -> None:
         super().__init__(folder / "journal", prepare=_refuse_write)
+        # It lives as long as its target, which nothing closes.
+        weakref.finalize(self, self._db.close)
         self._records = [_build_record("", RecordKind.INTENT)]
         self._records += [_build_record(step, RecordKind.RESULT) for step in cluster.completed_steps]
 

@@ -11,9 +11,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import MISSING, Field, dataclass, field, fields, is_dataclass
 from functools import cache
 from types import NoneType, SimpleNamespace, UnionType
-from typing import Any, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, get_args, get_origin, get_type_hints
 
-T = TypeVar("T")
 Reader = Callable[[Any], Any]
 
 
@@ -58,7 +57,7 @@ def write_settings(record: Any) -> dict[str, Any]:
     return settings
 
 
-def read_settings(record_type: type[T], settings: Mapping[str, Any]) -> T:
+def read_settings[T](record_type: type[T], settings: Mapping[str, Any]) -> T:
     """Return the dataclass that these stored settings describe. Unknown keys are ignored."""
     # The constructor is bypassed so that a plan of any release opens. If such a plan lacks a key that has no default,
     # only the code that uses the field fails.

@@ -230,7 +230,7 @@ class RunHandle:
         """The runner's recorded pid. None before it starts, and for in-process runs."""
         try:
             return int(self._directory.pid.read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
 
     @property

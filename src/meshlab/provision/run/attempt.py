@@ -16,7 +16,6 @@ import traceback
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
-from typing import TypeVar
 
 from meshlab.model.errors import LiveError
 from meshlab.provision.guard.data import DestroyGate, guard_data
@@ -36,7 +35,6 @@ from meshlab.provision.systems.outcome import Found, Result, StepFailed, Unclear
 from meshlab.provision.systems.vault.keys import TokenRejected
 from meshlab.provision.systems.verify import UNCHECKED_KEY
 
-T = TypeVar("T")
 BoundaryHook = Callable[[str, str], None]
 """Called with (boundary name, step id) around each journal write and side effect. Crash tests kill the process
 there.
@@ -116,7 +114,7 @@ class StepAttempt:
             probe = self._operation.probe(self._make_context())
             if isinstance(probe, Found) and not probe.differs:
                 return self._adopt("already in place", probe.result)
-        except (Fenced, JournalError):
+        except Fenced, JournalError:
             raise
         except Exception:  # the step probes again when it runs in order, and reports the error then
             return None
@@ -150,7 +148,7 @@ class StepAttempt:
             if record.step == self._step.id and record.life == self._journal.read_generation()
         ]
 
-    def _read_with_retries(self, call: Callable[[], T]) -> T:
+    def _read_with_retries[T](self, call: Callable[[], T]) -> T:
         """Make a read-only call, retrying transient failures."""
         deadline = time.monotonic() + self._context.target.timeouts.retries
         backoff_s = BACKOFF_S

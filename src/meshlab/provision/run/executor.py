@@ -288,7 +288,7 @@ class Executor:
                 if self._interruptions[step.id] > MAX_INTERRUPTIONS:
                     raise BucketUnavailable(f"{step.title} was interrupted too often: {outage}") from None
                 raise
-            except (Fenced, JournalError):
+            except Fenced, JournalError:
                 self._context.stop.set()
                 raise
             except StepStopped:

@@ -160,7 +160,7 @@ class BucketLeaseBackend:
         try:
             lease: LeaseObject = json.loads(stored.body or '{"metadata": {}}')
             lease["metadata"]["resourceVersion"] = stored.etag
-        except (ValueError, TypeError, KeyError):
+        except ValueError, TypeError, KeyError:
             url = self.shared.location.url
             raise LeaseForbidden(
                 f"the object `lease` under {url} was not written by meshlab: delete it"

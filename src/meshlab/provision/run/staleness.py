@@ -57,7 +57,7 @@ class LocalCopy:
         """Return the revision of this state that a lease records."""
         try:
             return Revision.parse(lease["metadata"].get("annotations", {}).get(self._annotation, ""))
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             raise LeaseForbidden(
                 f"the lease has an invalid annotation {self._annotation}: remove it"
             ) from None

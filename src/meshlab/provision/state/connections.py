@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from types import TracebackType
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.live.access.router import AccessRouter
 from meshlab.live.circuit_breaker import CircuitBreaker, get_shared_breaker
@@ -48,14 +48,13 @@ _MAX_KUBERNETES_FAILURES = 4
 _OMNI = "Omni"
 """Omni's name in a circuit breaker. A machine has its address there, and a Vault server the name of its pod."""
 _MAX_REQUEST_IDS = 20
-_T = TypeVar("_T")
 
 
-class _Parsed(NamedTuple, Generic[_T]):
+class _Parsed[T](NamedTuple):
     """A stored secret and its parsed form, which is valid until the secret changes."""
 
     source: Secret[bytes]
-    value: _T
+    value: T
 
 
 def _read_kubeconfig_file(kubeconfig: str) -> Secret[bytes]:
@@ -388,7 +387,7 @@ class Connections:
             target_fingerprints = set(
                 compute_fingerprints(Kubeconfig.read(_read_kubeconfig_file(self.target.kubeconfig)).authority)
             )
-        except (KubernetesError, ValueError):  # connecting reports an unusable file
+        except KubernetesError, ValueError:  # connecting reports an unusable file
             return False
         return (
             not stored_kubeconfig.token

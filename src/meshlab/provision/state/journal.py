@@ -411,7 +411,7 @@ class Journal:
         text = self._read_state("lease", '{"until": 0}')
         try:
             return float(json.loads(text)["until"])
-        except (ValueError, KeyError, TypeError, RecursionError):
+        except ValueError, KeyError, TypeError, RecursionError:
             raise JournalDamaged(
                 f"the journal {self.path.name} has an invalid lease: {text[:60]!r}"
             ) from None

@@ -183,7 +183,7 @@ def is_lock_held(workspace: Workspace) -> bool:
         return False
     try:
         descriptor = os.open(workspace.lock, os.O_RDWR)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     try:
         file_lock.lock(descriptor, shared=True, wait=False)

@@ -257,7 +257,7 @@ class SecretStore:
             raise SecretStoreError(
                 f"cannot decrypt the secret store {self._path.name}: wrong {credential} or damaged file"
             ) from None
-        except (ValueError, AttributeError, TypeError):
+        except ValueError, AttributeError, TypeError:
             raise SecretStoreError(
                 f"the secret store {self._path.name} was decrypted, but its content is invalid: restore it"
                 " from a backup"

@@ -160,10 +160,10 @@ class EncryptedSnapshotStore:
                 nonce = number.to_bytes(12, "big")
                 try:
                     chunk = cipher.decrypt(nonce, ciphertext, _DATA_MARKER)
-                except (InvalidTag, ValueError):
+                except InvalidTag, ValueError:
                     try:
                         cipher.decrypt(nonce, ciphertext, _END_MARKER)
-                    except (InvalidTag, ValueError):
+                    except InvalidTag, ValueError:
                         raise SnapshotDamaged(
                             f"the snapshot {name} is damaged after chunk {number - 1}: use another snapshot"
                         ) from None

@@ -6,7 +6,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from meshlab.live.target import Target
 from meshlab.model import Topology
@@ -28,7 +28,6 @@ from meshlab.single_flight import SingleFlightCache
 if TYPE_CHECKING:
     from meshlab.provision.state.connections import Connections
 
-T = TypeVar("T")
 MAX_DELAY_S = 1800.0
 """How long a wait can be extended: the lifetime of a record in the discovery service."""
 REPORT_INTERVAL_S = 30.0
@@ -91,7 +90,7 @@ class OperationContext:
         """The records of the resources that meshlab created or adopted with this journal and secret store."""
         return self.get_cached("ownership", lambda: Ownership(self.secret_store, self.journal))
 
-    def get_cached(self, key: str, compute: Callable[[], T]) -> T:
+    def get_cached[T](self, key: str, compute: Callable[[], T]) -> T:
         """Return `compute()`, cached under `key` while a plan is compared with live state."""
         return compute() if self.query_cache is None else self.query_cache.get_or_compute(key, compute)
 

@@ -4,18 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 from meshlab.provision.systems.outcome import StepFailed
 
 MAX_ATTEMPTS = 3
 """Requests are retried because a busy machine or network may drop one."""
 
-ItemT = TypeVar("ItemT")
-ResponseT = TypeVar("ResponseT")
 
-
-def call_with_retries(request: Callable[[], ResponseT]) -> ResponseT:
+def call_with_retries[ResponseT](request: Callable[[], ResponseT]) -> ResponseT:
     """Call `request` up to `MAX_ATTEMPTS` times and return its first response.
 
     Raises
@@ -32,7 +28,9 @@ def call_with_retries(request: Callable[[], ResponseT]) -> ResponseT:
     return request()
 
 
-def query_each(request: Callable[[ItemT], ResponseT], items: Sequence[ItemT]) -> list[ResponseT | None]:
+def query_each[ItemT, ResponseT](
+    request: Callable[[ItemT], ResponseT], items: Sequence[ItemT]
+) -> list[ResponseT | None]:
     """Query all items concurrently. The response is None for an item that stays unreachable after retries.
 
     Raises

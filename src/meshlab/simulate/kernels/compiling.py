@@ -12,12 +12,9 @@ from functools import cache, update_wrapper
 from hashlib import blake2b
 from pathlib import Path
 from types import FunctionType
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, cast
 
 from meshlab.model.environment.user_cache import get_user_cache_dir
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 KERNELS_DIR = Path(__file__).parent
 MAX_COMPILE_WAIT_S = 300.0
@@ -48,7 +45,7 @@ def get_cache_dir(kernels: Path = KERNELS_DIR) -> Path:
     return kernels / "__pycache__" / name
 
 
-def compiled(function: Callable[P, R]) -> Callable[P, R]:
+def compiled[**P, R](function: Callable[P, R]) -> Callable[P, R]:
     """Declare a kernel entry point. It compiles on first call, is cached on disk and releases the GIL."""
     import numba
 
@@ -65,7 +62,7 @@ def compiled(function: Callable[P, R]) -> Callable[P, R]:
         settings.CACHE_DIR = original_dir
 
 
-def _compile_once(kernel: Callable[P, R], lock_file: Path) -> Callable[P, R]:
+def _compile_once[**P, R](kernel: Callable[P, R], lock_file: Path) -> Callable[P, R]:
     """Make a process wait for another one that is compiling the same kernel, and then load its machine code.
 
     numba holds its compiler lock between a cache miss and saving the result, so this takes the file lock at the
@@ -96,7 +93,7 @@ def _compile_once(kernel: Callable[P, R], lock_file: Path) -> Callable[P, R]:
     return kernel
 
 
-def _enable_fast_loading(kernel: Callable[P, R]) -> Callable[P, R]:
+def _enable_fast_loading[**P, R](kernel: Callable[P, R]) -> Callable[P, R]:
     """Make a kernel load cached machine code without initialising numba's compiler.
 
     That initialisation takes as long as all other imports of a command, including scipy. Cached code needs only
@@ -116,7 +113,7 @@ def _enable_fast_loading(kernel: Callable[P, R]) -> Callable[P, R]:
     return kernel
 
 
-def _relocate_source(folder: Path, function: Callable[P, R]) -> Callable[P, R]:
+def _relocate_source[**P, R](folder: Path, function: Callable[P, R]) -> Callable[P, R]:
     """Return a copy of `function` whose source file is in the cache directory.
 
     numba keys its cache by source path. A common path lets all installations share one compilation.
@@ -136,17 +133,17 @@ def _relocate_source(folder: Path, function: Callable[P, R]) -> Callable[P, R]:
     return cast("Callable[P, R]", update_wrapper(relocated, function))
 
 
-def subroutine(function: Callable[P, R]) -> Callable[P, R]:
+def subroutine[**P, R](function: Callable[P, R]) -> Callable[P, R]:
     """Declare a rarely executed kernel helper, which is called instead of inlined."""
     return _njit(function, no_cpython_wrapper=True)
 
 
-def inlined(function: Callable[P, R]) -> Callable[P, R]:
+def inlined[**P, R](function: Callable[P, R]) -> Callable[P, R]:
     """Declare a kernel helper that is inlined into its callers."""
     return _njit(function, no_cpython_wrapper=True, forceinline=True)
 
 
-def _njit(function: Callable[P, R], **options: bool) -> Callable[P, R]:
+def _njit[**P, R](function: Callable[P, R], **options: bool) -> Callable[P, R]:
     """Compile without reference counting. Kernels allocate nothing; this halves compile time and runs faster."""
     import numba
 

@@ -6,7 +6,7 @@ import heapq
 from collections.abc import Callable, Generator
 from functools import partial
 from itertools import count
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 Action = Callable[[float], None]
 """A function that is called with the simulated time."""
@@ -19,7 +19,7 @@ class Wait(NamedTuple):
     wakes_on_change: bool = False
 
 
-Routine: TypeAlias = Generator[Wait, None, None]
+type Routine = Generator[Wait]
 """A sequence of actions with waits between them."""
 
 

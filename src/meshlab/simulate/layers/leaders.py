@@ -109,7 +109,7 @@ class GroupSimulation:
             self._build_cut_off_track(periods) if group.needs_promotion else Track(False)
             for periods in replicas
         ]
-        reachable = list(map(subtract_track, ready, cut_off))
+        reachable = list(map(subtract_track, ready, cut_off, strict=True))
         leads_from = 0.0
         while True:
             others = [replica for replica in range(len(replicas)) if replica != leader]

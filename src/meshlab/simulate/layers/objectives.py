@@ -30,7 +30,7 @@ from meshlab.simulate.layers.faults import FaultTracks
 from meshlab.simulate.layers.overlay import OverlayHistory, Tunnel
 from meshlab.simulate.layers.underlay import Underlay
 from meshlab.simulate.scenario.kinds.interface import KUBELET, Process, format_process_name
-from meshlab.simulate.tracks import Track, V, collect_change_times
+from meshlab.simulate.tracks import Track, collect_change_times
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
@@ -271,7 +271,7 @@ class _MeshInstant(_ClusterInstant):
     overlay: OverlayHistory
     valid_until: float = math.inf
 
-    def _read(self, track: Track[V]) -> V:
+    def _read[V](self, track: Track[V]) -> V:
         index = bisect_right(track.times, self.now)
         if index < len(track.times) and track.times[index] < self.valid_until:
             self.valid_until = track.times[index]

@@ -98,7 +98,7 @@ def try_append(leader: RaftMemberState, follower_id: int, *, allow_empty: bool =
     prev_index = progress.next - 1
     try:
         term = log.term(prev_index)
-    except (CompactedError, EntryUnavailableError):
+    except CompactedError, EntryUnavailableError:
         return _send_snapshot(leader, follower_id, progress)
     entries: tuple[RaftEntry, ...] = ()
     # With a full pipeline, send only an empty append. Its response frees the pipeline if earlier ones were lost.

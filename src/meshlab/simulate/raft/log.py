@@ -162,13 +162,13 @@ class RaftLog:
     def term_or_zero(self, index: int) -> int:
         try:
             return self.term(index)
-        except (CompactedError, EntryUnavailableError):
+        except CompactedError, EntryUnavailableError:
             return 0
 
     def matches(self, term: int, index: int) -> bool:
         try:
             return self.term(index) == term
-        except (CompactedError, EntryUnavailableError):
+        except CompactedError, EntryUnavailableError:
             return False
 
     def is_up_to_date(self, term: int, index: int) -> bool:
@@ -221,7 +221,7 @@ class RaftLog:
         while index > 0:
             try:
                 our_term = self.term(index)
-            except (CompactedError, EntryUnavailableError):
+            except CompactedError, EntryUnavailableError:
                 return index, 0
             if our_term <= term:
                 return index, our_term

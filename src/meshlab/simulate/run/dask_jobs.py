@@ -5,18 +5,16 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from importlib import import_module
-from typing import Any, TypeVar
+from typing import Any
 
 from meshlab.model.environment.extras import require_modules
 from meshlab.model.errors import InputError
 
-J = TypeVar("J")
-R = TypeVar("R")
 _CONNECT_TIMEOUT_S = 10.0
 _JOBS_PER_THREAD = 4
 
 
-def map_on_dask(work: Callable[[J], R], jobs: Iterable[J], address: str) -> Iterator[R]:
+def map_on_dask[J, R](work: Callable[[J], R], jobs: Iterable[J], address: str) -> Iterator[R]:
     """Yield ``work(job)`` for each job in order, submitting a bounded number of jobs ahead.
 
     The workers must have the same meshlab version. Closing the iterator cancels pending jobs.

@@ -306,7 +306,7 @@ class Scenario:
             raise InputError.single("faults", "must be a list of Fault objects", hint)
         try:
             initial = {_to_name(group): _to_name(leader) for group, leader in dict(self.initial).items()}
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise InputError.single("initial", "must be a dict such as {'etcd': machine}") from None
         object.__setattr__(self, "horizon", _to_number("horizon", self.horizon, "duration"))
         object.__setattr__(self, "faults", faults)

@@ -81,7 +81,7 @@ async def _run_client(client_index: int, config: ApiClientsConfig, request_log: 
                     succeeded = await _read(session, base_url)
                 else:
                     succeeded = await _write(session, base_url, f"c{client_index}-{count}")
-            except (aiohttp.ClientError, TimeoutError, OSError):
+            except aiohttp.ClientError, TimeoutError, OSError:
                 succeeded = False
             request_log.write(f"{client_index} {start:.6f} {time.monotonic():.6f} {int(succeeded)}\n")
             await asyncio.sleep(config.pause_s)
@@ -96,7 +96,7 @@ async def _create_probe_configmap(config: ApiClientsConfig) -> None:
             try:
                 if await _read(session, base_url) or await _write(session, base_url, PROBE_CONFIGMAP):
                     return
-            except (aiohttp.ClientError, TimeoutError, OSError):
+            except aiohttp.ClientError, TimeoutError, OSError:
                 pass
             await asyncio.sleep(0.2)
 

@@ -194,7 +194,7 @@ class VaultProcesses:
             ) as reply:
                 text = await reply.text()
                 return reply.status, _parse_json_or_none(text)
-        except (aiohttp.ClientError, OSError, TimeoutError):
+        except aiohttp.ClientError, OSError, TimeoutError:
             return 0, None
 
     async def fetch_health(self, member: int) -> int:

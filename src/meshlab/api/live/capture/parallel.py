@@ -10,7 +10,6 @@ import threading
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from meshlab.live import permission
 from meshlab.live.clients import SYSTEMS, describe_client_error, without_userinfo
@@ -20,7 +19,6 @@ from meshlab.model.messages.sanitize import sanitize_text
 from meshlab.model.snapshot import Coverage, Outcome, Record, Snapshot
 from meshlab.model.snapshot.kinds import get_reporting_system
 
-ValueT = TypeVar("ValueT")
 Progress = Callable[[int, int, str], None]
 """Called with the number of finished reads, the number of all reads, and the current activity."""
 _PROGRESS_INTERVAL_S = 0.2
@@ -98,7 +96,7 @@ class ParallelReads:
             self._condition.notify_all()
 
 
-class BackgroundRead(Generic[ValueT]):
+class BackgroundRead[ValueT]:
     """One read that returns any value instead of records. It starts at once and has its own deadline."""
 
     def __init__(self, read: Callable[[], ValueT], timeout_s: float) -> None:

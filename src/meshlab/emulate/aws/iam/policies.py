@@ -54,7 +54,8 @@ def _matches_arn(pattern: str, resource: str) -> bool:
     pattern_parts = pattern.split(":", 5)
     resource_parts = resource.split(":", 5)
     return pattern == "*" or (
-        len(pattern_parts) == len(resource_parts) and all(map(fnmatchcase, resource_parts, pattern_parts))
+        len(pattern_parts) == len(resource_parts)
+        and all(map(fnmatchcase, resource_parts, pattern_parts, strict=True))
     )
 
 

@@ -173,7 +173,7 @@ def decode_user_data(params: Mapping[str, Any]) -> bytes:
     raw = params.get("UserData") or ""
     try:
         return base64.b64decode(raw, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise AwsFault("InvalidUserData.Malformed", "Invalid BASE64 encoding of user data.") from None
 
 

@@ -152,7 +152,7 @@ class KubeClient:
             async with self._get_session().get(server + "/version", timeout=client_timeout) as response:
                 await response.read()
                 return True
-        except (TimeoutError, aiohttp.ClientError, OSError):
+        except TimeoutError, aiohttp.ClientError, OSError:
             return False
 
     def _fail_over(self, failed_server: str) -> None:

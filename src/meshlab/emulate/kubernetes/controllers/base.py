@@ -63,7 +63,7 @@ class Controller:
                 log.debug("%s: %s", self.name, error)
                 await asyncio.sleep(_RETRY_S)
                 self._dirty.set()
-            except (ValueError, LookupError, TypeError, AttributeError, RuntimeError):
+            except ValueError, LookupError, TypeError, AttributeError, RuntimeError:
                 # Log the bug, but keep the controller running.
                 log.exception("%s failed to reconcile", self.name)
                 await asyncio.sleep(10 * _RETRY_S)

@@ -21,7 +21,7 @@ from meshlab.emulate.kubernetes.client.client import MERGE_PATCH, KubeClient, Ku
 from meshlab.emulate.network.sockets import Address, Listener
 from meshlab.emulate.pods.pods import LocalPodRuntime
 from meshlab.emulate.processes.tasks import cancel_and_wait, repeat_forever
-from meshlab.live.listener import abort, open_streams
+from meshlab.live.listener import open_streams
 
 API_HOST = b"kubernetes.default.svc"
 TOKEN_REVIEWS_PATH = "/apis/authentication.k8s.io/v1/tokenreviews"
@@ -110,10 +110,10 @@ class InClusterProxy:
             head = await reader.readuntil(b"\r\n\r\n")
             body = await reader.readexactly(int(_get_header(head, b"Content-Length") or 0))
             await _write_json_response(writer, *await self._forward_token_review(account, head, body))
-        except (OSError, EOFError, ValueError):
+        except OSError, EOFError, ValueError:
             return
         finally:
-            abort(writer.transport)
+            writer.transport.abort()
 
     async def _forward_token_review(self, account: str, head: bytes, body: bytes) -> tuple[int, Any]:
         if not head.startswith(f"POST {TOKEN_REVIEWS_PATH} ".encode()):

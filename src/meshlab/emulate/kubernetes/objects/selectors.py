@@ -78,7 +78,7 @@ def expression_matches(expression: Mapping[str, Any], labels: Labels) -> bool:
         case "Gt" | "Lt":
             try:
                 left, right = int(label_value or ""), int(values[0])
-            except (ValueError, IndexError):
+            except ValueError, IndexError:
                 return False
             return left > right if operator == "Gt" else left < right
     return False

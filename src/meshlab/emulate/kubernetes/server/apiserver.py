@@ -23,7 +23,6 @@ from meshlab.emulate.network.api_faults import ApiFault, ApiFaultInjector
 from meshlab.emulate.network.https import HttpsServer
 from meshlab.emulate.network.sockets import create_listening_socket
 from meshlab.live.key_pair import load_key_pair
-from meshlab.live.listener import abort
 
 if TYPE_CHECKING:
     from aiohttp import web
@@ -185,7 +184,7 @@ class ApiServer:
             finally:
                 _suppress_response.reset(token)
         if fault is ApiFault.LOST_REPLY and request.transport is not None:
-            abort(request.transport)
+            request.transport.abort()
         return web.Response(status=500, text="Internal Server Error: etcdserver: request timed out")
 
     async def _bootstrap(self) -> None:

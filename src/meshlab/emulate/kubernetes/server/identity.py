@@ -138,7 +138,7 @@ class ServiceAccountTokens:
         try:
             kube_claims = claims["kubernetes.io"]
             namespace, account = kube_claims["namespace"], kube_claims["serviceaccount"]
-        except (KeyError, TypeError):
+        except KeyError, TypeError:
             return None
         if claims["iss"] != self._issuer or claims["exp"] < time.time():
             return None

@@ -101,7 +101,7 @@ class AdmissionChain:
             allocation = await self.reader.storage.get(key)
             if allocation is not None and json.loads(allocation.value) == meta.get_key(item):
                 await self.reader.storage.delete(key, allocation.revision)
-        except (KeyChanged, StorageUnavailable):
+        except KeyChanged, StorageUnavailable:
             return
 
     async def _require_active_namespace(self, resource: ApiResource, item: Object) -> Object:

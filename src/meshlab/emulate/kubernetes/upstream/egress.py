@@ -16,7 +16,6 @@ from meshlab.emulate.kubernetes.server.apiserver import ServingTls, dial_loopbac
 from meshlab.emulate.kubernetes.server.streams import CONNECT_TIMEOUT_S, Dial
 from meshlab.emulate.network.sockets import connect_from, create_listening_socket
 from meshlab.live.key_pair import load_key_pair
-from meshlab.live.listener import abort
 
 _CHUNK_BYTES = 65536
 
@@ -87,10 +86,10 @@ class EgressProxy:
             else:
                 await writer.drain()
                 writer.close()
-        except (OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
-            abort(writer.transport)
+        except OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError:
+            writer.transport.abort()
         except asyncio.CancelledError:
-            abort(writer.transport)
+            writer.transport.abort()
             raise
 
     async def _connect_backend(
@@ -149,7 +148,7 @@ async def _relay(
         await asyncio.gather(*copy_tasks, return_exceptions=True)
         for writer in (client[1], backend[1]):
             if broken:
-                abort(writer.transport)
+                writer.transport.abort()
             else:
                 with contextlib.suppress(OSError):
                     writer.close()

@@ -171,7 +171,7 @@ class ApiServerProcess:
                 session.get(f"https://127.0.0.1:{self.port}/readyz", ssl=context) as response,
             ):
                 return response.status == 200
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             return False
 
     async def wait_ready(self, deadline_s: float = 60.0) -> None:

@@ -49,7 +49,7 @@ class EtcdAudit:
                 async with voter.site.etcd_membership:
                     await client.member_remove(id)
             self.orphans = orphans
-        except (EtcdError, EtcdUnavailable, EtcdNotRunningError):
+        except EtcdError, EtcdUnavailable, EtcdNotRunningError:
             return  # removal needs quorum
 
 

@@ -291,7 +291,7 @@ class TalosApi:
 
     async def route_stream(
         self, call: RpcMethod, request: Any, caller: TalosCaller, metadata: dict[str, list[str]]
-    ) -> AsyncGenerator[Any, None]:
+    ) -> AsyncGenerator[Any]:
         """Run a streaming call locally, or on the nodes named in its metadata."""
         targets, aggregate = self._parse_targets(call, metadata)
         if not targets:

@@ -15,7 +15,6 @@ from weakref import WeakSet
 
 from meshlab.emulate.network.unix_proxy import UnixSocketProxy
 from meshlab.live.key_pair import load_key_pair
-from meshlab.live.listener import abort
 from meshlab.live.talos import pki
 
 CLIENT_AUTH_OID = "1.3.6.1.5.5.7.3.2"
@@ -37,7 +36,7 @@ class _AlertCapturingSslObject(ssl.SSLObject):
     def do_handshake(self) -> None:
         try:
             super().do_handshake()
-        except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
+        except ssl.SSLWantReadError, ssl.SSLWantWriteError:
             raise
         except ssl.SSLError as error:
             error.alert = self.outgoing.read()  # type: ignore[attr-defined]
@@ -116,7 +115,7 @@ class TlsTerminator:
     def drop(self) -> None:
         """Close the connections that were accepted without a client certificate. Authenticated ones stay open."""
         for writer in list(self._maintenance_connections):
-            abort(writer.transport)
+            writer.transport.abort()
 
     async def _authenticate(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, address: str

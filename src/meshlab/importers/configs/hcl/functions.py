@@ -68,7 +68,7 @@ def call(name: str, arguments: list[Any]) -> Any:
         )
     except _UnknownArgument as error:
         return error.args[0]
-    except (KeyError, TypeError, ValueError, IndexError, ZeroDivisionError, OverflowError):
+    except KeyError, TypeError, ValueError, IndexError, ZeroDivisionError, OverflowError:
         return Unknown(f"{name}()")
 
 

@@ -59,7 +59,7 @@ class Functions:
                     return self._decode(content)
                 case "indent", [int(width), str(content)] if 0 <= width * len(content) < _LIMITS.size:
                     return content.replace("\n", "\n" + " " * width)
-        except (InputError, OSError, ValueError):
+        except InputError, OSError, ValueError:
             return Unknown(f"{name}()")
         return NotImplemented
 

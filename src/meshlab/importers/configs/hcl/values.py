@@ -211,7 +211,7 @@ def _numeric_operator(
             return Unknown("a high-precision number")
         try:
             result = operation(*numbers)
-        except (ZeroDivisionError, ValueError):
+        except ZeroDivisionError, ValueError:
             return Unknown("a number")
         return to_number(result) if is_arithmetic else result
 

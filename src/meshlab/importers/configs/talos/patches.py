@@ -60,7 +60,7 @@ class TalosPatchLoader:
         if name not in self._documents_by_file:
             try:
                 text = read_text(self.resolve_path(name), YAML_LIMITS)
-            except (InputError, OSError):  # the name may exceed the file system's limit
+            except InputError, OSError:  # the name may exceed the file system's limit
                 config = self.record_unreadable(config, where, f"the patch {name}, which cannot be read")
                 if config.kubespan is None and _ENABLES_KUBESPAN.search(name):
                     config.kubespan = True

@@ -82,7 +82,7 @@ class PatchRetainer:
         if (str(path), scope) not in self._by_source:
             try:
                 documents = _parse(read_text(path, YAML_LIMITS))
-            except (InputError, OSError):  # The loader of the settings reports it.
+            except InputError, OSError:  # The loader of the settings reports it.
                 documents = []
             is_usable = (
                 all(isinstance(item, dict) for item in documents) and self.substitute(documents) == documents

@@ -4,23 +4,22 @@ from __future__ import annotations
 
 import math
 from collections.abc import Hashable, Mapping
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
-Node = TypeVar("Node", bound=Hashable)
-Edges = dict[tuple[Node, Node], float]
+type Edges[Node: Hashable] = dict[tuple[Node, Node], float]
 """Maps (a, b) to an upper bound on offset(b) - offset(a)."""
 EPSILON_S = 1e-6
 MAX_CYCLES = 100
 
 
-class WidenedCycle(NamedTuple, Generic[Node]):
+class WidenedCycle[Node: Hashable](NamedTuple):
     """A cycle of conflicting bounds and the amount added to each."""
 
     edges: tuple[tuple[Node, Node], ...]
     amount_s: float
 
 
-def make_consistent(edges: Edges[Node]) -> tuple[Edges[Node], list[WidenedCycle[Node]]]:
+def make_consistent[Node: Hashable](edges: Edges[Node]) -> tuple[Edges[Node], list[WidenedCycle[Node]]]:
     """Return satisfiable bounds and the negative cycles that had to be widened.
 
     Any bound in a cycle could be the wrong one, so each is widened by the whole deficit.
@@ -35,7 +34,7 @@ def make_consistent(edges: Edges[Node]) -> tuple[Edges[Node], list[WidenedCycle[
     return edges, widened_cycles
 
 
-def solve_bounds(edges: Edges[Node], root: Node) -> dict[Node, tuple[float, float]]:
+def solve_bounds[Node: Hashable](edges: Edges[Node], root: Node) -> dict[Node, tuple[float, float]]:
     """Return each node's offset interval relative to `root`. The edges must be consistent.
 
     The tightest bounds are shortest paths (Bellman-Ford).
@@ -53,7 +52,7 @@ def solve_bounds(edges: Edges[Node], root: Node) -> dict[Node, tuple[float, floa
     return {node: (0.0 - lower[node], upper[node]) for node in start}
 
 
-def _find_negative_cycle(edges: Edges[Node]) -> list[tuple[Node, Node]]:
+def _find_negative_cycle[Node: Hashable](edges: Edges[Node]) -> list[tuple[Node, Node]]:
     """Return the edges of a negative cycle, or an empty list."""
     _, predecessor, last_relaxed = _run_bellman_ford(edges, {node: 0.0 for edge in edges for node in edge})
     if last_relaxed is None:
@@ -69,7 +68,7 @@ def _find_negative_cycle(edges: Edges[Node]) -> list[tuple[Node, Node]]:
     return cycle
 
 
-def _run_bellman_ford(
+def _run_bellman_ford[Node: Hashable](
     edges: Mapping[tuple[Node, Node], float], start: Mapping[Node, float]
 ) -> tuple[dict[Node, float], dict[Node, Node], Node | None]:
     """Return the distances, the predecessors, and a node that a negative cycle keeps relaxing, if any."""

@@ -7,12 +7,10 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sized
 from contextlib import suppress
 from math import inf
-from typing import Any, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-class StreamedResponse(Generic[T]):
+class StreamedResponse[T]:
     """The chunks of a response received so far.
 
     `ended` is true once the stream has finished, and `error` holds the exception if it failed. When the chunks
@@ -73,7 +71,7 @@ class BackgroundCall:
         self._pending_responses: set[StreamedResponse[Any]] = set()
         self._lock = threading.Lock()
 
-    def run(
+    def run[T](
         self, request: Callable[[], Iterable[T]], timeout_s: float, max_bytes: float = inf
     ) -> StreamedResponse[T]:
         """Return the data received before the timeout. See `StreamedResponse` for `max_bytes`."""

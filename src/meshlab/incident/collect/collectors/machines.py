@@ -9,7 +9,7 @@ from functools import partial
 from math import inf
 from queue import Empty, SimpleQueue
 from time import monotonic
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.collect.collectors.formats import format_json_line, format_resource, format_table
 from meshlab.incident.collect.collectors.interface import (
@@ -24,7 +24,6 @@ from meshlab.model.errors import MeshlabError
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
 
-T = TypeVar("T")
 CALL_TIMEOUT_S = 12.0
 """Long enough for a large log on a slow connection."""
 EVENT_TIMEOUTS_S = (2.0, 10.0)
@@ -62,7 +61,7 @@ class TalosClientPool:
         self._machine = machine
         self._idle_clients: SimpleQueue[TalosClient] = SimpleQueue()
 
-    def stream(self, request: Callable[[TalosClient], Iterable[T]]) -> Iterator[T]:
+    def stream[T](self, request: Callable[[TalosClient], Iterable[T]]) -> Iterator[T]:
         """Run a request on a pooled client and yield its results as they arrive."""
         try:
             client = self._idle_clients.get_nowait()

@@ -38,7 +38,7 @@ def list_missing_evidence(name: str, chunks: Iterable[bytes]) -> list[UnreadFile
         for artifact in manifest["pieces"]:
             if failure := _FAILURE_PHRASES.get(artifact["outcome"]):
                 failures[str(artifact["holder"]), failure, str(artifact["why"])].append(str(artifact["what"]))
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return [UnreadFile(name, "is damaged, so gaps in the collection cannot be listed")]
     return [
         UnreadFile(source, make_printable(f"{failure} when asked for {join_truncated(wanted, 1)}: {reason}"))

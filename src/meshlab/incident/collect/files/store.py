@@ -198,7 +198,7 @@ class EvidenceFileStore:
     def _translate_write_errors(self) -> Iterator[None]:
         try:
             yield
-        except (FileExistsError, NotADirectoryError):
+        except FileExistsError, NotADirectoryError:
             raise InputError.single(self.folder, "is a file, not a folder", "pass a folder") from None
         except OSError as error:
             reason = (error.strerror or str(error)).lower()
@@ -269,7 +269,7 @@ def find_changed_copies(folder: Path) -> list[str]:
             for name, digest in index.items()
             if _hash_file(folder / SOURCES / sanitize_path(name)) != digest
         ]
-    except (KeyError, TypeError, AttributeError):
+    except KeyError, TypeError, AttributeError:
         raise InputError.single(folder / INDEX_FILE, "is not a valid list of sources", hint) from None
 
 

@@ -241,7 +241,7 @@ def locate_vault_pods(
     spec_placement = dict(zip(names, workload.machines, strict=False))
     try:
         reply = api_client.request("GET", f"/api/v1/namespaces/{manifests_vault.NAMESPACE}/pods")
-    except (NoResponseError, ProbePathError):
+    except NoResponseError, ProbePathError:
         return spec_placement, (
             "the API is unreachable: Vault pods are assumed to be where the spec places them",
         )

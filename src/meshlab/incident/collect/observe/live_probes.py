@@ -117,7 +117,7 @@ class MachineProbe:
                 answer["boot_id"] = self._connection.call(lambda client: client.boot_id())
             self._probe_count += 1
             return answer
-        except (NoResponseError, ProbeRefusedError, ProbePathError):
+        except NoResponseError, ProbeRefusedError, ProbePathError:
             # Read the boot ID on the next probe, in case the machine rebooted.
             self._probe_count = 0
             raise
@@ -158,7 +158,7 @@ class EtcdProbe:
             return {}
         try:
             members = self._connection.call(lambda client: client.etcd_member_list(query_local=True))
-        except (NoResponseError, ProbeRefusedError, ProbePathError):
+        except NoResponseError, ProbeRefusedError, ProbePathError:
             return {}
         return {
             "voters": sorted(f"{member.id:x}" for member in members if not member.is_learner),

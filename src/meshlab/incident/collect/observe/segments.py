@@ -5,16 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
-from typing import Generic, TypeVar
 
 from meshlab.incident.collect.observe.samples import ProbeSample
 
-V = TypeVar("V")
-W = TypeVar("W")
-
 
 @dataclass(frozen=True)
-class ProbeMark(Generic[V]):
+class ProbeMark[V]:
     """A value that one sample shows from `first` to `last`, in seconds. None means unknown."""
 
     first: float
@@ -25,7 +21,7 @@ class ProbeMark(Generic[V]):
 
 
 @dataclass(frozen=True)
-class ObservedSegment(Generic[V]):
+class ObservedSegment[V]:
     """A value that held from `start` to `end`. `uncertainty` is the error of `start`, in seconds either way."""
 
     start: float
@@ -36,7 +32,7 @@ class ObservedSegment(Generic[V]):
     reason: str = ""
 
 
-def build_marks(
+def build_marks[V](
     samples: Sequence[ProbeSample], classify: Callable[[ProbeSample], tuple[V | None, str]]
 ) -> list[ProbeMark[V]]:
     """Return one mark per sample, spanning the time from request to response.
@@ -57,7 +53,7 @@ def build_marks(
     return marks
 
 
-def build_segments(
+def build_segments[V](
     marks: Sequence[ProbeMark[V]], *, max_gap_s: float, end: float
 ) -> list[ObservedSegment[V]]:
     """Merge runs of equal marks into segments, placing each change midway between two marks.
@@ -105,7 +101,7 @@ def build_segments(
     return segments
 
 
-def find_segment_at(segments: Sequence[ObservedSegment[V]], time: float) -> ObservedSegment[V] | None:
+def find_segment_at[V](segments: Sequence[ObservedSegment[V]], time: float) -> ObservedSegment[V] | None:
     """Return the segment that contains `time`, if any."""
     for segment in segments:
         if segment.start <= time < segment.end:
@@ -113,7 +109,7 @@ def find_segment_at(segments: Sequence[ObservedSegment[V]], time: float) -> Obse
     return None
 
 
-def combine_segments(
+def combine_segments[V, W](
     sources: Mapping[str, Sequence[ObservedSegment[V]]],
     evaluate: Callable[[float, Mapping[str, ObservedSegment[V] | None]], tuple[W | None, str]],
 ) -> list[ObservedSegment[W]]:
@@ -156,7 +152,7 @@ def combine_segments(
     return combined_segments
 
 
-def merge_short_segments(
+def merge_short_segments[V](
     segments: Iterable[ObservedSegment[V]], shorter_than: float
 ) -> list[ObservedSegment[V]]:
     """Merge short or unchanged segments into the adjacent previous segment.

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import replace
 from functools import partial
 from itertools import pairwise, zip_longest
-from typing import Any, TypeVar
+from typing import Any
 
 from meshlab.incident.collect.observe import readings
 from meshlab.incident.collect.observe.changes import (
@@ -42,7 +42,6 @@ from meshlab.model import Interval, RaftGroup, Series, State, Timeline, Topology
 from meshlab.model.platform.chain_service import ChainService
 from meshlab.model.units import humanize_duration
 
-V = TypeVar("V")
 UNRESPONSIVE_SYMPTOM_S = 20.0
 """Seconds without a reply after which a running control-plane node counts as a symptom."""
 LAG_SERIES, SPARE_VOTERS_SERIES = "lag", "spare voters"
@@ -171,7 +170,7 @@ class _ObservedTimelineBuilder:
             for name, history in samples.group_by_component("vault").items()
         }
 
-    def _build_segments(self, marks: Sequence[ProbeMark[V]]) -> list[ObservedSegment[V]]:
+    def _build_segments[V](self, marks: Sequence[ProbeMark[V]]) -> list[ObservedSegment[V]]:
         return build_segments(marks, max_gap_s=self.max_gap_s, end=self.end)
 
     def build_component_intervals(self) -> Iterator[Interval]:
@@ -342,7 +341,7 @@ class _ObservedTimelineBuilder:
                 ),
             )
 
-    def _build_group_spare_series(
+    def _build_group_spare_series[V](
         self,
         group: str,
         members: Mapping[str, Sequence[ObservedSegment[V]]],

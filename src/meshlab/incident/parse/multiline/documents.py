@@ -61,7 +61,7 @@ class JsonBlock(MultilineBlock):
     def iter_records(self) -> Iterator[BlockRecord]:
         try:
             document = orjson.loads(("" if self._wrapped else "\n").join(self._lines))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return
         yield BlockRecord(
             0, len(self._lines), item=document if isinstance(document, dict) else {"items": document}
@@ -99,7 +99,7 @@ def iter_list_items(document: dict[str, Any], text: str) -> Iterator[BlockRecord
             return
         try:
             value, end = _DECODER.raw_decode(text, position)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return
         line += text.count("\n", previous_end, position)
         offset_bytes += _count_bytes(text[previous_end:position])

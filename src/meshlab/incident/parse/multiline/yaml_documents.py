@@ -82,7 +82,7 @@ def _parse(lines: list[str]) -> Any:
     text = "\n".join(lines)
     try:
         return parse_yaml(_MANAGED_FIELDS.sub("", text) if "managedFields" in text else text, "", _LIMITS)
-    except (InputError, RecursionError):
+    except InputError, RecursionError:
         return None
 
 

@@ -77,7 +77,7 @@ def parse_json_object(text: str) -> dict[str, Any] | None:
     """Parse a JSON object, or return None for any other text."""
     try:
         return orjson.loads(text) if text[:1] == "{" else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

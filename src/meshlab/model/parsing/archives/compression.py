@@ -73,7 +73,7 @@ def _run_decompressor(decompressor: Any, source: ByteStream) -> Iterator[bytes]:
 
 
 def _make_arrow_decompressor(name: str) -> Unpack:
-    """Return a decompressor that uses pyarrow. The standard library has no zstd before Python 3.14."""
+    """Return a decompressor that uses pyarrow."""
 
     def unpack(source: ByteStream) -> Iterator[bytes]:
         import pyarrow as pa

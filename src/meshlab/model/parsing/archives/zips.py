@@ -46,7 +46,7 @@ def iter_zip_members(file: BinaryIO, wrap_stream: Callable[[ByteStream], ByteStr
     """
     try:
         entries = zipfile.ZipFile(_SizeLimitedFile(file)).infolist()
-    except (zipfile.BadZipFile, OSError, ValueError, NotImplementedError, struct.error):
+    except zipfile.BadZipFile, OSError, ValueError, NotImplementedError, struct.error:
         file.seek(0)
         yield from _scan_local_headers(
             ByteStream(iter(lambda: file.read(STREAM_CHUNK_BYTES), b"")), wrap_stream

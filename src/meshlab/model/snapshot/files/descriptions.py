@@ -167,7 +167,7 @@ def _convert_timestamp(printed: str) -> str | None:
     try:
         time = parsedate_to_datetime(printed)
         time = time.replace(tzinfo=time.tzinfo or UTC).astimezone(UTC)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return None if " 0001 " in printed else time.strftime("%Y-%m-%dT%H:%M:%SZ")
 

@@ -282,7 +282,7 @@ def _get_at_path(data: Any, path: KeyPath) -> Any:
     for key in path:
         try:
             data = data[key]
-        except (KeyError, IndexError, TypeError):
+        except KeyError, IndexError, TypeError:
             return _MISSING
     return data
 

@@ -28,7 +28,7 @@ class YamlSourceMap:
             position = key_position
             try:
                 node = node[key]
-            except (KeyError, IndexError, TypeError):
+            except KeyError, IndexError, TypeError:
                 break
         return position
 

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from meshlab.model import Site, Topology
 from meshlab.model.topology import get_stated_components
@@ -43,8 +43,6 @@ from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 from meshlab.review.fixes import apply_fixes
 from meshlab.simulate.run.dask_jobs import map_on_dask
 
-_Job = TypeVar("_Job")
-_Result = TypeVar("_Result")
 _USD_TOLERANCE = 0.002
 """A smaller share of the bill does not justify a change."""
 _NEGLIGIBLE_SHARE = 0.002
@@ -223,7 +221,9 @@ class _Search:
         )
         self._built: dict[tuple[Layout, ...], ScoredDesign | None] = {}
 
-    def _map(self, work: Callable[[_Job], _Result], jobs: Sequence[_Job], step: str) -> list[_Result]:
+    def _map[Job, Result](
+        self, work: Callable[[Job], Result], jobs: Sequence[Job], step: str
+    ) -> list[Result]:
         """Return the result of each job. Each is a step of the progress, which `step` describes."""
         results = map_on_dask(work, jobs, self._scheduler) if self._scheduler else map(work, jobs)
         done = []

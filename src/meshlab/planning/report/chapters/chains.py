@@ -32,7 +32,7 @@ def _format_chain(chain: ChainSummary, results: Answers, sources: Sources) -> Ro
     *cells, usd = chain.format_cells()
     # The main workload's row has the cost of the whole Service, and the column must add up.
     cells.append(usd if chain.is_main else "")
-    return to_row(chain.workload.name, *map(numbered, cells, bases))
+    return to_row(chain.workload.name, *map(numbered, cells, bases, strict=True))
 
 
 def _cite_workload(workload: Workload, sources: Sources) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TypeVar
 
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import Basis, Line, Number, Table, numbered
@@ -11,7 +10,6 @@ from meshlab.planning.report.document import Basis, Line, Number, Table, numbere
 MAX_ROWS = 30
 Row = tuple[Line, ...]
 """The cells of a table row. Each is a line: a tuple of strings and numbers."""
-T = TypeVar("T")
 
 
 def to_row(*cells: str | Number | Line) -> Row:
@@ -24,7 +22,7 @@ def build_row(cells: Iterable[str], basis: Basis) -> Row:
     return tuple(numbered(cell, basis) for cell in cells)
 
 
-def build_limited_table(
+def build_limited_table[T](
     caption: Line,
     headings: tuple[str, ...],
     items: Sequence[T],

@@ -248,7 +248,7 @@ class SharedState:
         try:
             envelope = Envelope.open(body, self.location, self.bucket.aws, self._cluster)
             return envelope, envelope.decrypt(body)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             raise InputError.single(
                 self.location.url,
                 f"the object {self._cluster}/{STATE_OBJECT} is damaged, or is not the state of this cluster",

@@ -27,7 +27,7 @@ import hashlib
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, TypeVar
+from typing import Any
 
 from meshlab.live.secret import Secret
 from meshlab.model.parsing.coercion import dig
@@ -84,8 +84,6 @@ _KEPT_PATHS = (
 """The fields that an object keeps although its manifest omits them. The server or each apply sets them again."""
 _SELECTOR_PATHS = ("spec.selector", "spec.selector.matchLabels", "spec.podSelector.matchLabels")
 """An additional label in a selector changes its meaning."""
-
-_Entry = TypeVar("_Entry")
 
 
 @dataclass(frozen=True)
@@ -266,11 +264,11 @@ def _is_dropped(field: _Field, parent: _Field, desired: Mapping[str, Any], live:
     return field.is_map_key or value != _ATOMIC_DEFAULTS.get(field.key)
 
 
-def _pair_entries(
-    desired: Sequence[_Entry],
-    live: Sequence[_Entry],
-    *tests: Callable[[_Entry, _Entry], bool],
-) -> tuple[dict[int, int], list[_Entry]]:
+def _pair_entries[Entry](
+    desired: Sequence[Entry],
+    live: Sequence[Entry],
+    *tests: Callable[[Entry, Entry], bool],
+) -> tuple[dict[int, int], list[Entry]]:
     """Return the live index of each desired index that has one, and the other live entries. Earlier `tests` win."""
     pairs: dict[int, int] = {}
     unpaired = dict(enumerate(live))

@@ -178,7 +178,7 @@ def _add_rollout(builder: PlanBuilder, context: OperationContext) -> None:
         servers = _Servers.read(context)
         will_change = changes_template(desired["template"], servers.stateful_set)
         outdated = list(servers.pods) if will_change else servers.list_outdated()
-    except (StepFailed, SecretStoreError):  # the StatefulSet's own step reports this
+    except StepFailed, SecretStoreError:  # the StatefulSet's own step reports this
         return
     previous = ServerImage.from_pod(servers.stateful_set["spec"]["template"])
     if not servers.pods:  # scaled to zero, so only the template says what wrote the data

@@ -31,7 +31,7 @@ def find_token_problem(context: OperationContext, pods: list[str]) -> str:
             return "" if client.has_valid_token() else keys.describe_rejection(context.target)
     except keys.TokenRejected as error:
         return str(error)
-    except (StepFailed, SecretStoreError):
+    except StepFailed, SecretStoreError:
         return ""
 
 

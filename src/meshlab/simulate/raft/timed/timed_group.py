@@ -484,7 +484,7 @@ class TimedGroup:
         before = self.recorder.capture(host)
         try:
             host.node.step(message)
-        except (UnknownPeer, ProposalDropped):
+        except UnknownPeer, ProposalDropped:
             return
         self._finish_step(host, before, now)
 

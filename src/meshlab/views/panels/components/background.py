@@ -4,13 +4,9 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from typing import Generic, TypeVar
-
-RequestT = TypeVar("RequestT")
-ResultT = TypeVar("ResultT")
 
 
-class LatestRequestWorker(Generic[RequestT, ResultT]):
+class LatestRequestWorker[RequestT, ResultT]:
     """Computes the latest request in a thread. Superseded requests are skipped, or their results discarded.
 
     Parameters

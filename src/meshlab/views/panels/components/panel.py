@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Sequence
 from functools import wraps
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from meshlab.reporting.html import render_message
 
@@ -22,8 +22,6 @@ RECONNECT_ADVICE = (
 
 STALE_CSS_CLASS = "meshlab-stale"
 """Marks output that is being recomputed."""
-
-Method = TypeVar("Method", bound=Callable[..., Any])
 
 
 class Panel:
@@ -97,7 +95,7 @@ class Panel:
         return self.widget()._repr_mimebundle_() | fallbacks
 
 
-def synchronized(method: Method) -> Method:
+def synchronized[Method: Callable[..., Any]](method: Method) -> Method:
     """Decorate a panel method to run under the panel's lock."""
 
     @wraps(method)

@@ -343,7 +343,7 @@ def parse_pairs(text: str, position: int) -> dict[str, Any]:
             try:
                 values[match[1]], position = _DECODER.raw_decode(text, position)
                 continue
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 pass
         next_key = _NEXT_KEY.search(text, position)
         end = next_key.start() if next_key else len(text)
