@@ -47,10 +47,12 @@ def test_sigterm_stops_the_server_and_lets_its_kernels_clean_up(tmp_path: Path) 
     (startup / "hold.py").write_text("import tempfile\nfolder = tempfile.TemporaryDirectory(prefix='held')\n")
     folders = {"TMPDIR": temporary, "JUPYTER_RUNTIME_DIR": runtime, "IPYTHONDIR": tmp_path}
     options = ["--no-browser", "--allow-root", "--ip=127.0.0.1"]
+    environment = os.environ | {name: str(folder) for name, folder in folders.items()}
+    environment["NODE_DISABLE_COMPILE_CACHE"] = "1"  # JupyterLab runs npm, which keeps this cache in TMPDIR
     lab = subprocess.Popen(
         [sys.executable, "-m", "meshlab", "lab", *options],
         cwd=tmp_path,
-        env=os.environ | {name: str(folder) for name, folder in folders.items()},
+        env=environment,
         stdin=subprocess.DEVNULL,
     )
     children = []

@@ -42,13 +42,20 @@ class _NoRedirects(HTTPRedirectHandler):
         return None
 
 
+def _create_tls_context() -> ssl.SSLContext:
+    bundle = Path(os.environ.get("REQUESTS_CA_BUNDLE", ""))
+    context = ssl.create_default_context(cafile=bundle if bundle.is_file() else None)
+    # The default rejects CAs that curl accepts, such as one without a key usage extension.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
+
+
 def direct_get(url: str, headers: Mapping[str, str], timeout_s: float) -> tuple[int, bytes]:
     """The `Transport` for a server with a URL."""
     deadline = time.monotonic() + timeout_s
     handlers: list[BaseHandler] = [_NoRedirects()]
-    bundle = Path(os.environ.get("REQUESTS_CA_BUNDLE", ""))
-    if url.startswith("https:") and bundle.is_file():
-        handlers.append(HTTPSHandler(context=ssl.create_default_context(cafile=bundle)))
+    if url.startswith("https:"):
+        handlers.append(HTTPSHandler(context=_create_tls_context()))
     try:
         try:
             with log_call("prometheus", "GET", url) as call:
