@@ -80,6 +80,10 @@ class Latency:
     causes: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
 
+    def __eq__(self, other: object) -> bool:
+        # The generated method finds two unknown limits unequal. Dictionaries take `math.nan` as equal to itself.
+        return isinstance(other, Latency) and vars(self) == vars(other)
+
     def to_dict(self) -> dict[str, Any]:
         """Return JSON data, with null for infinity."""
         document: dict[str, Any] = replace_infinities(asdict(self))
