@@ -25,6 +25,7 @@ import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from functools import cache
+from io import BytesIO
 from pathlib import Path
 from typing import Any
 
@@ -192,9 +193,7 @@ def _diff_outputs(old_outputs: list[Any], new_outputs: list[Any]) -> Iterator[st
                 yield f"{mime_type} came out another way{_describe_first_difference(old_text, new_text)}"
             if len(old_pictures) != len(new_pictures):
                 yield f"{mime_type} has {len(new_pictures)} images, stored {len(old_pictures)}"
-            elif any(
-                a != b and has_same_renderer(a, b) for a, b in zip(old_pictures, new_pictures, strict=True)
-            ):
+            elif any(map(has_changed, old_pictures, new_pictures, strict=True)):
                 yield f"{mime_type}: a picture came out another way"
 
 
@@ -217,8 +216,19 @@ def split_images(html: str) -> tuple[str, list[str]]:
     return re.sub(pattern, "", html), re.findall(pattern, html)
 
 
+def has_changed(old: str, new: str) -> bool:
+    """Compare the pixels of two images, because their compressed bytes depend on the build of zlib."""
+    import numpy as np
+    from matplotlib.image import imread
+
+    if old == new or not has_same_renderer(old, new):
+        return False
+    old_pixels, new_pixels = (imread(BytesIO(base64.b64decode(picture))) for picture in (old, new))
+    return not np.array_equal(old_pixels, new_pixels)
+
+
 def has_same_renderer(*pictures: str) -> bool:
-    """Return whether one matplotlib version rendered all images. Only then can their bytes be compared."""
+    """Return whether one matplotlib version rendered all images. Only then can they be compared."""
     versions = {re.search(rb"Software\x00([^\x00]*?),", base64.b64decode(picture)) for picture in pictures}
     return len({version and version.group(1) for version in versions}) == 1
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import ast
+import base64
 import itertools
 import json
 import re
+from io import BytesIO
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -259,6 +261,20 @@ def test_template_is_parsed_as_jupytext_does(script: ModuleType, name: str) -> N
     assert list(parse_template(text)) == [
         (cell.cell_type, cell.source, cell.metadata.get("tags", [])) for cell in cells
     ]
+
+
+def test_pictures_are_compared_by_their_pixels(script: ModuleType) -> None:
+    from matplotlib.image import imsave
+
+    def draw(pixels: list[list[int]], compress_level: int) -> str:
+        file = BytesIO()
+        imsave(file, pixels, pil_kwargs={"compress_level": compress_level})
+        return base64.b64encode(file.getvalue()).decode()
+
+    original, recompressed = draw([[0, 1]], 0), draw([[0, 1]], 9)
+    assert original != recompressed
+    assert not script.has_changed(original, recompressed)
+    assert script.has_changed(original, draw([[1, 0]], 0))
 
 
 def test_changed_output_is_reported(script: ModuleType) -> None:

@@ -76,7 +76,7 @@ def test_child_processes_use_safe_path() -> None:
         (path.name, words)
         for path, text in sources.items()
         for words in re.findall(
-            r'sys\.executable,((?:\s*"-\w",)*\s*(?:"-m",\s*"meshlab|(?:"-m",\s*)?WORKER))', text
+            r'(?:sys\.executable|\[python),((?:\s*"-\w",)*\s*(?:"-m",\s*"meshlab|(?:"-m",\s*)?WORKER))', text
         )
     ]
     assert len(starts) >= 7
