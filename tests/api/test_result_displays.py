@@ -2,6 +2,7 @@
 
 import html
 import importlib
+import pickle
 import pkgutil
 import re
 from datetime import date
@@ -90,6 +91,12 @@ def test_the_display_names_a_frame_with_the_same_rows(answer):
         assert len(frame) == len(shown)
     else:
         assert sorted(frame.index) == sorted(shown.index)
+
+
+def test_a_displayed_result_can_be_pickled(answer):
+    _, result = answer
+    text = str(result)
+    assert str(pickle.loads(pickle.dumps(result))) == text
 
 
 def test_no_display_shows_a_backtick_or_an_exponent(answer):

@@ -104,7 +104,7 @@ def assert_command_exists(words: Sequence[str]) -> None:
         [extras] = re.findall(r"^[./][\w/]*\[([\w,]+)\]$", rest[1])  # a path: meshlab is not on PyPI
         for extra in extras.split(","):
             assert f"\n{extra} = [" in (ROOT / "pyproject.toml").read_text(), f"no extra {extra}"
-    elif name == "python":
+    elif name in ("python", "python3.14"):
         assert rest[0] in ("-c", "-m") or (ROOT / rest[0]).exists(), f"no file {rest[0]}"
     else:
         assert name in OTHER_PROGRAMS or re.match(r"\w+=", name), f"{name}: add it to OTHER_PROGRAMS"

@@ -46,7 +46,7 @@ def responds(url):
 
 def test_installation_and_first_project(tmp_path):
     """This needs a package index."""
-    run_script("python -m venv", {"/path/to/meshlab": str(ROOT)})
+    run_script("python3.14 -m venv", {"/path/to/meshlab": str(ROOT)})
     install, init, (_, project), lab = read_example("meshlab init my-cluster")
     programs = tmp_path / ".venv/bin"
     subprocess.run([programs / install[0], *install[1:]], cwd=ROOT, check=True)

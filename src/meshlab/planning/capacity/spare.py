@@ -10,9 +10,10 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import date
-from functools import cache, cached_property
+from functools import cached_property
 from typing import TYPE_CHECKING
 
+from meshlab.method_cache import cache_calls
 from meshlab.model.chains.load import ChainLoad, build_chain_load
 from meshlab.model.chains.serving import ReplicaLoss, find_planned_replicas, list_replica_losses
 from meshlab.model.scheduling.redundancy import DOMAINS
@@ -50,7 +51,7 @@ class SpareCapacity:
         self._domains = domains
         self.loss = find_planned_replicas(design, demand, domains)
         self.demand = demand.on(self.loss.survivors)
-        self._estimate_p99_s = cache(self._sample_p99_s)
+        self._estimate_p99_s = cache_calls(self._sample_p99_s)
 
     @property
     def holds(self) -> bool:

@@ -17,8 +17,9 @@ import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from functools import cache
 from typing import TYPE_CHECKING, NamedTuple
+
+from meshlab.method_cache import cache_calls
 
 if TYPE_CHECKING:
     from meshlab.model.chains.request_settings import CallerSettings
@@ -52,8 +53,8 @@ class Avoidance:
         check_interval_s = (callers.proxy and callers.proxy.health_check) or 0.0
         self._return_s = _CHECKS * check_interval_s
         """How long the proxy keeps a replica out after it is back."""
-        self._list_reactions = cache(self._find_reactions)
-        self._reroute = cache(self._apply_reactions)
+        self._list_reactions = cache_calls(self._find_reactions)
+        self._reroute = cache_calls(self._apply_reactions)
         self._is_pooled = callers.connections == "pooled" and not callers.proxy
 
     def settle(self, routing: Routing) -> Routing:

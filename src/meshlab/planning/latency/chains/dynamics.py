@@ -19,9 +19,10 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cache, cached_property
+from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
+from meshlab.method_cache import cache_calls
 from meshlab.model.chains.load import FULL
 from meshlab.planning.latency.chains.attempts import Attempt, make_attempt
 from meshlab.planning.latency.chains.queues import Backlog, advance_queue, settle_queue
@@ -96,11 +97,11 @@ class QueueDynamics:
         self._probes = probes
         self._estimate_timeout_share = estimate_timeout_share
         self._shortest_s = min(callers.timeout_s / 10, 1.0)
-        self.settle = cache(self._settle)
-        self._balance = cache(self._build_balance)
-        self._get_next = cache(self._take_next_step)
-        self._get_part = cache(self._advance)
-        self._get_average = cache(_average)
+        self.settle = cache_calls(self._settle)
+        self._balance = cache_calls(self._build_balance)
+        self._get_next = cache_calls(self._take_next_step)
+        self._get_part = cache_calls(self._advance)
+        self._get_average = cache_calls(_average)
 
     def _settle(self, routing: Routing, overloaded: bool, /) -> Step:
         """Return the steady state that is reached from empty queues or, if `overloaded`, from full ones."""

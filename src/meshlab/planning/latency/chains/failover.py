@@ -27,9 +27,10 @@ reaches the control plane. A window is a tuple of a start, an end and a cause.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from functools import cache, cached_property
+from functools import cached_property
 from typing import TYPE_CHECKING
 
+from meshlab.method_cache import cache_calls
 from meshlab.model import State
 from meshlab.planning.latency.chains.endpoints import ServiceInstant, ServiceState
 from meshlab.simulate.layers.faults import FaultTracks, windows_to_track
@@ -78,8 +79,8 @@ class SimulatedInstant(ServiceInstant):
             for machine in self.machines
         }
         self._registered = {machine: self._build_registration(machine) for machine in self.machines}
-        self._get_offers = cache(self._build_offers)
-        self._get_listing = cache(self._build_listing)
+        self._get_offers = cache_calls(self._build_offers)
+        self._get_listing = cache_calls(self._build_listing)
 
     def iter_states(
         self, origins: Sequence[Origin], proxied: Sequence[str]

@@ -17,9 +17,10 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cache, cached_property
+from functools import cached_property
 from typing import TYPE_CHECKING
 
+from meshlab.method_cache import cache_calls
 from meshlab.model.chains.load import build_chain_load, describe_unknown_loads
 from meshlab.model.chains.request_settings import find_queued_probe, get_caller_settings, get_replica_settings
 from meshlab.model.messages.warning_note import WarningNote
@@ -140,8 +141,8 @@ class ChainRequests:
                     self.probes |= dict.fromkeys(member.machines, probe)
         self._dynamics = QueueDynamics(callers, self.probes, self.sampler.estimate_timeout_share)
         self._avoidance = Avoidance(callers, self._replicas[self.name].service_time.mean)
-        self._route = cache(self._build_routing)
-        self._list_outcomes = cache(list_outcomes)
+        self._route = cache_calls(self._build_routing)
+        self._list_outcomes = cache_calls(list_outcomes)
         self._samples: dict[Hashable, Samples] = {}
 
     def _build_server(self, replica: ReplicaSettings) -> Server:
